@@ -127,6 +127,9 @@ pub fn awaited_by(
     is_up: &dyn Fn(NodeId) -> bool,
     is_recovering: &dyn Fn(NodeId) -> bool,
 ) -> Vec<NodeId> {
+    if topology.record().members.iter().all(|member| is_up(member.id)) {
+        return Vec::new();
+    }
     let (mut is_short, mut missing) = (false, BTreeSet::new());
     for (_, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
         let fellows = || owners.as_slice().iter().copied().filter(|owner| *owner != node);
