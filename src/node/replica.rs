@@ -199,7 +199,7 @@ impl Replica {
             Request::Page { epoch, ranges, after, values } => self.page(*epoch, ranges, after.as_ref(), *values)?,
             Request::Entries { epoch, keys } => self.entries(*epoch, keys)?,
             Request::Drop { epoch, deleted } => self.drop_deleted(*epoch, deleted)?,
-            Request::Absorb { epoch, floors, entries } => self.absorb(now, *epoch, floors, entries)?,
+            Request::Absorb { epoch, floors, entries } => self.absorb(*epoch, floors, entries)?,
             Request::Confirm { epoch, versions } => self.confirm(*epoch, versions)?,
             Request::Sync { epoch, floors } => self.sync(*epoch, floors)?,
             Request::Digest { epoch, groups } => self.digest(now, *epoch, groups)?,

@@ -46,7 +46,6 @@ impl Replica {
 
     pub(super) fn absorb(
         &self,
-        now: Time,
         epoch: Epoch,
         floors: &[RangeFloor],
         entries: &[(Key, Entry)],
@@ -73,7 +72,8 @@ impl Replica {
                 Err(StoreRefusal::BelowFloor(_)) => continue,
                 Err(refusal) => return Err(self.refusal(epoch, refusal)),
             };
-            if let Some(value) = entry.visible(now) {
+            // By which clock has it expired? Until it is dropped it is a copy like others.
+            if let Some(value) = &entry.value {
                 let size = (key.bytes().len() + value.len()) as u64;
                 (arrived, bytes) = (arrived + 1, bytes + size);
                 if !known {
