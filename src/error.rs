@@ -16,7 +16,7 @@ pub enum Error {
     #[error(transparent)]
     Limit(#[from] LimitError),
     /// E133. Nothing was changed.
-    #[error("KV-E133 no node is called '{label}': nothing was changed; {}", known_nodes(.known))]
+    #[error("KV-E133 no node is called '{label}'; {}", known_nodes(.known))]
     UnknownNode {
         /// The name asked for.
         label: String,
@@ -24,70 +24,62 @@ pub enum Error {
         known: Vec<String>,
     },
     /// E134. Nothing was changed.
-    #[error(
-        "KV-E134 node '{label}' exists, and names that differ in case alone are one: nothing was changed; choose another name"
-    )]
+    #[error("KV-E134 node '{label}' exists, and names that differ in case alone are one; choose another name")]
     NodeExists {
         /// The name that is taken, as it is spelled.
         label: String,
     },
     /// E135. Nothing was changed.
-    #[error("KV-E135 there are no nodes: nothing was changed; add one first (at the prompt: addnode node1)")]
+    #[error("KV-E135 there are no nodes; add one first (at the prompt: addnode node1)")]
     NoNodes,
     /// E136. Nothing was changed.
-    #[error("KV-E136 node '{label}' is down: nothing was changed; restart it first (at the prompt: restart {label})")]
+    #[error("KV-E136 node '{label}' is down; restart it first (at the prompt: restart {label})")]
     NodeDown {
         /// The node.
         label: String,
     },
     /// E136: a node that is to leave is down. Nothing was changed.
     #[error(
-        "KV-E136 node '{label}' is down: nothing was changed; restart it first (at the prompt: restart {label}), or copy from the survivors (removenode {label} --force)"
+        "KV-E136 node '{label}' is down; restart it first (at the prompt: restart {label}), or copy from the survivors (removenode {label} --force)"
     )]
     LeaverDown {
         /// The node.
         label: String,
     },
     /// E136: whether a node that is to leave is alive is in question. Nothing was changed.
-    #[error(
-        "KV-E136 node '{label}' does not answer, and is not taken for dead yet: nothing was changed; try again in a few seconds"
-    )]
+    #[error("KV-E136 node '{label}' does not answer, and is not taken for dead yet; try again in a few seconds")]
     LeaverSuspect {
         /// The node.
         label: String,
     },
     /// E136: one of several nodes that are to leave by force is up. Nothing was changed.
     #[error(
-        "KV-E136 node '{label}' is up: nothing was changed; only nodes that are down leave together, remove it by itself (removenode {label})"
+        "KV-E136 node '{label}' is up; only nodes that are down leave together, remove it by itself (removenode {label})"
     )]
     LeaverUp {
         /// The node.
         label: String,
     },
     /// E136. Nothing was changed.
-    #[error("KV-E136 node '{label}' is already up: nothing was changed; kill it first (at the prompt: kill {label})")]
+    #[error("KV-E136 node '{label}' is already up; kill it first (at the prompt: kill {label})")]
     NodeUp {
         /// The node.
         label: String,
     },
     /// E136: what needs a process that is at work, or one that is down, met one that stands still. Nothing was changed.
-    #[error(
-        "KV-E136 node '{label}' is paused: nothing was changed; let it go on first (at the prompt: resume {label})"
-    )]
+    #[error("KV-E136 node '{label}' is paused; let it go on first (at the prompt: resume {label})")]
     NodePaused {
         /// The node.
         label: String,
     },
     /// E136. Nothing was changed.
-    #[error("KV-E136 node '{label}' is not paused: nothing was changed; pause it first (at the prompt: pause {label})")]
+    #[error("KV-E136 node '{label}' is not paused; pause it first (at the prompt: pause {label})")]
     NotPaused {
         /// The node.
         label: String,
     },
     /// E401: a node is on two sides of a partition. Nothing was changed.
-    #[error(
-        "KV-E401 node '{label}' is on both sides: nothing was changed; name it once, or not at all and it talks to both"
-    )]
+    #[error("KV-E401 node '{label}' is on both sides; name it once, or not at all and it talks to both")]
     TwoSides {
         /// The node.
         label: String,
@@ -113,7 +105,7 @@ pub enum Error {
         by: i64,
     },
     /// E120 of every node that is up. Nothing was sent; reads go on.
-    #[error("KV-E120 the disk is full, and {} can only be read: nothing was changed; free some space, then open the directory again, or restart each node (at the prompt: kill {1}; restart {1})", .nodes.join(", "), .nodes.first().map_or("", String::as_str))]
+    #[error("KV-E120 the disk is full, and {} can only be read: nothing was changed; free some space, then open the directory again, or restart each node (at the prompt: kill {1}, then restart {1})", .nodes.join(", "), .nodes.first().map_or("", String::as_str))]
     DiskFull {
         /// The nodes.
         nodes: Vec<String>,
@@ -139,7 +131,7 @@ pub enum Error {
         missing: Vec<(String, Cow<'static, str>)>,
     },
     /// E202, a read.
-    #[error("KV-E202 timeout: {} of the {needed} {} needed{}: nothing was changed; read again, or at a lower level", .acks.len(), answers(*.needed), reasons(.missing))]
+    #[error("KV-E202 timeout: {} of the {needed} {} needed{}; read again, or at a lower level", .acks.len(), answers(*.needed), reasons(.missing))]
     ReadTimeout {
         /// Answers needed.
         needed: usize,
@@ -193,9 +185,7 @@ pub enum Error {
         in_flight: usize,
     },
     /// E203. Nothing was changed.
-    #[error(
-        "KV-E203 busy: {clients} simulated clients are at work: nothing was changed; advance until they have ended"
-    )]
+    #[error("KV-E203 busy: {clients} simulated clients are at work; advance until they have ended")]
     ClientsAtWork {
         /// Those that have not ended.
         clients: usize,
@@ -251,7 +241,7 @@ pub enum Error {
     },
     /// E301: the change under way has lost its leader, and there is no other so far.
     #[error(
-        "KV-E301 the ring change under way ({percent} %) has no leader: {why}: it goes on, or comes to nothing whole, when there is one; {remedy}"
+        "KV-E301 the ring change under way ({percent} %) has no leader: {why}: it resumes, or is rolled back, once a leader is elected; {remedy}"
     )]
     ChangeUnled {
         /// How far it has come.
@@ -299,7 +289,7 @@ pub enum Error {
         leavers: Vec<String>,
     },
     /// E401: a setting of the embedded library is outside its limits. Nothing was changed.
-    #[error("KV-E401 {setting} is from {least} to {most}, not {given}: nothing was changed; choose another value")]
+    #[error("KV-E401 {setting} is from {least} to {most}, not {given}; choose another value")]
     Setting {
         /// Its name in the builder.
         setting: &'static str,
@@ -312,11 +302,11 @@ pub enum Error {
     },
     /// E111: a call of a store that was opened before this process was forked. Nothing was changed.
     #[error(
-        "KV-E111 this process is a fork of the one that opened the store: nothing was changed; open a store after the fork, in the process that uses it"
+        "KV-E111 this process is a fork of the one that opened the store; open a store after the fork, in the process that uses it"
     )]
     Forked,
     /// E401: the embedded library was given an empty path. Nothing was changed.
-    #[error("KV-E401 the path of the directory is empty: nothing was changed; name a directory")]
+    #[error("KV-E401 the path of the directory is empty; name a directory")]
     EmptyPath,
     /// E101 to E140: storage refused.
     #[error(transparent)]

@@ -42,6 +42,7 @@
 //! | a log that survives crashes | [`storage`] |
 //! | what nodes in processes of their own say to each other, as bytes | [`wire`] |
 //! | proof that none of it breaks, as far as one can have it | [`campaign`] |
+//! | the guide for users | [`guide`] |
 //! | the program | [`arguments`], [`shell`], [`command`], [`bench`](mod@bench) |
 //!
 //! # The journey of one put
@@ -90,6 +91,7 @@ pub mod command;
 pub mod demo;
 pub mod drive;
 pub mod error;
+pub mod guide;
 pub mod node;
 pub mod protocol;
 pub mod ring;
@@ -113,7 +115,7 @@ pub use {
     types::Level,
 };
 
-/// The README's example is run with those of this documentation.
+/// The README's example is run with those of this documentation; the guide's are in [`guide`].
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -1,13 +1,15 @@
 //! `kvsim`: arguments in, exit code out. What happens between is the library's.
 
-use std::io::{self, Write};
-use std::process::ExitCode;
+use std::io::{self, IsTerminal, Write};
+use std::process::{Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvsim::arguments::{self, Task};
 use kvsim::bench;
 use kvsim::campaign;
 use kvsim::command::escape;
+use kvsim::command::render::hint_apart;
+use kvsim::guide;
 use kvsim::shell::{self, Ending, Format, ShellError};
 
 /// Values are of some hundred bytes and of many threads, and the system's allocator spreads them over small pages.
@@ -23,15 +25,20 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 fn main() -> ExitCode {
     match arguments::read(std::env::args_os()) {
         Ok(Task::Session(options)) => ended(shell::run(&options), options.format),
-        Ok(Task::Demo { seed, pauses }) => ended(shell::walkthrough(seed, pauses), Format::Text),
+        Ok(Task::Demo(options)) => ended(shell::walkthrough(&options), Format::Text),
         Ok(Task::Benchmark(settings)) => benchmark(&settings),
         Ok(Task::Simulate(settings)) => simulate(&settings),
         Ok(Task::Node(settings)) => node(&settings),
         Ok(Task::Serve(settings)) => serve(&settings),
         Ok(Task::Client(options)) => ended(shell::run_live(&options), options.format),
         Ok(Task::Completions(shell)) => print(&arguments::completions(shell)),
+        Ok(Task::Guide(Some(page))) => open(page.as_bytes(), &["less"]),
+        Ok(Task::Guide(None)) => {
+            let line = |(name, about, _): &(&str, &str, &str)| format!("{name:<13}{about}\n");
+            print(guide::PAGES.iter().map(line).collect::<String>().as_bytes())
+        }
         Ok(Task::Man(command)) => match arguments::man(command.as_deref()) {
-            Ok(page) => print(&page),
+            Ok(page) => open(&page, &["man", "-l", "-"]),
             Err(error) => fail(&error.into(), Format::Text),
         },
         Err(error) => refuse(&error),
@@ -106,7 +113,12 @@ fn fail(error: &anyhow::Error, format: Format) -> ExitCode {
         Some(known) if format == Format::Json => {
             let _ = io::stderr().write_all(&known.json());
         }
-        _ => say(&format!("{error:#}")),
+        _ => {
+            let text = format!("{error:#}");
+            let (what, hint) = hint_apart(&text);
+            say(what);
+            hint.into_iter().for_each(|hint| say(&format!("hint: {hint}")));
+        }
     }
     ExitCode::from(known.map_or(1, ShellError::exit_code))
 }
@@ -121,6 +133,21 @@ fn refuse(error: &clap::Error) -> ExitCode {
     let text = text.strip_prefix("error: ").map_or(text.clone(), |text| format!("KV-E401 {text}"));
     text.trim_end().lines().for_each(say);
     ExitCode::from(2)
+}
+
+/// Shows a page by a program that turns pages, if there is a terminal and such a program; else prints it.
+fn open(page: &[u8], by: &[&str]) -> ExitCode {
+    let viewer = io::stdout().is_terminal().then(|| by.split_first()).flatten();
+    let started = viewer.and_then(|(name, arguments)| {
+        Command::new(name).args(arguments).stdin(Stdio::piped()).stderr(Stdio::null()).spawn().ok()
+    });
+    let Some(mut viewer) = started else { return print(page) };
+    // Whoever leaves before the end has read enough.
+    drop(viewer.stdin.take().map(|mut input| input.write_all(page)));
+    match viewer.wait() {
+        Ok(status) if status.success() => ExitCode::SUCCESS,
+        _ => print(page),
+    }
 }
 
 /// Prints what was made, on standard output.

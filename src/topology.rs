@@ -34,19 +34,22 @@ pub use voters::{MAX_VOTERS, founding_voters};
 
 use crate::types::{
     Epoch, Level, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId, Replicas, Stamp, Token, TokenRange, check_label,
+    named_enum,
 };
 
-/// How far a ring change has come. See the table in `protocol/ring_change.rs`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Stage {
-    /// Writes go to old and new; old coordinators are being shut out.
-    Fencing,
-    /// Writes go to old and new; the new owners copy.
-    Copying,
-    /// Writes go to old and new, reads ask a quorum of each.
-    ReadBoth,
-    /// Only the new owners are used; the old ones hand over what is left and discard.
-    Retiring,
+named_enum! {
+    /// How far a ring change has come. See the table in `protocol/ring_change.rs`.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+    pub enum Stage {
+        /// Writes go to old and new; old coordinators are being shut out.
+        Fencing = "fencing",
+        /// Writes go to old and new; the new owners copy.
+        Copying = "copying",
+        /// Writes go to old and new, reads ask a quorum of each.
+        ReadBoth = "reading both",
+        /// Only the new owners are used; the old ones hand over what is left and discard.
+        Retiring = "retiring",
+    }
 }
 
 /// A set of replicas and how many of them must answer.

@@ -7,6 +7,7 @@
 mod database;
 mod integer;
 mod key;
+mod named_enum;
 mod partition;
 pub mod rng;
 mod token_hash;
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 pub use database::{DATABASES, KeyCount, KeyCounts, database_of, stored_key};
 pub(crate) use integer::parse_integer;
 pub use key::Key;
+pub(crate) use named_enum::named_enum;
 pub use partition::Partition;
 pub use token_hash::{ByToken, TokenHasher};
 
@@ -264,32 +266,25 @@ impl FromIterator<NodeId> for Replicas {
     }
 }
 
-/// How many replicas of a key must answer.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum Level {
-    /// One.
-    One,
-    /// Two.
-    Two,
-    /// Three.
-    Three,
-    /// More than half of the replicas the key has now.
-    #[default]
-    Quorum,
-    /// Every replica the key has now.
-    All,
+named_enum! {
+    /// How many replicas of a key must answer.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+    pub enum Level {
+        /// One.
+        One = "one",
+        /// Two.
+        Two = "two",
+        /// Three.
+        Three = "three",
+        /// More than half of the replicas the key has now.
+        #[default]
+        Quorum = "quorum",
+        /// Every replica the key has now.
+        All = "all",
+    }
 }
 
 impl Level {
-    /// Every level, weakest first, with its name at the prompt.
-    pub const NAMES: [(&'static str, Level); 5] = [
-        ("one", Level::One),
-        ("two", Level::Two),
-        ("three", Level::Three),
-        ("quorum", Level::Quorum),
-        ("all", Level::All),
-    ];
-
     /// Answers needed of a set of `replicas` nodes. May exceed the set (`three` of two): that is E201.
     pub fn need(self, replicas: usize) -> usize {
         match self {
@@ -300,16 +295,29 @@ impl Level {
             Level::All => replicas.max(1),
         }
     }
+}
 
-    /// The level's name at the prompt.
-    pub fn name(self) -> &'static str {
-        match self {
-            Level::One => "one",
-            Level::Two => "two",
-            Level::Three => "three",
-            Level::Quorum => "quorum",
-            Level::All => "all",
-        }
+/// The levels of requests that name none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Levels {
+    /// Of reads.
+    pub read: Level,
+    /// Of writes and deletes.
+    pub write: Level,
+}
+
+impl Levels {
+    /// One level for both.
+    pub const fn both(level: Level) -> Levels {
+        Levels { read: level, write: level }
+    }
+}
+
+/// `quorum`, or `read one, write quorum`.
+impl fmt::Display for Levels {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Levels { read, write } = self;
+        if read == write { f.write_str(read.name()) } else { write!(f, "read {}, write {}", read.name(), write.name()) }
     }
 }
 
@@ -317,7 +325,7 @@ impl Level {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LimitError {
     /// E130.
-    #[error("KV-E130 a key has 1 to {max} bytes, this one {len}: nothing was changed; choose another key")]
+    #[error("KV-E130 a key has 1 to {max} bytes, this one {len}; choose another key")]
     Key {
         /// Bytes of the refused key.
         len: usize,
@@ -326,7 +334,7 @@ pub enum LimitError {
     },
     /// E131.
     #[error(
-        "KV-E131 a value has at most {max} bytes, this one {len}: nothing was changed; raise --max-value (to 16MiB at most) or split the value"
+        "KV-E131 a value has at most {max} bytes, this one {len}; raise --max-value (to 16MiB at most) or split the value"
     )]
     Value {
         /// Bytes of the refused value.
@@ -336,7 +344,7 @@ pub enum LimitError {
     },
     /// E132.
     #[error(
-        "KV-E132 '{label}' cannot name a node: nothing was changed; use 1 to 63 of A-Z a-z 0-9 . _ -, the first a letter or digit, and not LOCK, FORMAT or PEERS"
+        "KV-E132 '{label}' cannot name a node; use 1 to 63 of A-Z a-z 0-9 . _ -, the first a letter or digit, and not LOCK, FORMAT or PEERS"
     )]
     Label {
         /// The refused name.

@@ -115,7 +115,7 @@ fn a_key_is_put_to_its_primary_and_read_from_there() {
     let opening = cli::text(&output.stderr);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
     assert!(
-        opening.starts_with(&format!("3 nodes ({}), 3 copies, wall clock; epoch ", labels.join(", "))),
+        opening.starts_with(&format!("3 nodes ({}), 3 replicas, wall clock; epoch ", labels.join(", "))),
         "{opening}"
     );
     assert!(opening.trim_end().lines().count() == 1 && opening.contains(", leader "), "{opening}");
@@ -266,7 +266,7 @@ fn peers_that_never_joined_are_a_ring_by_the_clients_own() {
         "{said}"
     );
     assert!(
-        said.contains(&format!("2 of 3 nodes ({}, {}), 1 copy, wall clock", nodes[0].port, nodes[2].port)),
+        said.contains(&format!("2 of 3 nodes ({}, {}), 1 replica, wall clock", nodes[0].port, nodes[2].port)),
         "{said}"
     );
     assert_eq!(output.status.code(), Some(1));

@@ -42,7 +42,7 @@ fn a_second_session_has_what_the_first_one_wrote() {
     let folder = temporary();
     let (code, _, said) = on_directory(folder.path(), "put a 1; put b 2; addnode x; del b", &[]);
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.starts_with("3 nodes, 3 copies, quorum 2, virtual time, seed 1, d (new)\n"), "{said}");
+    assert!(said.starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, d (new)\n"), "{said}");
     assert!(said.ends_with("4 logs synced in d\n"), "{said}");
     let (code, out, said) = on_directory(folder.path(), "get a -q; put a 3; get b -q; nodes; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
@@ -79,7 +79,7 @@ fn a_flag_that_contradicts_the_directory_is_refused() {
     for flags in [["--replicas", "2"], ["--vnodes", "64"], ["--nodes", "5"]] {
         let (code, out, said) = on_directory(folder.path(), "put a 2", &flags);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{said}");
-        assert!(said.starts_with("KV-E140 ") && said.lines().count() == 1, "{said}");
+        assert!(said.starts_with("KV-E140 ") && said.contains("\nhint: "), "{said}");
         let as_json = on_directory(folder.path(), "put a 2", &[&flags[..], &["--format", "json"]].concat());
         assert_eq!(objects(as_json.2.as_bytes())[0]["code"], "KV-E140");
     }
@@ -165,7 +165,7 @@ fn a_damaged_or_foreign_log_is_refused_and_left_alone() {
         let (exit, out, said) = on_directory(folder.path(), "put a 1", &[]);
         assert_eq!((exit, out.as_str()), (Some(1), ""), "{code}: {said}");
         assert!(said.starts_with(code), "{code}: {said}");
-        assert_eq!(said.lines().count(), 1, "{said}");
+        assert!(said.lines().count() == 2 && said.contains("\nhint: "), "{said}");
         let logs = |image: Vec<(PathBuf, Vec<u8>)>| -> Vec<_> {
             image.into_iter().filter(|(path, _)| !path.ends_with("LOCK")).collect()
         };

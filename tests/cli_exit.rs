@@ -110,7 +110,7 @@ fn a_script_goes_on_after_an_error_unless_told_to_stop() {
 fn streams() {
     let output = run("put a 1; get a -q; get b -q", &[]);
     assert!(text(&output.stdout).ends_with("\n1\n(nil)\n"), "{}", text(&output.stdout));
-    assert!(text(&output.stderr).starts_with("3 nodes, 3 copies, quorum 2, virtual time, seed 1, in memory\n"));
+    assert!(text(&output.stderr).starts_with("3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory\n"));
     assert!(!text(&output.stdout).contains('\x1b'), "no colour in a pipe");
     let output = run(r#"put a "\x00\xff\x1b"; get a -q"#, &[]);
     assert!(output.stdout.ends_with(b"\n\x00\xff\x1b\n"), "a value in a pipe is itself");
@@ -328,12 +328,42 @@ fn a_dump_is_what_load_reads() {
     }
 }
 
+/// A spreadsheet on Windows writes a byte order mark and `\r\n`; a dump may have the same bytes, and means them.
+#[test]
+fn load_reads_what_windows_writes_and_a_dump_byte_for_byte() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let on = |commands: &str| text(&kvsim(folder.path()).args(["-c", commands]).output().expect("the program").stdout);
+    fs::write(folder.path().join("excel.tsv"), "\u{feff}apple\tred\r\npear\tgreen\r\n").expect("a file");
+    let loaded = on("load excel.tsv; get apple -q; get pear -q; keys");
+    assert!(
+        loaded.contains("note: written on Windows") && loaded.contains("\nred\ngreen\napple\npear\n"),
+        "{loaded:?}"
+    );
+    let dumped = on("put \"\u{feff}a\" \"1\\r\"; put b \"2\\r\"; dump odd.tsv");
+    assert!(dumped.contains("dumped 2 keys"), "{dumped}");
+    let again = on("load odd.tsv; get \"\u{feff}a\" -q; get b -q");
+    assert!(!again.contains("Windows") && again.ends_with("1\r\n2\r\n"), "{again:?}");
+}
+
+#[test]
+fn a_script_says_which_cluster_it_is_for() {
+    let folder = tempfile::tempdir().expect("a directory");
+    fs::write(folder.path().join("five"), "# Five nodes.\n# with: --nodes 5\nnodes\n").expect("a file");
+    fs::write(folder.path().join("wrong"), "# with: --data-dir x\nnodes\n").expect("a file");
+    let run = |arguments: &[&str]| kvsim(folder.path()).args(arguments).output().expect("the program");
+    assert!(text(&run(&["run", "five"]).stderr).starts_with("5 nodes, "));
+    assert!(text(&run(&["run", "five", "--nodes", "2"]).stderr).starts_with("2 nodes, "), "the command line wins");
+    let refused = run(&["run", "wrong"]);
+    assert_eq!(refused.status.code(), Some(2));
+    assert!(text(&refused.stderr).contains("does not take --data-dir"), "{refused:?}");
+}
+
 #[test]
 fn a_near_miss_names_the_node() {
     let said = text(&run("kill nod2", &[]).stderr);
-    assert!(said.ends_with("no node is called 'nod2': nothing was changed; did you mean node2?\n"), "{said}");
+    assert!(said.ends_with("no node is called 'nod2'\nhint: did you mean node2?\n"), "{said}");
     let said = text(&run("kill zebra", &[]).stderr);
-    assert!(said.ends_with("nothing was changed; there are node1, node2, node3\n"), "{said}");
+    assert!(said.ends_with("'zebra'\nhint: there are node1, node2, node3\n"), "{said}");
 }
 
 #[test]

@@ -16,7 +16,7 @@ const PROMPT: &str = "kvsim> ";
 const CTRL_C: &str = "\x03";
 const CTRL_D: &str = "\x04";
 /// Between two chapters of the walkthrough.
-const MORE: &str = "[Enter goes on, q ends] ";
+const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
 
 /// The prompt in `folder`, which also keeps its history.
 fn start(folder: &Path, arguments: &[&str]) -> OsSession {
@@ -182,11 +182,25 @@ fn lines_that_arrive_together_run_each() {
 }
 
 #[test]
+fn of_a_pasted_session_only_the_commands_run() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    let session = "kvsim> put a 1\n[node2] PUT a = 1\nstored on node2's log\nkvsim> count\n1 key\nkvsim> put b 2";
+    terminal.send(format!("\x1b[200~{session}\x1b[201~\r")).expect("keys");
+    see(&mut terminal, "PUT b = 2");
+    see(&mut terminal, PROMPT);
+    terminal.send("count\r").expect("keys");
+    see(&mut terminal, "2 keys");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
 fn lines_typed_while_a_command_runs_run_after_it() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("demo 12\r").expect("keys");
-    see(&mut terminal, "--- 12 of 13: ");
+    see(&mut terminal, "--- 12 of 16: ");
     terminal.send("put a 1\rcount\r").expect("keys");
     see(&mut terminal, "PUT a = 1");
     see(&mut terminal, "1 key");
@@ -201,7 +215,7 @@ fn ctrl_c_discards_the_lines_that_wait() {
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     for lines in ["demo 12\rput a 1\rput b 2\r", "\x1b[200~demo 12\nput a 1\nput b 2\n\x1b[201~\r"] {
         terminal.send(lines).expect("keys");
-        see(&mut terminal, "--- 12 of 13: ");
+        see(&mut terminal, "--- 12 of 16: ");
         terminal.send("put c 3\r").expect("keys");
         terminal.send(CTRL_C).expect("a key");
         see(&mut terminal, "demo stopped: the cluster is as it was");
@@ -274,28 +288,28 @@ fn a_script_has_the_columns_that_the_window_has_room_for() {
 fn the_walkthrough_waits_after_each_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo"]);
-    see(&mut terminal, "--- 1 of 13: ");
+    see(&mut terminal, "--- 1 of 16: ");
     see(&mut terminal, MORE);
     terminal.send("\r").expect("a key");
-    see(&mut terminal, "--- 2 of 13: ");
+    see(&mut terminal, "--- 2 of 16: ");
     see(&mut terminal, MORE);
     // Two answers at once.
     terminal.send("\rq\r").expect("keys");
-    see(&mut terminal, "--- 3 of 13: ");
+    see(&mut terminal, "--- 3 of 16: ");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 0);
-    assert!(!rest.contains("4 of 13") && !rest.contains("that was it"), "{rest}");
+    assert!(!rest.contains("4 of 16") && !rest.contains("That was it"), "{rest}");
 }
 
 #[test]
 fn ctrl_c_ends_the_walkthrough_within_a_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo", "--no-pause"]);
-    see(&mut terminal, "--- 3 of 13: ");
+    see(&mut terminal, "--- 3 of 16: ");
     terminal.send(CTRL_C).expect("a key");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 130);
-    assert!(!rest.contains("that was it"), "{rest}");
+    assert!(!rest.contains("That was it"), "{rest}");
 }
 
 #[test]
@@ -303,11 +317,11 @@ fn a_chapter_at_the_prompt_goes_back_to_it() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("demo 3\r").expect("keys");
-    see(&mut terminal, "--- 3 of 13: ");
-    see(&mut terminal, "=> Many small pieces");
+    see(&mut terminal, "--- 3 of 16: ");
+    see(&mut terminal, "=> With three replicas");
     see(&mut terminal, PROMPT);
     terminal.send("demo 12; count\r").expect("keys");
-    see(&mut terminal, "--- 12 of 13: ");
+    see(&mut terminal, "--- 12 of 16: ");
     terminal.send(CTRL_C).expect("a key");
     see(&mut terminal, "demo stopped: the cluster is as it was");
     see(&mut terminal, PROMPT);

@@ -9,12 +9,13 @@ use kvsim::cluster::{
     WriteReport,
 };
 use kvsim::command::Response;
+use kvsim::command::help::About;
 use kvsim::command::render::{Look, json, text};
 use kvsim::command::response::{Keyed, Loaded, NodeFigures, Written};
 use kvsim::error::Error;
 use kvsim::protocol::ring_change::Compared;
 use kvsim::sim::latency::Latency;
-use kvsim::types::{Epoch, Level, NodeId, Stamp, Time};
+use kvsim::types::{Epoch, Level, Levels, NodeId, Stamp, Time};
 
 const PIPE: Look = Look { terminal: false, color: false, width: 80 };
 const TERMINAL: Look = Look { terminal: true, color: false, width: 80 };
@@ -64,6 +65,8 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
         version: value.map(|_| stamp()),
         expires: None,
         repaired: Vec::new(),
+        missed: None,
+        lost: Vec::new(),
         took: Time(980),
         is_live: false,
     }
@@ -269,7 +272,13 @@ fn answers() -> Vec<(&'static str, Response)> {
         ),
         (
             "load",
-            Response::Loaded(Loaded { keys: 5_000, bytes: (204_800, 204_800), done: true, took: Time(6_512_345) }),
+            Response::Loaded(Loaded {
+                keys: 5_000,
+                bytes: (204_800, 204_800),
+                is_cleaned: false,
+                done: true,
+                took: Time(6_512_345),
+            }),
         ),
         (
             "where",
@@ -278,8 +287,14 @@ fn answers() -> Vec<(&'static str, Response)> {
                 placement: Placement { hash: 0xab, token: u64::MAX, replicas: labels("node2 node3 node1") },
             },
         ),
-        ("keys", Response::Keys(vec![b"apple".to_vec(), b"two words".to_vec(), hostile.to_vec()])),
-        ("count", Response::Count(1)),
+        (
+            "keys",
+            Response::Keys {
+                keys: vec![b"apple".to_vec(), b"two words".to_vec(), hostile.to_vec()],
+                notes: Vec::new(),
+            },
+        ),
+        ("count", Response::Count { keys: 1, notes: Vec::new() }),
         ("clear", Response::ClearScreen),
         ("clear", Response::Cleared(3_000)),
         ("nodes", Response::Nodes { nodes: stats().nodes, change: Some(joining()) }),
@@ -324,6 +339,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             "heal",
             Response::Healed(HealReport {
                 ended: vec![partition(true), Fault::Skew { node: "node2".to_owned(), us: 1_500 }],
+                lost: Vec::new(),
                 notes: vec!["node3 is down: restart node3 brings it back".to_owned()],
             }),
         ),
@@ -337,11 +353,14 @@ fn answers() -> Vec<(&'static str, Response)> {
                 event(1_000_346, Some("node1"), "a-long-kind", ""),
             ]),
         ),
-        ("consistency", Response::Consistency { level: Level::Quorum, set: false }),
-        ("consistency", Response::Consistency { level: Level::All, set: true }),
-        ("check", Response::Checked(check(&[]))),
-        ("check", Response::Checked(check(&["KV-1 apple was acknowledged at 0.412 s and is gone"]))),
-        ("help", Response::Help(kvsim::command::grammar::find("put"))),
+        ("consistency", Response::Consistency { levels: Levels::default(), set: false }),
+        ("consistency", Response::Consistency { levels: Levels { read: Level::One, write: Level::All }, set: true }),
+        ("check", Response::Checked { report: check(&[]), lists: true }),
+        (
+            "check",
+            Response::Checked { report: check(&["KV-1 apple was acknowledged at 0.412 s and is gone"]), lists: false },
+        ),
+        ("help", Response::Help(About::find("put").unwrap_or(About::Everything))),
         ("exit", Response::Exit),
     ]
     .into_iter()
@@ -368,12 +387,15 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         ("get", Response::Get { read: get(hostile, None), quiet: false }),
         ("del", Response::Deleted(put(b"apple").report)),
         ("mput", Response::PutMany(vec![Keyed { key: b"a".to_vec(), result: Ok(put(b"a")) }])),
-        ("load", Response::Loaded(Loaded { keys: 5, bytes: (20, 20), done: true, took: Time(6_512) })),
+        (
+            "load",
+            Response::Loaded(Loaded { keys: 5, bytes: (20, 20), is_cleaned: true, done: true, took: Time(6_512) }),
+        ),
         ("removenode", Response::Removed { nodes: labels("8083"), pairs: ring_change().pairs, took: Time(6_512) }),
         ("repair", Response::Repaired(repair)),
         ("stats", Response::Stats(stats())),
         ("metrics", Response::NodeFigures(vec![NodeFigures { id: "8082".to_owned(), hints: 3, ..Default::default() }])),
-        ("help", Response::Help(kvsim::command::grammar::find("kill"))),
+        ("help", Response::Help(About::find("kill").unwrap_or(About::Everything))),
     ];
     answers.into_iter().map(|(name, answer)| (name, Response::Live(Box::new(answer)))).collect()
 }
@@ -459,7 +481,7 @@ fn nothing_runs_over_the_edge_of_a_narrow_window() {
         }
     }
     for spec in kvsim::command::grammar::SPECS {
-        let text = text::render(&Response::Help(Some(spec)), look);
+        let text = text::render(&Response::Help(About::Command(spec)), look);
         assert!(text.split(|byte| *byte == b'\n').all(|line| line.len() <= 50), "{}", spec.name);
     }
 }

@@ -1,7 +1,8 @@
 //! Golden scripts: each `tests/scripts/NAME.kvsim` is run by the program itself, and what it prints, results and
 //! errors in the order a terminal would show them, is compared byte for byte with `NAME.out` beside it.
 //!
-//! A script's first comment says what to look at and why; a line `# with: FLAGS` gives it flags. After a change that is
+//! A script's first comment says what to look at and why. What the program itself does not take from a script's `# with:`
+//! stands behind `# flags:`. After a change that is
 //! meant, `KVSIM_BLESS=1 cargo test --test cli_scripts` writes the outputs anew, to be reviewed as a difference.
 
 #![cfg(feature = "cli")]
@@ -27,7 +28,7 @@ fn scripts() -> Vec<PathBuf> {
 /// What the script prints on both streams, and its exit code.
 fn run(script: &Path) -> String {
     let text = fs::read_to_string(script).expect("a script");
-    let flags = text.lines().find_map(|line| line.strip_prefix("# with: ")).unwrap_or("");
+    let flags = text.lines().find_map(|line| line.strip_prefix("# flags: ")).unwrap_or("");
     let mut merged = tempfile::tempfile().expect("a temporary file");
     let stream = |file: &File| Stdio::from(file.try_clone().expect("a second handle"));
     let status = Command::new(env!("CARGO_BIN_EXE_kvsim"))

@@ -1,68 +1,97 @@
-//! The README says what the program says: its transcripts are played again, its tables of commands and flags are made
-//! of the definitions that the program runs by, its error codes are those of the source, and its links lead somewhere.
-//! `KVSIM_BLESS=1` writes the played and the made parts anew.
+//! The README and the guide say what the program says: their transcripts are played again, their lists of commands and
+//! flags are made of the definitions that the program runs by, the error codes are those of the source, and links lead
+//! somewhere. `KVSIM_BLESS=1` writes the played and the made parts anew.
 
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::expect_used, reason = "a test that cannot read the page must say so")]
 
-#[path = "readme/tables.rs"]
-mod tables;
+#[path = "readme/lists.rs"]
+mod lists;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kvsim::guide;
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 #[test]
-fn the_page_says_what_the_program_says() {
-    let page = page();
-    let made = with_tables(&with_transcripts(&page));
-    if std::env::var_os("KVSIM_BLESS").is_some() {
-        fs::write(path(), made).expect("README.md");
-        return;
+fn the_pages_say_what_the_program_says() {
+    let mut names = BTreeSet::new();
+    for path in pages() {
+        let page = text(&path);
+        let made = with_lists(&with_transcripts(&page), &mut names);
+        if std::env::var_os("KVSIM_BLESS").is_some() {
+            fs::write(&path, made).expect("a page");
+            continue;
+        }
+        let differs = page.lines().zip(made.lines()).find(|(written, made)| written != made);
+        let [written, made_now] = [differs.map(|(written, _)| written), differs.map(|(_, made)| made)];
+        assert_eq!(written, made_now, "{}: KVSIM_BLESS=1 writes it anew", path.display());
+        assert_eq!(page.len(), made.len(), "{}: KVSIM_BLESS=1 writes it anew", path.display());
     }
-    let differs = page.lines().zip(made.lines()).find(|(written, made)| written != made);
-    assert_eq!(differs.map(|(written, _)| written), differs.map(|(_, made)| made), "KVSIM_BLESS=1 writes it anew");
-    assert_eq!(page.len(), made.len(), "KVSIM_BLESS=1 writes it anew");
+    assert_eq!(names.into_iter().collect::<Vec<_>>(), lists::NAMES, "every list, on some page");
+}
+
+#[test]
+fn the_readme_is_short_and_the_guide_fits_a_terminal() {
+    assert!(text(&readme()).len() <= 15_000);
+    assert_eq!(guide::PAGES.len() + 1, pages().len(), "each page is one of the guide's");
+    for path in pages().into_iter().filter(|path| *path != readme()) {
+        let page = text(&path);
+        // What kvsim prints itself has the width of an explanation.
+        let written = page.split("```console").map(|part| part.split_once("```\n").map_or(part, |(_, after)| after));
+        let wide = written.flat_map(str::lines).find(|line| line.chars().count() > 100);
+        assert_eq!(wide, None, "{}", path.display());
+    }
 }
 
 #[test]
 fn every_error_code_is_explained_once() {
-    let page = page();
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| ")).filter(|row| row.starts_with(CODE));
-    let explained: Vec<String> = rows.map(|row| row[..CODE.len() + 3].to_owned()).collect();
+    let page = guide::page("errors").expect("a page");
+    let begins = format!("- `{CODE}");
+    let items = page.lines().filter_map(|line| line.strip_prefix(&begins));
+    let mut explained: Vec<String> = items.map(|item| format!("{CODE}{}", &item[..3])).collect();
+    explained.sort_unstable();
     let mut known: BTreeSet<String> = BTreeSet::new();
     for file in sources(&Path::new(ROOT).join("src")) {
-        let text = fs::read_to_string(file).expect("a source");
-        known.extend(codes(&text));
+        known.extend(codes(&text(&file)));
     }
-    assert_eq!(explained, known.into_iter().collect::<Vec<_>>(), "rows of the page; codes in src/");
+    assert_eq!(explained, known.into_iter().collect::<Vec<_>>(), "items of the page; codes in src/");
 }
 
 #[test]
-fn every_link_leads_to_a_file() {
-    let page = page();
-    let targets = page.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(target, _)| target);
-    let mut links = 0;
-    for target in targets.filter(|target| !target.starts_with("http") && !target.starts_with('#')) {
-        assert!(Path::new(ROOT).join(target).exists(), "{target}");
-        links += 1;
+fn every_file_that_is_named_is_there() {
+    let mut named = 0;
+    for path in pages() {
+        let page = text(&path);
+        let folder = path.parent().expect("its folder");
+        let links = page.split("](").skip(1).filter_map(|rest| rest.split_once(')')).map(|(target, _)| target);
+        let links = links.filter(|target| !target.starts_with("http")).map(|target| folder.join(target));
+        let paths = page
+            .split('`')
+            .filter(|code| ["src/", "tests/", "examples/", ".ci/"].iter().any(|at| code.starts_with(at)));
+        let paths = paths.filter_map(|code| code.split(' ').next()).map(|code| Path::new(ROOT).join(code));
+        for file in links.chain(paths) {
+            assert!(file.exists(), "{}: {}", path.display(), file.display());
+            named += 1;
+        }
     }
-    assert!(links > 10, "{links} links");
+    assert!(named > 20, "{named} files");
 }
 
 #[test]
 fn every_invariant_of_check_is_explained() {
     let output =
-        Command::new(env!("CARGO_BIN_EXE_kvsim")).args(["-c", "put a 1; check"]).output().expect("the program");
+        Command::new(env!("CARGO_BIN_EXE_kvsim")).args(["-c", "put a 1; check --all"]).output().expect("the program");
     let printed = String::from_utf8(output.stdout).expect("text");
     let (_, checked) = printed.split_once("checked ").expect("what was checked");
     let words = checked.split(|separator: char| !separator.is_ascii_alphanumeric() && separator != '-');
     let names: BTreeSet<&str> = words.filter(|word| word.contains('-')).collect();
     assert!(names.contains("RING-1"), "{names:?}");
-    let page = page();
+    let page = guide::page("testing").expect("a page");
     let unexplained: Vec<&str> = names.into_iter().filter(|name| !page.contains(&format!("`{name}`"))).collect();
     assert_eq!(unexplained, [""; 0]);
 }
@@ -120,19 +149,17 @@ fn session(start: &str, transcript: &str) -> String {
     played
 }
 
-/// The page with each table as it is made now, between `<!-- made: NAME -->` and `<!-- end -->`.
-fn with_tables(page: &str) -> String {
+/// The page with each list as it is made now, between `<!-- made: NAME -->` and `<!-- end -->`.
+fn with_lists(page: &str, names: &mut BTreeSet<String>) -> String {
     let mut parts = page.split("<!-- made: ");
     let mut made = parts.next().unwrap_or_default().to_owned();
-    let mut names = BTreeSet::new();
     for part in parts {
         let (name, rest) = part.split_once(" -->").expect("a name");
-        let (_, after) = rest.split_once("<!-- end -->").expect("the end of a table");
-        let table = tables::named(name).unwrap_or_else(|| panic!("no table is called {name}"));
-        made.push_str(&format!("<!-- made: {name} -->\n\n{table}\n<!-- end -->{after}"));
-        names.insert(name);
+        let (_, after) = rest.split_once("<!-- end -->").expect("the end of a list");
+        let list = lists::named(name).unwrap_or_else(|| panic!("no list is called {name}"));
+        made.push_str(&format!("<!-- made: {name} -->\n\n{list}\n<!-- end -->{after}"));
+        names.insert(name.to_owned());
     }
-    assert_eq!(names.into_iter().collect::<Vec<_>>(), tables::NAMES, "every table, somewhere on the page");
     made
 }
 
@@ -145,22 +172,36 @@ fn codes(text: &str) -> impl Iterator<Item = String> {
 /// The sources below a folder, without those of tests.
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("a readable folder").path();
+    for path in files(folder) {
         match path.file_stem().and_then(|stem| stem.to_str()) {
             Some("tests") => {}
             _ if path.is_dir() => found.extend(sources(&path)),
-            _ => found.push(path),
+            _ if path.extension().is_some_and(|extension| extension == "rs") => found.push(path),
+            _ => {}
         }
     }
     found
 }
 
-fn page() -> String {
-    fs::read_to_string(path()).expect("README.md")
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).expect("a folder");
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("a readable folder").path()).collect();
+    paths.sort_unstable();
+    paths
 }
 
-fn path() -> PathBuf {
+/// The README, then the guide's.
+fn pages() -> Vec<PathBuf> {
+    let guide = files(&Path::new(ROOT).join("src/guide"));
+    let guide = guide.into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    std::iter::once(readme()).chain(guide).collect()
+}
+
+fn text(path: &Path) -> String {
+    fs::read_to_string(path).expect("a file")
+}
+
+fn readme() -> PathBuf {
     Path::new(ROOT).join("README.md")
 }
 

@@ -166,9 +166,11 @@ fn a_value_is_stored_read_and_deleted(server: &Server) {
     let later = http.put("apple", "green");
     assert_ne!(later.field("etag"), version);
     assert_eq!(http.ask_with("GET", "/kv/apple", b"", &[("If-None-Match", &version)]).text(), "green");
-    assert_eq!(http.ask("DELETE", "/kv/apple", b"").status, 200);
-    assert_eq!(http.get("apple").status, 404);
-    assert_eq!(http.ask("DELETE", "/kv/apple", b"").status, 200);
+    for existed in [true, false] {
+        let deleted = http.ask("DELETE", "/kv/apple", b"");
+        assert_eq!((deleted.status, &deleted.json()["existed"]), (200, &json!(existed)));
+        assert_eq!(http.get("apple").status, 404);
+    }
 }
 
 fn an_answer_names_who_has_voted(server: &Server) {

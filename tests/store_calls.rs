@@ -180,7 +180,7 @@ fn settings_have_limits() {
         assert_eq!(code(refused.build()), "KV-E401");
     }
     let error = builder().copies(8).build().unwrap_err();
-    let text = "KV-E401 copies is from 1 to 7, not 8: nothing was changed; choose another value";
+    let text = "KV-E401 copies is from 1 to 7, not 8; choose another value";
     assert_eq!(error.to_string(), text);
     builder().tokens(1).copies(7).max_value(MAX_VALUE_CAP).cache_entries(0).build().unwrap();
 }

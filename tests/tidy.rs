@@ -37,7 +37,7 @@ const LAYERS: &[&[&str]] = &[
     &["storage"],
     &["topology"],
     &["ring"],
-    &["types", "sync"],
+    &["types", "sync", "guide"],
     // Mistakes, for builds that want them.
     &["planted"],
 ];
@@ -67,8 +67,16 @@ const UNSCHEDULED: &[&str] = &["std::sync", "std::thread", "arc_swap"];
 const RUNNING: &[&str] = &["protocol", "node", "drive", "store_api"];
 
 /// What a node is made of.
-const PARTS_OF_A_NODE: &[&str] =
-    &["Replica::open", "Staged", "Operation::put", "Operation::get", "Agent::new", "Hints::new", "HybridClock::new"];
+const PARTS_OF_A_NODE: &[&str] = &[
+    "Replica::open",
+    "Staged",
+    "Operation::put",
+    "Operation::get",
+    "Agent::new",
+    "Hints::new",
+    "HybridClock::new",
+    "RingChange::new",
+];
 
 const MAX_FILE_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 80;

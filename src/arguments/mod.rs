@@ -6,40 +6,36 @@
 
 mod generate;
 mod vain;
+mod values;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand, value_parser};
 pub use clap_complete::Shell;
 pub use generate::{completions, man};
 use vain::{given_in_vain, is_vain};
+use values::{format, guide_page, latency, level, max_value, one_of, sync_policy, timeout};
 
 use crate::bench;
 use crate::campaign;
 use crate::cluster::ClusterConfig;
-use crate::command::{self, CommandError, UsageError, grammar, units};
+use crate::command::shape::Shape;
 use crate::serve::{client, node, redis};
-use crate::shell::LiveOptions;
+use crate::shell::{DemoOptions, LiveOptions};
 use crate::shell::{Format, Input, Options};
 use crate::sim::latency::Latency;
 use crate::storage::log::SyncPolicy;
-use crate::types::{Level, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, Time};
+use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VNODES, Time};
 
 /// What the arguments ask for.
 #[derive(Debug)]
 pub enum Task {
     /// A prompt or a script.
     Session(Options),
-    /// The walkthrough.
-    Demo {
-        /// Where its randomness comes from.
-        seed: u64,
-        /// Whether it waits for Enter between the chapters, on a terminal.
-        pauses: bool,
-    },
+    /// The walkthrough, or a script that is shown in its way.
+    Demo(DemoOptions),
     /// A benchmark.
     Benchmark(bench::Settings),
     /// A campaign over seeds.
@@ -52,7 +48,9 @@ pub enum Task {
     Client(Box<LiveOptions>),
     /// The completions of a shell, on standard output.
     Completions(Shell),
-    /// The man page of the program or of one of its commands, on standard output.
+    /// A page of the guide, or the list of pages.
+    Guide(Option<&'static str>),
+    /// The man page of the program or of one of its commands.
     Man(Option<String>),
 }
 
@@ -60,7 +58,11 @@ pub enum Task {
 /// and version come back.
 pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task, clap::Error> {
     let matches = command().try_get_matches_from(arguments)?;
-    let arguments = Arguments::from_arg_matches(&matches)?;
+    let mut arguments = Arguments::from_arg_matches(&matches)?;
+    if let Some(Action::Run { file, .. }) = &arguments.action {
+        let shape = Shape::of_file(file).map_err(|problem| command().error(ErrorKind::InvalidValue, problem))?;
+        arguments.shared.default_to(shape);
+    }
     match arguments.problem(&matches) {
         Some((kind, problem)) => Err(command().error(kind, problem)),
         None => Ok(arguments.task()),
@@ -77,24 +79,24 @@ pub fn command() -> Command {
     })
 }
 
-/// A Dynamo-style key-value cluster in virtual time: type at it, break it, replay it.
+/// A distributed key-value store to learn from: type at it, break it, go back in time.
 ///
-/// Without a command, the prompt, on ./kvsim-data: what is there is recovered, else three nodes are started.
+/// Without a command it opens the prompt, on the cluster in ./kvsim-data.
 #[derive(Parser, Debug)]
 #[command(name = "kvsim", version, max_term_width = 100, after_long_help = AFTER_HELP)]
 struct Arguments {
     #[command(subcommand)]
     action: Option<Action>,
 
-    /// Run these commands instead of the prompt, in memory unless --data-dir is given
+    /// Run these commands and end. In memory, unless --data-dir is given
     #[arg(short = 'c', value_name = "COMMANDS", allow_hyphen_values = true)]
     commands: Option<String>,
 
-    /// Show what kvsim does: chapters that type real commands, in virtual time; the same bytes every time
+    /// Show what kvsim does, chapter by chapter
     #[arg(long)]
     demo: bool,
 
-    /// With --demo: go on without waiting for Enter between the chapters
+    /// With --demo: do not wait for Enter between chapters
     #[arg(long, requires = "demo")]
     no_pause: bool,
 
@@ -104,27 +106,47 @@ struct Arguments {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Run a script in the prompt's grammar, in memory unless --data-dir is given
+    /// Run a script. In memory, unless --data-dir is given
     Run {
-        /// The script; - reads standard input, line by line as it arrives
+        /// The script; - reads standard input
         file: PathBuf,
+        /// Show it as `kvsim demo` shows its chapters
+        #[arg(long)]
+        demo: bool,
+        /// With --demo: do not wait for Enter between chapters
+        #[arg(long, requires = "demo")]
+        no_pause: bool,
     },
-    /// Throughput and latency by the wall clock, on real log files in a scratch directory below TMPDIR
+    /// Show what kvsim does, chapter by chapter
+    Demo {
+        /// This chapter alone
+        chapter: Option<usize>,
+        /// Do not wait for Enter between chapters
+        #[arg(long)]
+        no_pause: bool,
+    },
+    /// Measure throughput and latency, on real files in a temporary directory
     Benchmark(bench::Flags),
-    /// Clusters under random faults, seed by seed, every invariant checked; what fails is shrunk and told
+    /// Play clusters under random faults, seed by seed, and check every invariant
     Simulate(campaign::Flags),
-    /// One node of a cluster as a real process, over HTTP on this machine; its files are in ./kvsim-node-PORT
+    /// Run one node of a cluster as a process, with HTTP on this machine. Its files are in ./kvsim-node-PORT
     Node(node::Flags),
-    /// A cluster behind the Redis protocol on this machine, in memory unless --data-dir is given
+    /// Serve a cluster over the Redis protocol on this machine. In memory, unless --data-dir is given
     Serve(redis::Flags),
-    /// The prompt on live nodes, or what is piped into it; each request goes to the key's primary
+    /// Open the prompt on live nodes
     Client(client::Flags),
-    /// Print the completions of a shell: what to source, or to put where it looks for them
+    /// Print the completions for a shell
     Completions {
         /// The shell
         shell: Shell,
     },
-    /// Print the man page, or that of a command
+    /// Show a page of the guide, or list the pages
+    Guide {
+        /// The page: ring, replication and so on; or a topic of `help`, such as quorum
+        #[arg(value_parser = guide_page)]
+        page: Option<&'static str>,
+    },
+    /// Show the man page of kvsim, or of one of its commands
     Man {
         /// The command
         #[arg(value_parser = generate::page)]
@@ -135,7 +157,7 @@ enum Action {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Shared options")]
 struct Shared {
-    /// Keep the nodes' logs in this directory, and recover what is there
+    /// Keep the data in this directory, and recover what is there
     #[arg(long, value_name = "DIR", global = true)]
     data_dir: Option<PathBuf>,
 
@@ -143,19 +165,19 @@ struct Shared {
     #[arg(long, global = true, conflicts_with = "data_dir")]
     ephemeral: bool,
 
-    /// Nodes of a new cluster, node1 and so on; 0 for none [default: 3; 5 for serve and benchmark]
+    /// Nodes of a new cluster; 0 for none [default: 3; 5 for serve and benchmark]
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u16).range(0..=MAX_NODES as i64))]
     nodes: Option<u16>,
 
-    /// Copies of each key [default: 3]
+    /// Replicas of each key [default: 3]
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u8).range(1..=MAX_COPIES as i64))]
     replicas: Option<u8>,
 
-    /// Tokens a node [default: 128]
+    /// Virtual nodes (tokens) of each node [default: 128]
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u16).range(1..=i64::from(MAX_VNODES)))]
     vnodes: Option<u16>,
 
-    /// Values each node keeps in its cache
+    /// Values in each node's cache
     #[arg(long, value_name = "N", global = true, default_value_t = 1_000, value_parser = value_parser!(u32).range(..=MAX_CACHE_ENTRIES))]
     cache_entries: u32,
 
@@ -163,19 +185,27 @@ struct Shared {
     #[arg(long, value_name = "POLICY", global = true, default_value = "interval", value_parser = one_of(["always", "interval", "never"], sync_policy))]
     sync: SyncPolicy,
 
-    /// How many replicas have to answer
-    #[arg(long, value_name = "LEVEL", global = true, default_value = "quorum", value_parser = one_of(["one", "two", "three", "quorum", "all"], grammar::level), ignore_case = true)]
+    /// How many replicas must answer a read or a write
+    #[arg(long, value_name = "LEVEL", global = true, default_value = "quorum", value_parser = level(), ignore_case = true)]
     consistency: Level,
 
-    /// Time an operation has: virtual, but for node and client
+    /// The same for reads only
+    #[arg(long, value_name = "LEVEL", global = true, value_parser = level(), ignore_case = true)]
+    read: Option<Level>,
+
+    /// The same for writes and deletes only
+    #[arg(long, value_name = "LEVEL", global = true, value_parser = level(), ignore_case = true)]
+    write: Option<Level>,
+
+    /// Time limit of an operation. It is virtual, except for node and client
     #[arg(long, value_name = "D", global = true, default_value = "1s", value_parser = timeout)]
     timeout: Time,
 
-    /// Where all randomness comes from [default: 1]
+    /// Seed of all randomness [default: 1]
     #[arg(long, value_name = "N", global = true)]
     seed: Option<u64>,
 
-    /// With `prefix`: keep the good prefix of a damaged log instead of refusing it
+    /// With `prefix`: keep what comes before the damage in a damaged log
     #[arg(long, value_name = "HOW", global = true, value_parser = ["prefix"], conflicts_with = "ephemeral")]
     recover: Option<String>,
 
@@ -187,7 +217,7 @@ struct Shared {
     #[arg(long, value_name = "SPEC", global = true, value_parser = latency)]
     latency: Option<Latency>,
 
-    /// Of what is printed; json is one object a line, csv is for benchmark
+    /// Form of the output; json is one object a line, csv is for benchmark
     #[arg(long, value_name = "FORMAT", global = true, default_value = "text", value_parser = one_of(["text", "json", "csv"], format))]
     format: bench::Format,
 
@@ -246,22 +276,26 @@ impl Arguments {
 
     fn task(self) -> Task {
         let shared = self.shared;
-        if self.demo {
-            return Task::Demo { seed: shared.seed(), pauses: !self.no_pause };
-        }
+        let seed = shared.seed();
+        let demo =
+            |script, chapter, no_pause: bool| Task::Demo(DemoOptions { script, chapter, seed, pauses: !no_pause });
         match (self.action, self.commands) {
+            _ if self.demo => demo(None, None, self.no_pause),
             (_, Some(commands)) => Task::Session(shared.options(Input::Text(commands))),
             (None, None) => Task::Session(shared.options(Input::Standard)),
-            (Some(Action::Run { file }), None) if file.as_os_str() == "-" => {
+            (Some(Action::Run { file, demo: true, no_pause }), None) => demo(Some(file), None, no_pause),
+            (Some(Action::Run { file, .. }), None) if file.as_os_str() == "-" => {
                 Task::Session(shared.options(Input::Piped))
             }
-            (Some(Action::Run { file }), None) => Task::Session(shared.options(Input::File(file))),
+            (Some(Action::Run { file, .. }), None) => Task::Session(shared.options(Input::File(file))),
+            (Some(Action::Demo { chapter, no_pause }), None) => demo(None, chapter, no_pause),
             (Some(Action::Benchmark(flags)), None) => Task::Benchmark(shared.settings(flags)),
             (Some(Action::Simulate(flags)), None) => Task::Simulate(shared.campaign(&flags)),
             (Some(Action::Node(flags)), None) => Task::Node(Box::new(shared.node(flags))),
             (Some(Action::Serve(flags)), None) => Task::Serve(Box::new(shared.serve(&flags))),
             (Some(Action::Client(flags)), None) => Task::Client(Box::new(shared.client(flags))),
             (Some(Action::Completions { shell }), None) => Task::Completions(shell),
+            (Some(Action::Guide { page }), None) => Task::Guide(page),
             (Some(Action::Man { command }), None) => Task::Man(command),
         }
     }
@@ -270,7 +304,7 @@ impl Arguments {
 impl Shared {
     /// What a session is to be.
     fn options(self, input: Input) -> Options {
-        let (seed, format) = (self.seed(), self.text_or_json());
+        let (seed, format, levels) = (self.seed(), self.text_or_json(), self.levels());
         let directory = match input {
             _ if self.ephemeral => None,
             Input::Standard => self.data_dir.or_else(|| Some(default_directory())),
@@ -282,17 +316,13 @@ impl Shared {
             vnodes: self.vnodes.unwrap_or(defaults.vnodes),
             cache_entries: usize::try_from(self.cache_entries).unwrap_or(usize::MAX),
             sync: self.sync,
-            level: self.consistency,
+            levels,
             timeout: self.timeout,
             seed,
             max_value: self.max_value,
-            nodes: defaults.nodes,
-            segment_bytes: defaults.segment_bytes,
-            table_shards: defaults.table_shards,
             recover_prefix: self.recover.is_some(),
-            latency: self.latency.unwrap_or(defaults.latency),
-            hints: defaults.hints,
-            agents: defaults.agents,
+            latency: self.latency.unwrap_or(Latency::NETWORK),
+            ..defaults
         };
         Options {
             config,
@@ -306,11 +336,25 @@ impl Shared {
         }
     }
 
+    /// What a script says of its cluster counts where no flag does.
+    fn default_to(&mut self, shape: Shape) {
+        self.nodes = self.nodes.or(shape.nodes);
+        self.replicas = self.replicas.or(shape.replicas);
+        self.vnodes = self.vnodes.or(shape.vnodes);
+        self.seed = self.seed.or(shape.seed);
+        self.latency = self.latency.take().or(shape.latency);
+    }
+
     fn seed(&self) -> u64 {
         self.seed.unwrap_or(1)
     }
 
+    fn levels(&self) -> Levels {
+        Levels { read: self.read.unwrap_or(self.consistency), write: self.write.unwrap_or(self.consistency) }
+    }
+
     fn node(self, flags: node::Flags) -> node::Settings {
+        let levels = self.levels();
         let node::Flags { port, id, join } = flags;
         let directory = || PathBuf::from(format!("./kvsim-node-{port}"));
         node::Settings {
@@ -322,7 +366,7 @@ impl Shared {
             vnodes: self.vnodes,
             cache_entries: usize::try_from(self.cache_entries).unwrap_or(usize::MAX),
             sync: self.sync,
-            level: self.consistency,
+            levels,
             timeout: self.timeout,
             max_value: self.max_value,
             recover_prefix: self.recover.is_some(),
@@ -330,7 +374,7 @@ impl Shared {
     }
 
     fn serve(self, flags: &redis::Flags) -> redis::Settings {
-        let seed = self.seed();
+        let (seed, levels) = (self.seed(), self.levels());
         redis::Settings {
             is_fast: flags.fast,
             redis: flags.redis,
@@ -342,7 +386,7 @@ impl Shared {
             vnodes: self.vnodes,
             cache_entries: usize::try_from(self.cache_entries).unwrap_or(usize::MAX),
             sync: self.sync,
-            level: self.consistency,
+            levels,
             max_value: self.max_value,
             recover_prefix: self.recover.is_some(),
             timeout: self.timeout,
@@ -355,7 +399,7 @@ impl Shared {
         let client::Flags { peers, is_static, commands } = flags;
         let vnodes = self.vnodes.unwrap_or(ClusterConfig::default().vnodes);
         LiveOptions {
-            settings: client::Settings { peers, is_static, vnodes, level: self.consistency, timeout: self.timeout },
+            settings: client::Settings { peers, is_static, vnodes, levels: self.levels(), timeout: self.timeout },
             format: self.text_or_json(),
             bail: self.bail,
             input: commands.map_or(Input::Standard, Input::Text),
@@ -397,54 +441,6 @@ fn default_directory() -> PathBuf {
     named.map_or_else(|| PathBuf::from(DEFAULT_DIRECTORY), PathBuf::from)
 }
 
-/// A parser of these words, which the completions offer too.
-fn one_of<T: Clone + Send + Sync + 'static>(
-    words: impl Into<PossibleValuesParser>,
-    meaning: fn(&str) -> Option<T>,
-) -> impl TypedValueParser<Value = T> {
-    words.into().try_map(move |word| meaning(&word).ok_or("it has no meaning"))
-}
-
-fn sync_policy(word: &str) -> Option<SyncPolicy> {
-    match word {
-        "always" => Some(SyncPolicy::Always),
-        "interval" => Some(SyncPolicy::Interval),
-        "never" => Some(SyncPolicy::Never),
-        _ => None,
-    }
-}
-
-fn format(word: &str) -> Option<bench::Format> {
-    match word {
-        "text" => Some(bench::Format::Text),
-        "json" => Some(bench::Format::Json),
-        "csv" => Some(bench::Format::Csv),
-        _ => None,
-    }
-}
-
-fn timeout(text: &str) -> Result<Time, String> {
-    units::duration(text)
-        .filter(|time| (Time(1)..=MAX_TIMEOUT).contains(time))
-        .ok_or_else(|| format!("it is {}, above zero and at most 1h", units::DURATION_FORM))
-}
-
-fn latency(text: &str) -> Result<Latency, String> {
-    command::latency::read(text).map_err(|error| match error {
-        CommandError::Usage(UsageError::BadLatency { at, expected, .. }) => {
-            format!("from character {at} on, expected {expected}")
-        }
-        error => error.to_string(),
-    })
-}
-
-fn max_value(text: &str) -> Result<usize, String> {
-    units::size(text)
-        .and_then(|size| usize::try_from(size).ok())
-        .filter(|size| (1..=MAX_VALUE_CAP).contains(size))
-        .ok_or_else(|| format!("it is {}, at most 16MiB", units::SIZE_FORM))
-}
-
 /// What `--help` and the man page end with.
 const AFTER_HELP: &str = "\
 Environment:
@@ -459,6 +455,3 @@ const DEFAULT_DIRECTORY: &str = "./kvsim-data";
 const SERVED_NODES: usize = 5;
 /// Cached values a node: more would take gigabytes for the bookkeeping alone.
 const MAX_CACHE_ENTRIES: i64 = 10_000_000;
-
-/// Virtual time is played event by event: a request that nobody answers takes as long as this.
-const MAX_TIMEOUT: Time = Time(3_600 * Time::SECOND.0);

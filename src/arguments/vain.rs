@@ -14,9 +14,9 @@ pub(super) fn is_vain(action: &str, flag: &str) -> bool {
         "client" => !FOR_CLIENT.contains(&flag),
         "serve" => NOT_FOR_SERVE.contains(&flag),
         SERVE_FAST => NOT_FOR_SERVE.contains(&flag) || NOT_FOR_SERVE_FAST.contains(&flag),
-        "completions" | "man" => true,
+        "completions" | "guide" | "man" => true,
         // Its clusters are its own, and it is text.
-        DEMO => flag != "seed",
+        DEMO | "demo" => flag != "seed",
         _ => false,
     }
 }
@@ -37,11 +37,11 @@ pub(super) fn given_in_vain(matches: &ArgMatches) -> Option<String> {
 const DEMO: &str = "--demo";
 /// Shared flags without a meaning for a benchmark: its files are scratch files, its caches belong to the results.
 const NOT_FOR_BENCHMARK: &[&str] =
-    &["data_dir", "ephemeral", "cache_entries", "timeout", "recover", "max_value", "latency", "bail"];
+    &["data_dir", "ephemeral", "cache_entries", "timeout", "recover", "max_value", "latency", "bail", "read", "write"];
 /// Shared flags without a meaning for a real process: one node is in it, its time and its network are the machine's.
 const NOT_FOR_NODE: &[&str] = &["nodes", "seed", "latency", "format", "bail"];
 /// Shared flags with a meaning for a client: the nodes have their own.
-const FOR_CLIENT: &[&str] = &["vnodes", "consistency", "timeout", "format", "bail"];
+const FOR_CLIENT: &[&str] = &["vnodes", "consistency", "read", "write", "timeout", "format", "bail"];
 /// Shared flags without a meaning for `serve`: it answers by its protocols, and runs no script.
 const NOT_FOR_SERVE: &[&str] = &["format", "bail"];
 /// `serve` without a simulation, and those that have none for that besides.

@@ -5,20 +5,20 @@ use std::path::PathBuf;
 use clap::{ValueEnum, value_parser};
 
 use crate::storage::log::SyncPolicy;
-use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES};
+use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, named_enum};
 
 /// The flags of `kvsim benchmark` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// The results wanted; all by default
+    /// What to measure; everything by default
     #[arg(value_enum, value_name = "RESULT")]
     pub results: Vec<Workload>,
 
-    /// Operations of each result (log records for recovery)
+    /// Operations of each (log records for recovery)
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..=MAX_OPS))]
     pub ops: u64,
 
-    /// Keys they are spread over, evenly
+    /// Number of keys
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = value_parser!(u32).range(1..=MAX_KEYS))]
     pub keys: u32,
 
@@ -26,59 +26,48 @@ pub struct Flags {
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(0..=MAX_VALUE_BYTES))]
     pub value_bytes: u32,
 
-    /// Threads that ask, each the next thing when it has its answer
+    /// Threads that send requests, one at a time each
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
     pub threads: u16,
 
-    /// Operations of each thread in flight, for write_batched; the others have one
+    /// For write_batched: requests that each thread has under way
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u16).range(1..=MAX_IN_FLIGHT))]
     pub in_flight: u16,
 }
 
-/// `--format`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Format {
-    /// For people: a summary as redis-benchmark prints it.
-    #[default]
-    Text,
-    /// One object.
-    Json,
-    /// A head and a line a result.
-    Csv,
+named_enum! {
+    /// `--format`.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+    pub enum Format {
+        /// For people: a summary as redis-benchmark prints it.
+        #[default]
+        Text = "text",
+        /// One object.
+        Json = "json",
+        /// A head and a line a result.
+        Csv = "csv",
+    }
 }
 
-/// What is measured.
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-#[value(rename_all = "snake_case")]
-pub enum Workload {
-    /// Puts, one at a time
-    Write,
-    /// Puts, --in-flight at a time
-    WriteBatched,
-    /// Gets, with room for every value in the caches
-    Read,
-    /// Gets without a cache: each reads the log
-    ReadCold,
-    /// Half puts, half gets
-    Mixed,
-    /// Half puts, half gets on simulated clusters, one a thread, in memory
-    Simulated,
-    /// Opening a directory again
-    Recovery,
-}
-
-impl Workload {
-    /// The name in results.
-    pub fn name(self) -> &'static str {
-        match self {
-            Workload::Write => "write",
-            Workload::WriteBatched => "write_batched",
-            Workload::Read => "read",
-            Workload::ReadCold => "read_cold",
-            Workload::Mixed => "mixed",
-            Workload::Simulated => "simulated",
-            Workload::Recovery => "recovery",
-        }
+named_enum! {
+    /// What is measured.
+    #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+    #[value(rename_all = "snake_case")]
+    pub enum Workload {
+        /// Puts, one at a time
+        Write = "write",
+        /// Puts, --in-flight at a time
+        WriteBatched = "write_batched",
+        /// Gets, with room for every value in the caches
+        Read = "read",
+        /// Gets without a cache: each reads the log
+        ReadCold = "read_cold",
+        /// Half puts, half gets
+        Mixed = "mixed",
+        /// Half puts, half gets on simulated clusters, one a thread, in memory
+        Simulated = "simulated",
+        /// Opening a directory again
+        Recovery = "recovery",
     }
 }
 

@@ -11,6 +11,7 @@ use super::workers::{self, Measured, Worker};
 use super::{BenchError, Task};
 use crate::cluster::{Backing, Cluster, ClusterConfig, RequestOptions};
 use crate::error::Error;
+use crate::types::Levels;
 use crate::types::rng::Rng;
 
 /// Half puts, half gets, one after the other, by one client of each cluster.
@@ -42,7 +43,7 @@ impl<'a> Client<'a> {
             copies: settings.copies,
             vnodes: settings.vnodes,
             sync: settings.sync,
-            level: settings.level,
+            levels: Levels::both(settings.level),
             seed: settings.seed.wrapping_add(thread as u64),
             ..ClusterConfig::default()
         };

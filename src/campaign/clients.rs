@@ -46,7 +46,7 @@ impl Clients {
     /// Takes the answers that are there. `None`, or the violation that one of them is.
     pub(super) fn collect(&mut self, cluster: &mut Cluster) -> Option<String> {
         let now = cluster.now();
-        for (id, answer) in cluster.take_answers() {
+        for (id, answer) in cluster.take_answers(|_| true) {
             if let Some(open) = self.open.remove(&id) {
                 self.note(open, answer, now);
             }

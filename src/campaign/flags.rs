@@ -11,23 +11,23 @@ use super::profile::Profile;
 /// The flags of `kvsim simulate` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// Seeds from A up to, not including, B; --seed N replays one alone [default: 1..1001]
+    /// Seeds from A up to, but without, B; --seed N plays one alone [default: 1..1001]
     #[arg(long, value_name = "A..B", value_parser = seeds, conflicts_with = "minutes")]
     pub seeds: Option<(u64, u64)>,
 
-    /// Seeds from 1 on, for so many minutes
+    /// Play seeds from 1 on, for M minutes
     #[arg(long, value_name = "M", value_parser = value_parser!(u32).range(1..=MAX_MINUTES))]
     pub minutes: Option<u32>,
 
-    /// The campaign of every change, or that of an hour; fails if it did too little, or was never where it is dangerous
+    /// Fail unless the campaign was large and met enough dangerous situations
     #[arg(long, value_enum, value_name = "GATE", conflicts_with_all = ["seeds", "minutes"])]
     pub gate: Option<Gate>,
 
-    /// What may go wrong
+    /// Which faults there are
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t = Profile::Default)]
     pub profile: Profile,
 
-    /// Operations a seed
+    /// Operations of each seed
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u32).range(1..=MAX_OPS))]
     pub ops: u32,
 

@@ -1,25 +1,28 @@
 //! Which faults a campaign may turn on.
 
 use crate::storage::log::SyncPolicy;
+use crate::types::named_enum;
 use crate::types::rng::Rng;
 
-/// What is tried.
-#[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[value(rename_all = "kebab-case")]
-pub enum Profile {
-    /// Everything within the contract
-    #[default]
-    Default,
-    /// Losses, duplicates, delays, partitions, slow and paused nodes
-    Network,
-    /// Crashes, power losses, disks that are full, slow, fail to sync, rot or are wiped
-    Disk,
-    /// Joins, removals, and crashes at every stage of them
-    Membership,
-    /// Wrong clocks
-    Skew,
-    /// More power losses at once than there are copies: losses are legal, silent ones are not
-    BeyondBudget,
+named_enum! {
+    /// What is tried.
+    #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
+    #[value(rename_all = "kebab-case")]
+    pub enum Profile {
+        /// Everything within the contract
+        #[default]
+        Default = "default",
+        /// Losses, duplicates, delays, partitions, slow and paused nodes
+        Network = "network",
+        /// Crashes, power losses, disks that are full, slow, fail to sync, rot or are wiped
+        Disk = "disk",
+        /// Joins, removals, and crashes at every stage of them
+        Membership = "membership",
+        /// Wrong clocks
+        Skew = "skew",
+        /// More power losses at once than there are copies: losses are legal, silent ones are not
+        BeyondBudget = "beyond-budget",
+    }
 }
 
 /// What a disturbance is drawn from.
@@ -52,18 +55,6 @@ pub(super) enum Kind {
 }
 
 impl Profile {
-    /// Its name on the command line.
-    pub fn name(self) -> &'static str {
-        match self {
-            Profile::Default => "default",
-            Profile::Network => "network",
-            Profile::Disk => "disk",
-            Profile::Membership => "membership",
-            Profile::Skew => "skew",
-            Profile::BeyondBudget => "beyond-budget",
-        }
-    }
-
     /// The kinds it may turn on, each with its weight.
     fn kinds(self) -> &'static [(Kind, u64)] {
         match self {

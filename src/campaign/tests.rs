@@ -87,15 +87,15 @@ fn ten_seeds_have_the_hashes_they_ever_had() {
 
 const PINNED: [&str; 10] = [
     "6734ee0b23acd732",
-    "7fb63c506a18a337",
-    "319d4764139a32a2",
+    "53bb48535265df16",
+    "6da6289a76440d03",
     "6d40dee0e519fbf1",
-    "f7959a049b52a08d",
-    "96ad3fae9c24a2fe",
+    "929c7d5166173144",
+    "3a3dfca56e3e2fcb",
     "a6accfa3b49c3b58",
-    "c7bf57077f0e1442",
+    "9eadb31fe4d9f1eb",
     "501194023b3f1735",
-    "b191ccb17532415d",
+    "748fc7bef68f5065",
 ];
 
 #[test]

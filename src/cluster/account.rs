@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::look::Holdings;
 use super::report::{NewPrimaries, PairReport, RingChangeReport};
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, Moved};
 use crate::ring::Member;
@@ -217,6 +217,17 @@ impl RingAccount {
 }
 
 impl Cluster {
+    /// What only removed nodes held, in order: the operator is told, once. One of them may have been started again meanwhile.
+    pub(super) fn write_off(&mut self, nodes: &[NodeId]) -> Vec<Key> {
+        let held = self.newest_stamps(nodes);
+        let mut lost: Vec<Key> =
+            nodes.iter().flat_map(|node| self.checkers.ledger.destroyed(*node, &held, self.simulation.now)).collect();
+        lost.sort_unstable();
+        lost
+    }
+}
+
+impl Simulation {
     /// Opens the account of a change; there is none where the ring stays as it is.
     pub(super) fn account(&self, change: &Change) -> Option<RingAccount> {
         let changes_the_ring = matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_));
@@ -237,14 +248,6 @@ impl Cluster {
             bytes: pair.bytes,
         });
         pairs.collect()
-    }
-
-    /// What only removed nodes held, in order: the operator is told, once. One of them may have been started again meanwhile.
-    pub(super) fn write_off(&mut self, nodes: &[NodeId]) -> Vec<Key> {
-        let held = self.newest_stamps(nodes);
-        let mut lost: Vec<Key> = nodes.iter().flat_map(|node| self.ledger.destroyed(*node, &held, self.now)).collect();
-        lost.sort_unstable();
-        lost
     }
 }
 

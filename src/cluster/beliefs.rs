@@ -8,11 +8,12 @@
 use std::collections::BTreeMap;
 
 use super::host::Process;
+use super::look::down_note;
 use super::plan::effective_shares;
 use super::report::{
     Absence, BeliefReport, LeaderBelief, LeaderReport, MembersReport, StatusReport, Vitality, VoterReport,
 };
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::protocol::membership::{MemberView, Standing};
 use crate::topology::Topology;
@@ -30,13 +31,13 @@ impl Cluster {
             let (leader, term) = believed(process);
             LeaderBelief { node: self.label(node), leader: leader.map(|leader| self.label(leader)), term }
         });
-        let voters = self.topology.record().voters.iter();
-        let members = self.topology.record().members.iter().map(|member| member.id);
+        let voters = self.simulation.topology.record().voters.iter();
+        let members = self.simulation.topology.record().members.iter().map(|member| member.id);
         LeaderReport {
             leader: leader.map(|leader| self.label(leader)),
             is_ready: leader.is_some_and(|leader| self.is_ready_to_lead(leader)),
             term,
-            epoch: self.topology.epoch(),
+            epoch: self.simulation.topology.epoch(),
             voters: voters.map(|voter| VoterReport { id: self.label(*voter), state: self.state(*voter) }).collect(),
             forgetful: members.filter(|node| self.is_forgetful(*node)).map(|node| self.label(node)).collect(),
             known_to: self.observers().filter(|(_, process)| is_known(process)).map(|(id, _)| self.label(id)).collect(),
@@ -45,6 +46,71 @@ impl Cluster {
         }
     }
 
+    /// Why nobody leads. A voter that is missing is named only where the others are no majority.
+    pub(super) fn absence(&self) -> Absence {
+        let voters = &self.simulation.topology.record().voters;
+        let missing: Vec<NodeId> = self.missing_voters().into_iter().collect();
+        let named = self.labels_of(voters).join(", ");
+        let why = match (voters.as_slice(), missing.as_slice()) {
+            ([], _) => "there are no nodes that elect one".to_owned(),
+            (_, []) if self.check_room().is_err() => "the disk is full, and a vote has to be written".to_owned(),
+            (_, []) => format!("no majority of the voters ({named}) agrees on one"),
+            _ => format!("of the voters ({named}) {} cannot vote", self.labels_of(&missing).join(", ")),
+        };
+        Absence { why, remedy: self.remedy(&missing) }
+    }
+
+    /// What brings a leader, where these voters are missing.
+    fn remedy(&self, missing: &[NodeId]) -> String {
+        let down: Vec<NodeId> = missing.iter().copied().filter(|voter| self.is_down(*voter)).collect();
+        let has_stopped = |voter: &&NodeId| matches!(self.state(**voter), "stopped" | "read-only");
+        let stopped = self.simulation.topology.record().voters.iter().find(has_stopped);
+        if let (true, Some(alone)) = (self.nobody_votes(), self.simulation.nodes.keys().next()) {
+            let alone = self.label(*alone);
+            return match self.simulation.nodes.len() {
+                1 => format!(
+                    "{alone} is left alone, and votes when it is opened again (at the prompt: kill {alone}; restart {alone})"
+                ),
+                _ => "no member votes any more; members that start together do: exit, and open the directory again"
+                    .to_owned(),
+            };
+        }
+        if let (true, Some(forgetful)) = (down.is_empty(), missing.iter().find(|voter| self.is_forgetful(**voter))) {
+            let forgetful = self.label(*forgetful);
+            return format!(
+                "its log was damaged and it votes no more: take it out (at the prompt: kill {forgetful}; removenode {forgetful} --force)"
+            );
+        }
+        match (down.as_slice(), missing, stopped) {
+            ([first, ..], ..) => {
+                let back =
+                    format!("bring them back until a majority is up (at the prompt: restart {})", self.label(*first));
+                // A change under way has to end before another.
+                match self.ring_change() {
+                    Some(_) => back,
+                    None => format!(
+                        "{back}; if they are gone for good: removenode {} --force",
+                        self.labels_of(&down).join(" ")
+                    ),
+                }
+            }
+            ([], [paused, ..], _) => format!("let them go on (at the prompt: resume {})", self.label(*paused)),
+            ([], [], Some(stopped)) => {
+                let stopped = self.label(*stopped);
+                let room = if self.check_room().is_err() { "free some space; " } else { "" };
+                format!(
+                    "{room}logs have stopped, and vote when they are opened again (at the prompt: kill {stopped}; restart {stopped})"
+                )
+            }
+            ([], [], None) if !self.faults().is_empty() => {
+                "heal the network, and give them time (at the prompt: heal; advance 5s)".to_owned()
+            }
+            ([], [], None) => "advance until they have elected one (at the prompt: advance 5s)".to_owned(),
+        }
+    }
+}
+
+impl Simulation {
     /// Who believes what of whom: as one node sees it, or as all do that can be asked, a row for each member and
     /// observer, ascending by the member's number and then the observer's.
     ///
@@ -99,72 +165,9 @@ impl Cluster {
         Ok(members)
     }
 
-    /// Why nobody leads. A voter that is missing is named only where the others are no majority.
-    pub(super) fn absence(&self) -> Absence {
-        let voters = &self.topology.record().voters;
-        let missing: Vec<NodeId> = self.missing_voters().into_iter().collect();
-        let named = self.labels_of(voters).join(", ");
-        let why = match (voters.as_slice(), missing.as_slice()) {
-            ([], _) => "there are no nodes that elect one".to_owned(),
-            (_, []) if self.check_room().is_err() => "the disk is full, and a vote has to be written".to_owned(),
-            (_, []) => format!("no majority of the voters ({named}) agrees on one"),
-            _ => format!("of the voters ({named}) {} cannot vote", self.labels_of(&missing).join(", ")),
-        };
-        Absence { why, remedy: self.remedy(&missing) }
-    }
-
-    /// What brings a leader, where these voters are missing.
-    fn remedy(&self, missing: &[NodeId]) -> String {
-        let down: Vec<NodeId> = missing.iter().copied().filter(|voter| self.is_down(*voter)).collect();
-        let has_stopped = |voter: &&NodeId| matches!(self.state(**voter), "stopped" | "read-only");
-        let stopped = self.topology.record().voters.iter().find(has_stopped);
-        if let (true, Some(alone)) = (self.nobody_votes(), self.nodes.keys().next()) {
-            let alone = self.label(*alone);
-            return match self.nodes.len() {
-                1 => format!(
-                    "{alone} is left alone, and votes when it is opened again (at the prompt: kill {alone}; restart {alone})"
-                ),
-                _ => "no member votes any more; members that start together do: exit, and open the directory again"
-                    .to_owned(),
-            };
-        }
-        if let (true, Some(forgetful)) = (down.is_empty(), missing.iter().find(|voter| self.is_forgetful(**voter))) {
-            let forgetful = self.label(*forgetful);
-            return format!(
-                "its log was damaged and it votes no more: take it out (at the prompt: kill {forgetful}; removenode {forgetful} --force)"
-            );
-        }
-        match (down.as_slice(), missing, stopped) {
-            ([first, ..], ..) => {
-                let back =
-                    format!("bring them back until a majority is up (at the prompt: restart {})", self.label(*first));
-                // A change under way has to end before another.
-                match self.ring_change() {
-                    Some(_) => back,
-                    None => format!(
-                        "{back}; if they are gone for good: removenode {} --force",
-                        self.labels_of(&down).join(" ")
-                    ),
-                }
-            }
-            ([], [paused, ..], _) => format!("let them go on (at the prompt: resume {})", self.label(*paused)),
-            ([], [], Some(stopped)) => {
-                let stopped = self.label(*stopped);
-                let room = if self.check_room().is_err() { "free some space; " } else { "" };
-                format!(
-                    "{room}logs have stopped, and vote when they are opened again (at the prompt: kill {stopped}; restart {stopped})"
-                )
-            }
-            ([], [], None) if !self.faults().is_empty() => {
-                "heal the network, and give them time (at the prompt: heal; advance 5s)".to_owned()
-            }
-            ([], [], None) => "advance until they have elected one (at the prompt: advance 5s)".to_owned(),
-        }
-    }
-
     /// Who is not among the observers.
     fn not_asked(&self) -> Vec<String> {
-        let mut notes = self.down_note("it is not asked", "they are not asked");
+        let mut notes = down_note(&self.down_nodes(), "it is not asked", "they are not asked");
         let paused = self.nodes.keys().filter(|node| !self.is_down(**node) && self.faults.is_paused(**node));
         notes.extend(paused.map(|node| format!("{} is paused: it is not asked", self.label(*node))));
         notes
@@ -188,12 +191,7 @@ impl Cluster {
     fn belief(&self, observer: NodeId, view: MemberView) -> BeliefReport {
         BeliefReport {
             id: view.label.map_or_else(|| self.label(view.node), |label| label.to_string()),
-            state: match view.standing {
-                Standing::Up => "up",
-                Standing::Suspect => "suspect",
-                Standing::Down => "down",
-                Standing::Left => "left",
-            },
+            state: view.standing.name(),
             phi: view.phi,
             incarnation: view.incarnation,
             epoch: view.epoch,

@@ -7,14 +7,13 @@
 //! leaving fails none of them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use super::account::RingAccount;
 use super::host::Host;
 use super::repair::versions;
 use super::report::{ChangeUnderWay, RingChangeReport};
 use super::shortfall::DOWN;
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, Errand};
@@ -113,8 +112,8 @@ impl Cluster {
             Some(machine) => (machine.stage(), machine.percent()),
             None => (None, running.percent_before),
         };
-        let is_begun = self.topology.stage().is_some() || published != Some(Stage::Fencing);
-        let stage = if is_begun { self.topology.stage() } else { published };
+        let is_begun = self.simulation.topology.stage().is_some() || published != Some(Stage::Fencing);
+        let stage = if is_begun { self.simulation.topology.stage() } else { published };
         Some((stage_name(stage), percent))
     }
 
@@ -139,12 +138,6 @@ impl Cluster {
         Some(ChangeUnderWay { stage, percent, what })
     }
 
-    /// What the leader of the change is at; none where it is gone, or has left it, and no other has taken it over.
-    pub(super) fn machine(&self, running: &Running) -> Option<&RingChange> {
-        let (change, machine) = self.agent(running.leader)?.change()?;
-        (change == running.change).then_some(machine)
-    }
-
     /// E301 while the ring changes. What the leader sees to by itself is soon over, and waited for.
     pub(super) fn check_no_change(&self) -> Result<(), Error> {
         let purpose = self.changes.running.as_ref().map(|running| running.purpose);
@@ -161,7 +154,7 @@ impl Cluster {
     /// The change under way needs a node that only its operator can bring back.
     pub(super) fn blocked(&self) -> Option<Error> {
         let running = self.changes.running.as_ref()?;
-        let machine = self.machine(running).filter(|_| !self.faults.is_paused(running.leader));
+        let machine = self.machine(running).filter(|_| !self.simulation.faults.is_paused(running.leader));
         let silent = machine.map_or_else(|| self.missing_voters(), RingChange::waits_for);
         let percent = self.ring_change().map_or(0, |(_, percent)| percent);
         // Others answer by themselves in a while.
@@ -187,21 +180,7 @@ impl Cluster {
         };
         let (nodes, mut remedies): (Vec<_>, Vec<String>) = nodes.iter().map(told).unzip();
         remedies.dedup();
-        Some(Error::ChangeNeeds { nodes, percent, remedy: remedies.join("; ") })
-    }
-
-    /// Why a node does not answer the leader of a change, if only an operator can bring it back.
-    fn held_up_by(&self, leader: NodeId, id: NodeId) -> Option<HeldUp> {
-        let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
-        if process.is_none_or(|process| process.replica().store().failure().is_some()) {
-            Some(HeldUp::Down)
-        } else if self.faults.is_paused(id) {
-            Some(HeldUp::Paused)
-        } else if self.network.is_cut(leader, id) || self.network.is_cut(id, leader) {
-            Some(HeldUp::CutOff)
-        } else {
-            None
-        }
+        Some(Error::ChangeNeeds { nodes, percent, remedy: remedies.join(", ") })
     }
 
     /// Plays events until no change is under way. A change that needs a node to come back is left under way: nobody could
@@ -218,7 +197,7 @@ impl Cluster {
 
     /// Plays events until `is_over`, which leaders bring about; an error tells why they do not.
     pub(super) fn play_until(&mut self, is_over: impl Fn(&Cluster) -> bool) -> Result<(), Error> {
-        let mut wait = Wait::from(self.now);
+        let mut wait = Wait::from(self.simulation.now);
         loop {
             if let Some(ended) = self.look_whether(&mut wait, &is_over) {
                 return ended;
@@ -242,46 +221,39 @@ impl Cluster {
         let percent = self.ring_change().map(|(_, percent)| percent);
         // A leader sees to what there is as soon as it hears of it.
         if self.ready_leader().is_some() && percent.is_some() {
-            wait.led = self.now;
-        } else if self.now.since(wait.led) > LEADER_PATIENCE || !self.missing_voters().is_empty() {
+            wait.led = self.simulation.now;
+        } else if self.simulation.now.since(wait.led) > LEADER_PATIENCE || !self.missing_voters().is_empty() {
             return Some(Err(self.no_leader()));
         }
         let purpose = self.changes.running.as_ref().map(|running| running.purpose);
         let is_clear = matches!(purpose, Some(Purpose::Clear(_)));
-        let is_long = self.now.since(wait.since) > CHANGE_PATIENCE || (self.is_interrupted() && !is_clear);
+        let is_long = self.simulation.now.since(wait.since) > CHANGE_PATIENCE || (self.is_interrupted() && !is_clear);
         is_long.then(|| Err(Error::ChangeGoesOn { percent: percent.unwrap_or(0) }))
     }
 
     /// Begins again what was lost with a leader, as soon as there is another with nothing in hand.
     pub(super) fn start_again(&mut self) {
-        let is_free = self.changes.running.is_none() && self.topology.stage().is_none();
+        let is_free = self.changes.running.is_none() && self.simulation.topology.stage().is_none();
         let leader =
             self.ready_leader().filter(|leader| self.agent(*leader).is_some_and(|agent| agent.change().is_none()));
         if !is_free || leader.is_none() {
             return;
         }
-        let change = match self.changes.again.take() {
-            Some(Purpose::Clear(before)) => Change::Clear(before),
-            Some(Purpose::Repair) => Change::Repair,
-            _ => return,
-        };
-        let purpose = if let Change::Clear(before) = change { Purpose::Clear(before) } else { Purpose::Repair };
-        self.run_change(purpose, RingChange::new(Arc::clone(&self.topology), change, self.monotonic()), None);
+        match self.changes.again.take() {
+            Some(Purpose::Clear(before)) => self.begin_change(Purpose::Clear(before), Change::Clear(before)),
+            Some(Purpose::Repair) => self.begin_change(Purpose::Repair, Change::Repair),
+            _ => {}
+        }
     }
 
     /// Begins what the operator wants, at the leader, whose turn has come.
     pub(super) fn begin_change(&mut self, purpose: Purpose, change: Change) {
         let account = self.account(&change);
-        let machine = RingChange::new(Arc::clone(&self.topology), change, self.monotonic());
-        self.run_change(purpose, machine, account);
-    }
-
-    /// Has the leader carry the change out.
-    pub(super) fn run_change(&mut self, purpose: Purpose, machine: RingChange, account: Option<RingAccount>) {
         let Some(leader) = self.ready_leader() else { return };
-        let Some(change) = self.agent(leader).map(Agent::next_change) else { return };
-        self.changes.running = Some(self.running(leader, change, purpose, account));
-        self.with_node(leader, |node, now| node.lead(now, machine));
+        let Some(id) = self.agent(leader).map(Agent::next_change) else { return };
+        self.changes.running = Some(self.running(leader, id, purpose, account));
+        let begun = self.with_node(leader, |node, now| node.change_ring(now, change));
+        debug_assert_eq!(begun, Some(Ok(id)), "it is ready, and has nothing in hand");
     }
 
     /// A leader has begun to see to something by itself.
@@ -292,22 +264,11 @@ impl Cluster {
         }
     }
 
-    pub(super) fn running(
-        &self,
-        leader: NodeId,
-        change: ChangeId,
-        purpose: Purpose,
-        account: Option<RingAccount>,
-    ) -> Running {
-        let (moved_before, started) = (Moved::default(), self.now);
-        Running { change, leader, purpose, account, moved_before, percent_before: 0, started, report: None }
-    }
-
     /// The leader asks a replica something: it counts, if the operator is to be told what the change cost.
     pub(super) fn count_request(&mut self, change: ChangeId, to: NodeId, request: &Request) {
         let running = self.changes.running.as_mut().filter(|running| running.change == change);
         if let Some(account) = running.and_then(|running| running.account.as_mut()) {
-            account.on_request(to, request, self.now);
+            account.on_request(to, request, self.simulation.now);
         }
     }
 
@@ -341,10 +302,10 @@ impl Cluster {
             Ended::Complete(moved) if matches!(running.purpose, Purpose::Repair | Purpose::Errand(Errand::Repair)) => {
                 self.repairs.count(moved);
                 let is_whole = moved.left_out.is_empty();
-                self.equal_since = is_whole.then_some((running.started, self.topology.epoch()));
+                self.checkers.equal_since = is_whole.then_some((running.started, self.simulation.topology.epoch()));
                 versions(moved)
             }
-            _ => self.topology.epoch().0,
+            _ => self.simulation.topology.epoch().0,
         };
         let (what, node) = (outcome(running.purpose, &ended), Some(running.leader));
         let peer = match running.purpose {
@@ -354,7 +315,7 @@ impl Cluster {
         self.note(TraceEvent { node, what, peer, number, ..self.event("change") });
         match (running.purpose, &ended) {
             (Purpose::Add(_), Ended::Complete(moved)) => {
-                let took = self.now.since(running.started);
+                let took = self.simulation.now.since(running.started);
                 let report = running.account.as_ref().map(|account| self.report(account, moved, Vec::new(), took));
                 self.changes.ended = report.map(Ok);
             }
@@ -379,12 +340,62 @@ impl Cluster {
         let nodes = account.nodes();
         let lost = if are_dead { self.write_off(&nodes) } else { Vec::new() };
         for id in nodes {
-            if let Some(node) = self.nodes.get_mut(&id) {
+            if let Some(node) = self.simulation.nodes.get_mut(&id) {
                 node.is_retiring = true;
             }
             self.with_node(id, Node::leave);
         }
-        Some(self.report(account, moved, lost, self.now.since(running.started)))
+        Some(self.report(account, moved, lost, self.simulation.now.since(running.started)))
+    }
+
+    /// Nodes that have left the ring stop once no client waits for them, and the change is over.
+    pub(super) fn finish_retirement(&mut self) {
+        let Some(account) = self.changes.retiring.as_ref().and_then(|running| running.account.as_ref()) else { return };
+        if account.nodes().into_iter().any(|node| self.clients.has_coordinator(node)) {
+            return;
+        }
+        let notes = self.drop_strangers();
+        if let Some(mut running) = self.changes.retiring.take() {
+            let took = self.simulation.now.since(running.started);
+            self.changes.ended = running.report.take().map(|mut report| {
+                report.notes.extend(notes);
+                Ok(RingChangeReport { took, ..report })
+            });
+        }
+        self.start_again();
+    }
+}
+
+impl Simulation {
+    /// What the leader of the change is at; none where it is gone, or has left it, and no other has taken it over.
+    pub(super) fn machine(&self, running: &Running) -> Option<&RingChange> {
+        let (change, machine) = self.agent(running.leader)?.change()?;
+        (change == running.change).then_some(machine)
+    }
+
+    /// Why a node does not answer the leader of a change, if only an operator can bring it back.
+    fn held_up_by(&self, leader: NodeId, id: NodeId) -> Option<HeldUp> {
+        let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
+        if process.is_none_or(|process| process.replica().store().failure().is_some()) {
+            Some(HeldUp::Down)
+        } else if self.faults.is_paused(id) {
+            Some(HeldUp::Paused)
+        } else if self.network.is_cut(leader, id) || self.network.is_cut(id, leader) {
+            Some(HeldUp::CutOff)
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn running(
+        &self,
+        leader: NodeId,
+        change: ChangeId,
+        purpose: Purpose,
+        account: Option<RingAccount>,
+    ) -> Running {
+        let (moved_before, started) = (Moved::default(), self.now);
+        Running { change, leader, purpose, account, moved_before, percent_before: 0, started, report: None }
     }
 
     /// Why a change ended with the old ring.
@@ -410,23 +421,6 @@ impl Cluster {
             return Error::HeirRecovering { label, awaited };
         }
         Error::ChangeAborted { label }
-    }
-
-    /// Nodes that have left the ring stop once no client waits for them, and the change is over.
-    pub(super) fn finish_retirement(&mut self) {
-        let Some(account) = self.changes.retiring.as_ref().and_then(|running| running.account.as_ref()) else { return };
-        if account.nodes().into_iter().any(|node| self.clients.has_coordinator(node)) {
-            return;
-        }
-        let notes = self.drop_strangers();
-        if let Some(mut running) = self.changes.retiring.take() {
-            let took = self.now.since(running.started);
-            self.changes.ended = running.report.take().map(|mut report| {
-                report.notes.extend(notes);
-                Ok(RingChangeReport { took, ..report })
-            });
-        }
-        self.start_again();
     }
 }
 
@@ -454,13 +448,7 @@ pub(super) const TAKEN_OVER: &str = "taken over";
 
 /// A stage, as the operator sees it.
 pub fn stage_name(stage: Option<Stage>) -> &'static str {
-    match stage {
-        Some(Stage::Fencing) => "fencing",
-        Some(Stage::Copying) => "copying",
-        Some(Stage::ReadBoth) => "reading both",
-        Some(Stage::Retiring) => "retiring",
-        None => "settled",
-    }
+    stage.map_or("settled", Stage::name)
 }
 
 /// How long a command waits for a change that makes no end, in virtual time: long enough to copy any amount of data

@@ -13,8 +13,9 @@ mod tests;
 use self::copies::shown;
 use super::host::Host;
 use super::ledger::{Ledger, MAX_FINDINGS};
+use super::look::down_note;
 use super::report::CheckReport;
-use super::{Cluster, NodeId};
+use super::{Checkers, Cluster, NodeId, Simulation};
 
 /// What is being found.
 #[derive(Debug, Default)]
@@ -40,7 +41,7 @@ impl Cluster {
     /// Every invariant, now: RING, FILE-1, WAL-3, CACHE-1, MOVE, STAT-1, HINT, KV, ELECT, MEM.
     pub fn check(&mut self) -> CheckReport {
         // What was judged as it happened is nearer to its cause than what is found by looking.
-        let mut findings = Findings { violations: self.violations.clone(), ..Findings::default() };
+        let mut findings = Findings { violations: self.checkers.violations.clone(), ..Findings::default() };
         self.note_limits(&mut findings);
         self.check_rings(&mut findings);
         self.check_directory(&mut findings);
@@ -48,16 +49,18 @@ impl Cluster {
         self.check_copies(&mut findings);
         self.check_accounts(&mut findings);
         self.check_hints(&mut findings);
-        self.check_answers(&mut findings);
+        self.checkers.check_answers(&self.simulation, &mut findings);
         self.check_planes(&mut findings);
         let Findings { checked, violations, notes } = findings;
         CheckReport { checked, violations, notes }
     }
 
     fn note_limits(&self, findings: &mut Findings) {
-        findings
-            .notes
-            .extend(self.down_note("what only it holds cannot be judged", "what only they hold cannot be judged"));
+        findings.notes.extend(down_note(
+            &self.down_nodes(),
+            "what only it holds cannot be judged",
+            "what only they hold cannot be judged",
+        ));
         for id in self.unreadable().filter(|id| !self.down().any(|down| down == *id)) {
             findings.notes.push(format!("the log of {} has failed: it is not judged before a restart", self.label(id)));
         }
@@ -73,7 +76,7 @@ impl Cluster {
             let each: Vec<String> = faults.iter().map(ToString::to_string).collect();
             findings.notes.push(format!("faults are on: {}; heal ends them", each.join("; ")));
         }
-        let Ledger { lost_to_skew, lost_to_conflict, .. } = &self.ledger;
+        let Ledger { lost_to_skew, lost_to_conflict, .. } = &self.checkers.ledger;
         for (what, losses) in [("clock skew", lost_to_skew), ("conflicts", lost_to_conflict)] {
             if losses.count > 0 {
                 findings
@@ -81,11 +84,85 @@ impl Cluster {
                     .push(format!("acknowledged writes lost to {what}: {}; metrics tells which", losses.count));
             }
         }
-        if self.ledger.is_recovered {
+        if self.checkers.ledger.is_recovered {
             findings.notes.push("what was found on disk counts as written and acknowledged".to_owned());
         }
     }
 
+    /// STAT-1: what is counted in one place equals what is counted in another.
+    fn check_accounts(&self, findings: &mut Findings) {
+        let mut violations = Vec::new();
+        let mut equations = 0;
+        let mut equal_by = |invariant: &str, what: &str, one: u64, other: u64| {
+            equations += 1;
+            if one != other {
+                violations.push(format!("{invariant} {what}: {one} is not {other}"));
+            }
+        };
+        let hints = self.hint_counts();
+        equal_by(
+            "HINT-1",
+            "hints created = delivered + expired + dropped, each for its reason, + pending",
+            hints.created,
+            hints.ended.values().sum::<u64>() + hints.pending,
+        );
+        let mut equal = |what: &str, one: u64, other: u64| equal_by("STAT-1", what, one, other);
+        let messages = self.simulation.network.counts();
+        let in_queue = self.queue.iter().chain(self.simulation.faults.waiting()).filter(|event| event.is_in_flight());
+        equal(
+            "messages sent + duplicated = delivered + dropped + in flight",
+            messages.sent + messages.duplicated,
+            messages.delivered + messages.dropped + messages.in_flight,
+        );
+        equal(
+            "messages in flight = those in the queue, or at a process that is paused",
+            messages.in_flight,
+            in_queue.count() as u64,
+        );
+        let counts = self.clients.counts();
+        equal(
+            "operations issued = ok + failed + indeterminate + in flight",
+            counts.issued,
+            counts.ok + counts.failed + counts.indeterminate + counts.in_flight,
+        );
+        let by_node = self.clients.metrics.sums();
+        for (what, all, sum) in [
+            ("ok", counts.ok, by_node[0]),
+            ("failed", counts.failed, by_node[1]),
+            ("indeterminate", counts.indeterminate, by_node[2]),
+        ] {
+            equal(&format!("operations {what} = their sum over the coordinators, and over none"), all, sum);
+        }
+        let (mut reads, mut served) = (0, 0);
+        for node in self.simulation.nodes.values() {
+            let Some(process) = &node.process else { continue };
+            let store = process.replica().store();
+            let stats = store.stats();
+            equal(&format!("{}: reads = hits + misses", node.label), stats.reads, stats.hits + stats.misses);
+            // A log that cannot be read counts a read that is not served.
+            if store.failure().is_none() {
+                reads += stats.reads;
+                served += process.values_read;
+            }
+        }
+        equal("reads of all nodes = reads the cluster has served", reads, served);
+        findings.add("STAT-1, HINT-1", equations, violations);
+    }
+}
+
+impl Checkers {
+    /// KV-3, KV-10 and KV-11: what clients were told. KV-3 and KV-11 were judged when they were.
+    fn check_answers(&self, sim: &Simulation, findings: &mut Findings) {
+        findings.add("KV-3", self.values.reads, Vec::new());
+        let lost = self.ledger.lost_to_skew.count;
+        let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
+        let is_wrong = lost > 0 && !sim.faults.were_clocks_wrong;
+        findings.add("KV-10", self.ledger.writes, is_wrong.then(what).into_iter().collect());
+        findings.add("KV-11", self.values.answers, Vec::new());
+    }
+}
+
+impl Simulation {
     fn down(&self) -> impl Iterator<Item = NodeId> {
         self.nodes.iter().filter(|(_, node)| node.process.is_none()).map(|(id, _)| *id)
     }
@@ -150,75 +227,5 @@ impl Cluster {
             }
         }
         findings.add("HINT-2", hints, violations);
-    }
-
-    /// KV-3, KV-10 and KV-11: what clients were told. KV-3 and KV-11 were judged when they were.
-    fn check_answers(&self, findings: &mut Findings) {
-        findings.add("KV-3", self.values.reads, Vec::new());
-        let lost = self.ledger.lost_to_skew.count;
-        let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
-        let is_wrong = lost > 0 && !self.faults.were_clocks_wrong;
-        findings.add("KV-10", self.ledger.writes, is_wrong.then(what).into_iter().collect());
-        findings.add("KV-11", self.values.answers, Vec::new());
-    }
-
-    /// STAT-1: what is counted in one place equals what is counted in another.
-    fn check_accounts(&self, findings: &mut Findings) {
-        let mut violations = Vec::new();
-        let mut equations = 0;
-        let mut equal_by = |invariant: &str, what: &str, one: u64, other: u64| {
-            equations += 1;
-            if one != other {
-                violations.push(format!("{invariant} {what}: {one} is not {other}"));
-            }
-        };
-        let hints = self.hint_counts();
-        equal_by(
-            "HINT-1",
-            "hints created = delivered + expired + dropped, each for its reason, + pending",
-            hints.created,
-            hints.ended.values().sum::<u64>() + hints.pending,
-        );
-        let mut equal = |what: &str, one: u64, other: u64| equal_by("STAT-1", what, one, other);
-        let messages = self.network.counts();
-        let in_queue = self.queue.iter().chain(self.faults.waiting()).filter(|event| event.is_in_flight());
-        equal(
-            "messages sent + duplicated = delivered + dropped + in flight",
-            messages.sent + messages.duplicated,
-            messages.delivered + messages.dropped + messages.in_flight,
-        );
-        equal(
-            "messages in flight = those in the queue, or at a process that is paused",
-            messages.in_flight,
-            in_queue.count() as u64,
-        );
-        let counts = self.clients.counts();
-        equal(
-            "operations issued = ok + failed + indeterminate + in flight",
-            counts.issued,
-            counts.ok + counts.failed + counts.indeterminate + counts.in_flight,
-        );
-        let by_node = self.clients.metrics.sums();
-        for (what, all, sum) in [
-            ("ok", counts.ok, by_node[0]),
-            ("failed", counts.failed, by_node[1]),
-            ("indeterminate", counts.indeterminate, by_node[2]),
-        ] {
-            equal(&format!("operations {what} = their sum over the coordinators, and over none"), all, sum);
-        }
-        let (mut reads, mut served) = (0, 0);
-        for node in self.nodes.values() {
-            let Some(process) = &node.process else { continue };
-            let store = process.replica().store();
-            let stats = store.stats();
-            equal(&format!("{}: reads = hits + misses", node.label), stats.reads, stats.hits + stats.misses);
-            // A log that cannot be read counts a read that is not served.
-            if store.failure().is_none() {
-                reads += stats.reads;
-                served += process.values_read;
-            }
-        }
-        equal("reads of all nodes = reads the cluster has served", reads, served);
-        findings.add("STAT-1, HINT-1", equations, violations);
     }
 }

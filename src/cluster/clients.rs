@@ -27,6 +27,22 @@ use crate::error::Error;
 use crate::types::rng::Rng;
 use crate::types::{Key, Stamp, Time};
 
+/// Simulated clients, and what they have done.
+#[derive(Debug, Default)]
+pub(super) struct Workload {
+    pub(super) running: Option<SimulatedClients>,
+    /// The report of those that ended.
+    pub(super) ended: Option<ClientsReport>,
+    pub(super) started: u64,
+}
+
+impl Workload {
+    /// Whether one of the clients waits for this operation.
+    pub(super) fn waits_for(&self, operation: OperationId) -> bool {
+        self.running.as_ref().is_some_and(|clients| clients.waiting.contains_key(&operation))
+    }
+}
+
 /// The clients at work.
 #[derive(Debug)]
 pub(super) struct SimulatedClients {
@@ -57,21 +73,21 @@ impl Cluster {
     ///
     /// E135 without nodes; E401 for no client or more than [`MAX_CLIENTS`]; E203 while others are at work.
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
-        if self.nodes.is_empty() {
+        if self.simulation.nodes.is_empty() {
             return Err(Error::NoNodes);
         }
         if !(1..=MAX_CLIENTS).contains(&options.clients) {
             return Err(Error::Setting { setting: "clients", given: options.clients, least: 1, most: MAX_CLIENTS });
         }
-        if let Some(others) = &self.simulated {
+        if let Some(others) = &self.workload.running {
             return Err(Error::ClientsAtWork { clients: others.active });
         }
-        self.clients_started += 1;
-        let rng = self.streams.stream(&format!("clients {}", self.clients_started));
-        self.simulated = Some(SimulatedClients {
+        self.workload.started += 1;
+        let rng = self.streams.stream(&format!("clients {}", self.workload.started));
+        self.workload.running = Some(SimulatedClients {
             options,
             rng,
-            started: self.now,
+            started: self.simulation.now,
             waiting: BTreeMap::new(),
             active: options.clients,
             writes_begun: 0,
@@ -80,27 +96,27 @@ impl Cluster {
             stale: 0,
         });
         for _ in 0..options.clients {
-            self.queue.schedule(self.now, Event::ClientTurn);
+            self.queue.schedule(self.simulation.now, Event::ClientTurn);
         }
         Ok(())
     }
 
     /// The report of clients that have ended since this was last asked.
     pub fn take_clients(&mut self) -> Option<ClientsReport> {
-        self.clients_ended.take()
+        self.workload.ended.take()
     }
 
     /// Clients at work ask for nothing more: each ends with the answer that it waits for.
     pub(crate) fn dismiss_clients(&mut self) {
-        if let Some(clients) = &mut self.simulated {
-            clients.options.duration = self.now.since(clients.started);
+        if let Some(clients) = &mut self.workload.running {
+            clients.options.duration = self.simulation.now.since(clients.started);
         }
     }
 
     /// One client asks for the next thing, or ends.
     pub(super) fn on_client_turn(&mut self) {
-        let Some(clients) = &mut self.simulated else { return };
-        if self.now >= clients.until() {
+        let Some(clients) = &mut self.workload.running else { return };
+        if self.simulation.now >= clients.until() {
             clients.active -= 1;
             if clients.active == 0 {
                 self.end_clients();
@@ -108,10 +124,15 @@ impl Cluster {
             return;
         }
         let (key, value) = clients.choose();
-        let serving: Vec<NodeId> =
-            self.nodes.iter().filter(|(_, node)| node.is_serving() && !node.is_retiring).map(|(id, _)| *id).collect();
+        let serving: Vec<NodeId> = self
+            .simulation
+            .nodes
+            .iter()
+            .filter(|(_, node)| node.is_serving() && !node.is_retiring)
+            .map(|(id, _)| *id)
+            .collect();
         let node = serving.get(clients.rng.below(serving.len().max(1) as u64) as usize).copied();
-        let travel = node.map_or(Time(0), |node| self.network.round_trip(node, &mut clients.rng));
+        let travel = node.map_or(Time(0), |node| self.simulation.network.round_trip(node, &mut clients.rng));
         let options = RequestOptions {
             level: clients.options.level,
             via: node.map(|node| self.label(node)),
@@ -120,18 +141,19 @@ impl Cluster {
         let (asked, started) = match &value {
             Some(value) => (Asked::Write, self.start_put(key.as_bytes(), value.as_bytes(), &options)),
             None => {
-                let due = Key::new(&key).ok().and_then(|key| self.ledger.due(&key).map(|newest| (key, newest)));
+                let due =
+                    Key::new(&key).ok().and_then(|key| self.checkers.ledger.due(&key).map(|newest| (key, newest)));
                 (Asked::Read(due), self.start_get(key.as_bytes(), &options))
             }
         };
-        let Some(clients) = &mut self.simulated else { return };
+        let Some(clients) = &mut self.workload.running else { return };
         match started {
             Ok(id) => {
                 clients.waiting.insert(id, (asked, travel));
             }
             Err(_) => {
                 clients.account(&asked).ended(Ending::Failed, None);
-                self.queue.schedule(self.now.plus(PAUSE_AFTER_REFUSAL), Event::ClientTurn);
+                self.queue.schedule(self.simulation.now.plus(PAUSE_AFTER_REFUSAL), Event::ClientTurn);
             }
         }
     }
@@ -144,28 +166,28 @@ impl Cluster {
         ending: Ending,
         took: Time,
     ) -> bool {
-        let Some(clients) = &mut self.simulated else { return false };
+        let Some(clients) = &mut self.workload.running else { return false };
         let Some((asked, travel)) = clients.waiting.remove(&id) else { return false };
         if let (Asked::Read(Some((key, newest))), Ok(Answer::Read(report))) = (&asked, answer) {
             // What has been deleted or lost with its nodes meanwhile is nothing that a read should return.
-            let is_due = self.ledger.due(key).is_some_and(|due| due >= *newest);
+            let is_due = self.checkers.ledger.due(key).is_some_and(|due| due >= *newest);
             clients.stale += u64::from(is_due && report.version.is_none_or(|version| version < *newest));
         }
         let waited = Some(took.plus(travel)).filter(|_| ending != Ending::Failed);
         clients.account(&asked).ended(ending, waited);
         // The way back of this request and the way there of the next take as long as both ways of this one. Time must pass, or
         // the clients would never let it.
-        let next = self.now.plus(travel.max(Time(1)));
-        self.queue.schedule(next.max(self.now.since(took).plus(clients.pace())), Event::ClientTurn);
+        let next = self.simulation.now.plus(travel.max(Time(1)));
+        self.queue.schedule(next.max(self.simulation.now.since(took).plus(clients.pace())), Event::ClientTurn);
         true
     }
 
     fn end_clients(&mut self) {
-        let Some(clients) = self.simulated.take() else { return };
+        let Some(clients) = self.workload.running.take() else { return };
         let usual = clients.usual_interval();
-        self.clients_ended = Some(ClientsReport {
+        self.workload.ended = Some(ClientsReport {
             clients: clients.options.clients,
-            took: self.now.since(clients.started),
+            took: self.simulation.now.since(clients.started),
             operations: vec![
                 clients.writes.corrected(usual).report("put"),
                 clients.reads.corrected(usual).report("get"),

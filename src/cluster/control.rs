@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::probes::Probe;
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::node::Node;
 use crate::protocol::agent;
 use crate::protocol::hints::HintCounts;
@@ -15,28 +15,18 @@ use crate::sim::trace::TraceEvent;
 use crate::topology::Topology;
 
 impl Cluster {
-    /// Whether the agent of `observer` takes `node` for alive.
-    pub(super) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
-        self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
-    }
-
-    /// The topology that `node` has adopted.
-    pub(super) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
-        Some(self.nodes.get(&node)?.process.as_ref()?.replica().topology())
-    }
-
     pub(super) fn on_agent_event(&mut self, node: NodeId, event: agent::Event) {
         let told = |kind, number| TraceEvent { node: Some(node), number, ..self.event(kind) };
         match event {
             agent::Event::Membership(event) => {
                 let (kind, peer, number) = membership_event(&event);
                 self.note(TraceEvent { peer, ..told(kind, number) });
-                self.met(Probe::SuspicionRefuted, u64::from(matches!(event, MembershipEvent::Refuted { .. })));
+                self.checkers.met(Probe::SuspicionRefuted, u64::from(matches!(event, MembershipEvent::Refuted { .. })));
             }
             agent::Event::Elected { term } => {
                 self.note(told("elect", term));
                 self.changes.elected = term.max(self.changes.elected);
-                self.watch_elected(node, term);
+                self.checkers.watch_elected(&self.simulation, node, term);
             }
             agent::Event::Leads { term, resumed } => self.on_leads(node, term, resumed),
             agent::Event::Deposed { term } => self.note(told("depose", term)),
@@ -49,10 +39,30 @@ impl Cluster {
 
     /// Of nodes that all start now the first voter campaigns at once: there is no leader to wait for.
     pub(super) fn hurry_election(&mut self) {
-        let voters = self.topology.record().voters.clone();
+        let voters = self.simulation.topology.record().voters.clone();
         if let Some(first) = voters.into_iter().find(|voter| !self.is_down(*voter)) {
             self.with_node(first, Node::hurry);
         }
+    }
+
+    /// The accounts of hints of all nodes, those that are gone too.
+    pub(super) fn hint_counts(&self) -> HintCounts {
+        let mut counts = self.clients.hints_of_gone.clone();
+        let processes = self.simulation.nodes.values().filter_map(|host| host.process.as_ref());
+        processes.for_each(|process| counts.add(&process.node.hints().counts()));
+        counts
+    }
+}
+
+impl Simulation {
+    /// Whether the agent of `observer` takes `node` for alive.
+    pub(super) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
+        self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
+    }
+
+    /// The topology that `node` has adopted.
+    pub(super) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
+        Some(self.nodes.get(&node)?.process.as_ref()?.replica().topology())
     }
 
     pub(super) fn is_ready_to_lead(&self, node: NodeId) -> bool {
@@ -68,14 +78,6 @@ impl Cluster {
     /// The term that the node has entered: the one it leads, if it leads.
     pub(super) fn term_of(&self, node: NodeId) -> u64 {
         self.agent(node).map_or(0, |agent| agent.election().ballot().term)
-    }
-
-    /// The accounts of hints of all nodes, those that are gone too.
-    pub(super) fn hint_counts(&self) -> HintCounts {
-        let mut counts = self.clients.hints_of_gone.clone();
-        let processes = self.nodes.values().filter_map(|host| host.process.as_ref());
-        processes.for_each(|process| counts.add(&process.node.hints().counts()));
-        counts
     }
 }
 

@@ -5,7 +5,7 @@
 //! Caveat: for tests and campaigns; at the prompt of a real directory any editor does it.
 
 use super::report::Damage;
-use super::{Cluster, NodeId};
+use super::{Checkers, Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
@@ -18,42 +18,25 @@ impl Cluster {
     /// E133 for an unknown node; E136 for one that is down.
     pub fn damage_disk(&mut self, label: &str, damage: Damage) -> Result<(), Error> {
         let id = self.find(label)?;
-        let told = self.keep_incarnation(id);
-        if let Some(node) = self.nodes.get_mut(&id) {
+        let told = self.simulation.keep_incarnation(id);
+        if let Some(node) = self.simulation.nodes.get_mut(&id) {
             node.was_disk_damaged = true;
         }
-        if let Some(watch) = &mut self.watch {
+        if let Some(watch) = &mut self.checkers.watch {
             watch.memberships.on_disk(id, told);
             watch.memberships.on_created(id);
         }
         self.power_loss(label)?;
-        let disk = self.home.disk_of(label);
+        let disk = self.simulation.home.disk_of(label);
         disk.mend();
         let damaged = match damage {
             Damage::Rot => self.flip_a_bit(&*disk, label),
             Damage::Wiped => disk.remove_dir_all(label),
         };
         damaged.map_err(|error| StorageError::writing(label, &error))?;
-        self.apply_disk_fault(id);
+        self.simulation.apply_disk_fault(id);
         self.note(TraceEvent { node: Some(id), what: damage.name(), ..self.event("fault") });
         Ok(())
-    }
-
-    /// A damaged log was opened, and what is missing taken for what a crash had cut off: votes may be among it.
-    pub(super) fn forgive_unnoticed(&mut self, id: NodeId) {
-        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.was_disk_damaged) else { return };
-        node.has_lost_unnoticed = true;
-        if let Some(watch) = &mut self.watch {
-            watch.elections.on_lost(id);
-        }
-    }
-
-    /// What a node had told of itself was on its disk, which is about to hold it no more.
-    pub(super) fn keep_incarnation(&mut self, id: NodeId) -> u64 {
-        let told = self.incarnation_on_disk(id).unwrap_or_default();
-        let had = self.had_incarnations.entry(id).or_default();
-        *had = told.max(*had);
-        told
     }
 
     fn flip_a_bit(&mut self, disk: &dyn Disk, label: &str) -> std::io::Result<()> {
@@ -70,5 +53,26 @@ impl Cluster {
         file.truncate(at as u64)?;
         file.append(&bytes[at..])?;
         file.sync()
+    }
+}
+
+impl Checkers {
+    /// A damaged log was opened, and what is missing taken for what a crash had cut off: votes may be among it.
+    pub(super) fn forgive_unnoticed(&mut self, sim: &mut Simulation, id: NodeId) {
+        let Some(node) = sim.nodes.get_mut(&id).filter(|node| node.was_disk_damaged) else { return };
+        node.has_lost_unnoticed = true;
+        if let Some(watch) = &mut self.watch {
+            watch.elections.on_lost(id);
+        }
+    }
+}
+
+impl Simulation {
+    /// What a node had told of itself was on its disk, which is about to hold it no more.
+    pub(super) fn keep_incarnation(&mut self, id: NodeId) -> u64 {
+        let told = self.incarnation_on_disk(id).unwrap_or_default();
+        let had = self.had_incarnations.entry(id).or_default();
+        *had = told.max(*had);
+        told
     }
 }

@@ -6,7 +6,7 @@ use std::mem;
 use super::event::Event;
 use super::host::Process;
 use super::probes::Probe;
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::node::{self, Committed, Durability, Node, Now, Output};
 use crate::protocol::agent;
 use crate::protocol::envelope::{About, Body, Envelope};
@@ -37,53 +37,33 @@ impl CommitDelays {
 }
 
 impl Cluster {
-    /// What time it is for a node.
-    pub(super) fn time_at(&self, node: NodeId) -> Now {
-        let newest = if self.is_served { self.newest } else { Stamp::ZERO };
-        Now { monotonic: self.monotonic(), wall: self.now_at(node), stamping: self.clients_now_at(node), newest }
-    }
-
-    /// The clock that nobody sets: for what nodes measure, and for nothing else.
-    pub(super) fn monotonic(&self) -> Time {
-        self.now.plus(BOOTED_BEFORE)
-    }
-
     /// Has a node that is up do something, and carries out what it wants then.
     pub(super) fn with_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
-        let done = self.step_node(id, act)?;
+        let done = self.simulation.step_node(id, act)?;
         self.handle_outputs(id);
         Some(done)
-    }
-
-    fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
-        let now = self.time_at(id);
-        self.process_mut(id).map(|process| act(&mut process.node, &now))
-    }
-
-    pub(super) fn process_mut(&mut self, id: NodeId) -> Option<&mut Process> {
-        self.nodes.get_mut(&id)?.process.as_mut()
     }
 
     /// Does what the node wants done, and sees to it that it is called when its commit ends, and when it wants to be.
     fn handle_outputs(&mut self, id: NodeId) {
         // One queue serves all nodes. What an output leads to may need another.
         let mut outputs = mem::take(&mut self.outputs);
-        while let Some(host) = self.nodes.get_mut(&id) {
+        while let Some(host) = self.simulation.nodes.get_mut(&id) {
             let life = host.life;
             let Some(process) = host.process.as_mut() else { break };
             process.node.swap_outputs(&mut outputs);
             if outputs.is_empty() {
                 if let Some(durability) = process.node.begin_commit() {
-                    let slowness = self.faults.disk_slowness(id);
-                    let ends = self.now.plus(times(self.commits.of(durability), slowness));
+                    let slowness = self.simulation.faults.disk_slowness(id);
+                    let ends = self.simulation.now.plus(times(self.commits.of(durability), slowness));
                     if slowness > 1.0 {
-                        self.faults.slow_until = self.faults.slow_until.max(ends);
+                        self.simulation.faults.slow_until = self.simulation.faults.slow_until.max(ends);
                     }
                     self.queue.schedule(ends, Event::Committed { node: id, life });
                 }
                 // One that is due rings before time passes: what came in its very microsecond does not put it off.
-                if process.timer.is_none_or(|timer| timer.at() > self.now) {
-                    let until = process.node.wake_at().since(BOOTED_BEFORE).max(self.now.plus(Time(1)));
+                if process.timer.is_none_or(|timer| timer.at() > self.simulation.now) {
+                    let until = process.node.wake_at().since(BOOTED_BEFORE).max(self.simulation.now.plus(Time(1)));
                     self.queue.reset(&mut process.timer, until, Event::Timer { node: id, life });
                 }
                 break;
@@ -101,11 +81,11 @@ impl Cluster {
 
     /// The disk has done its part: what waited for it leaves.
     pub(super) fn on_committed(&mut self, id: NodeId, life: u64) {
-        if self.nodes.get_mut(&id).and_then(|host| host.of_life(life)).is_none() {
+        if self.simulation.nodes.get_mut(&id).and_then(|host| host.of_life(life)).is_none() {
             return;
         }
         self.disk_work += 1;
-        let committed = self.step_node(id, |node, now| node.commit(now)).flatten();
+        let committed = self.simulation.step_node(id, |node, now| node.commit(now)).flatten();
         let Some(Committed { durability, replies, failure }) = committed else { return };
         let what = match (&failure, durability) {
             (Some(_), _) => "failed",
@@ -114,25 +94,26 @@ impl Cluster {
         };
         self.note(TraceEvent { node: Some(id), what, number: replies as u64, ..self.event("commit") });
         if let Some(refusal) = &failure {
-            self.met_failed_log(refusal);
+            self.checkers.met_failed_log(refusal);
         }
         self.handle_outputs(id);
     }
 
     pub(super) fn on_timer(&mut self, id: NodeId, life: u64) {
-        let Some(process) = self.nodes.get_mut(&id).and_then(|host| host.of_life(life)) else { return };
+        let Some(process) = self.simulation.nodes.get_mut(&id).and_then(|host| host.of_life(life)) else { return };
         process.timer = None;
         let is_upkeep = process.node.upkeep_at() <= self.monotonic();
         let before = if is_upkeep { self.tombstones_of(id) } else { 0 };
         self.with_node(id, Node::on_time);
         if before > 0 {
-            self.met(Probe::TombstoneCollected, before.saturating_sub(self.tombstones_of(id)));
+            self.checkers.met(Probe::TombstoneCollected, before.saturating_sub(self.tombstones_of(id)));
         }
     }
 
     /// Where an observer counts them.
     fn tombstones_of(&self, id: NodeId) -> u64 {
-        let process = self.nodes.get(&id).and_then(|host| host.process.as_ref()).filter(|_| self.is_watched());
+        let process =
+            self.simulation.nodes.get(&id).and_then(|host| host.process.as_ref()).filter(|_| self.is_watched());
         process.map_or(0, |process| process.replica().store().stats().tombstones)
     }
 
@@ -143,12 +124,12 @@ impl Cluster {
             (Body::Request(request), About::Change { change, .. }) => self.count_request(change, to, request),
             (Body::Answer(Err(refusal)), _) => {
                 self.refusals += 1;
-                self.met_refusal(refusal);
+                self.checkers.met_refusal(refusal);
             }
             _ => {}
         }
         if !envelope.travels() {
-            self.queue.schedule(self.now, Event::Arrive { envelope, is_damaged: false });
+            self.queue.schedule(self.simulation.now, Event::Arrive { envelope, is_damaged: false });
             return;
         }
         let traffic = if matches!(about, About::Agent) { Traffic::Control } else { Traffic::Data };
@@ -156,38 +137,27 @@ impl Cluster {
             &envelope,
             TraceEvent { digest: envelope.digest(), ..self.told(from, to, "send", &envelope) },
         );
-        self.watch_sent(&envelope);
-        let is_damaged = self.damage(&mut envelope);
-        match self.network.send(from, to, traffic) {
+        self.checkers.watch_sent(&self.simulation, &envelope);
+        let is_damaged = self.simulation.damage(&mut envelope);
+        match self.simulation.network.send(from, to, traffic) {
             Fate::Dropped => self.note_message(&envelope, self.told(to, from, "drop", &envelope)),
             Fate::Cut => self.note_message(&envelope, self.told(to, from, "cut", &envelope)),
             Fate::OnItsWay { delay, again } => {
                 if let Some(delay) = again {
                     self.note_message(&envelope, self.told(from, to, "duplicate", &envelope));
                     let envelope = envelope.clone();
-                    self.queue.schedule(self.now.plus(delay), Event::Arrive { envelope, is_damaged });
+                    self.queue.schedule(self.simulation.now.plus(delay), Event::Arrive { envelope, is_damaged });
                 }
-                self.queue.schedule(self.now.plus(delay), Event::Arrive { envelope, is_damaged });
+                self.queue.schedule(self.simulation.now.plus(delay), Event::Arrive { envelope, is_damaged });
             }
         }
-    }
-
-    /// Gossip may be damaged on the way. Whether it was.
-    fn damage(&mut self, envelope: &mut Envelope) -> bool {
-        if let Body::Agent(agent::Message::Gossip { bytes, .. }) = &mut envelope.body
-            && let Some(damaged) = self.network.damage(bytes)
-        {
-            *bytes = damaged.into();
-            return true;
-        }
-        false
     }
 
     /// Whether it is a message that arrives where nothing gets through: then it is lost.
     pub(super) fn is_lost_to_cuts(&mut self, event: &Event) -> bool {
         match event {
-            Event::Arrive { envelope, .. } if self.network.is_cut(envelope.from, envelope.to) => {
-                self.network.arrived(false);
+            Event::Arrive { envelope, .. } if self.simulation.network.is_cut(envelope.from, envelope.to) => {
+                self.simulation.network.arrived(false);
                 self.note_message(envelope, self.told(envelope.to, envelope.from, "cut", envelope));
                 true
             }
@@ -200,7 +170,7 @@ impl Cluster {
         let id = envelope.to;
         let is_heard = !self.is_down(id);
         if envelope.travels() {
-            self.network.arrived(is_heard);
+            self.simulation.network.arrived(is_heard);
         }
         let kind = match (is_heard, envelope.travels()) {
             (false, _) => "drop",
@@ -212,21 +182,21 @@ impl Cluster {
             return;
         }
         if let Some(stamp) = envelope.body.stamp() {
-            self.newest = self.newest.max(stamp);
+            self.simulation.newest = self.simulation.newest.max(stamp);
         }
         match &envelope.body {
             Body::Request(request) => {
-                self.watch_served(id, request);
-                let before = self.watch_merging(id, request);
+                self.checkers.watch_served(&self.simulation, id, request);
+                let before = self.checkers.watch_merging(&self.simulation, id, request);
                 if matches!(request, Request::Put { origin: Origin::Client | Origin::Hint, .. }) {
-                    self.last_put = self.now;
+                    self.checkers.last_put = self.simulation.now;
                 }
                 let (is_get, refusals) = (matches!(request, Request::Get { .. }), self.refusals);
-                self.step_node(id, |node, now| node.receive(now, envelope));
-                self.watch_merged(id, before);
+                self.simulation.step_node(id, |node, now| node.receive(now, envelope));
+                self.checkers.watch_merged(&self.simulation, id, before);
                 self.handle_outputs(id);
                 let is_read = is_get && self.refusals == refusals;
-                if let Some(process) = self.process_mut(id) {
+                if let Some(process) = self.simulation.process_mut(id) {
                     process.values_read += u64::from(is_read);
                 }
             }
@@ -235,12 +205,12 @@ impl Cluster {
                 self.with_node(id, |node, now| node.receive(now, envelope));
             }
             Body::Agent(message) => {
-                let before = self.watch_before(id, message, is_damaged);
-                if let Some(process) = self.process_mut(id) {
+                let before = self.checkers.watch_before(&self.simulation, id, message, is_damaged);
+                if let Some(process) = self.simulation.process_mut(id) {
                     process.damaged_heard += u64::from(is_damaged);
                 }
-                self.step_node(id, |node, now| node.receive(now, envelope));
-                self.watch_after(id, before);
+                self.simulation.step_node(id, |node, now| node.receive(now, envelope));
+                self.checkers.watch_after(&self.simulation, id, before);
                 self.handle_outputs(id);
             }
         }
@@ -249,7 +219,7 @@ impl Cluster {
     /// An answer is about to be heard: what it says of the data counts.
     fn account_for(&mut self, envelope: &Envelope) {
         let (from, about) = (envelope.from, envelope.about);
-        let process = self.nodes.get(&envelope.to).and_then(|host| host.process.as_ref());
+        let process = self.simulation.nodes.get(&envelope.to).and_then(|host| host.process.as_ref());
         let Some(node) = process.map(|process| &process.node) else { return };
         if about.run().is_some_and(|run| run != node.run()) {
             self.clients.metrics.late_answers += 1;
@@ -260,12 +230,14 @@ impl Cluster {
         }
         match about {
             About::Task { .. } => match node.task_of(&about).map(|task| (task, task.write())) {
-                Some((task, Some((key, stamp)))) if task.is_answered() => self.ledger.confirmed(key, stamp, from),
+                Some((task, Some((key, stamp)))) if task.is_answered() => {
+                    self.checkers.ledger.confirmed(key, stamp, from)
+                }
                 Some((task, None)) if !task.has_confirmed(from) => self.clients.wrote_back(),
                 _ => {}
             },
             About::Hint { id, .. } => match node.hints().kept(id) {
-                Some((target, key, stamp)) if target == from => self.ledger.confirmed(key, stamp, from),
+                Some((target, key, stamp)) if target == from => self.checkers.ledger.confirmed(key, stamp, from),
                 _ => {}
             },
             About::Change { .. } | About::Agent => {}
@@ -280,7 +252,7 @@ impl Cluster {
                 self.on_stamped(id, operation, &key, &entry, replicas);
             }
             node::Event::Adopted => {
-                if let Some(process) = self.process_mut(id) {
+                if let Some(process) = self.simulation.process_mut(id) {
                     process.look_at_ring();
                 }
             }
@@ -310,6 +282,39 @@ impl Cluster {
         } else {
             self.note(event);
         }
+    }
+}
+
+impl Simulation {
+    /// What time it is for a node.
+    pub(super) fn time_at(&self, node: NodeId) -> Now {
+        let newest = if self.is_served { self.newest } else { Stamp::ZERO };
+        Now { monotonic: self.monotonic(), wall: self.now_at(node), stamping: self.clients_now_at(node), newest }
+    }
+
+    fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
+        let now = self.time_at(id);
+        self.process_mut(id).map(|process| act(&mut process.node, &now))
+    }
+
+    /// The clock that nobody sets: for what nodes measure, and for nothing else.
+    pub(super) fn monotonic(&self) -> Time {
+        self.now.plus(BOOTED_BEFORE)
+    }
+
+    pub(super) fn process_mut(&mut self, id: NodeId) -> Option<&mut Process> {
+        self.nodes.get_mut(&id)?.process.as_mut()
+    }
+
+    /// Gossip may be damaged on the way. Whether it was.
+    fn damage(&mut self, envelope: &mut Envelope) -> bool {
+        if let Body::Agent(agent::Message::Gossip { bytes, .. }) = &mut envelope.body
+            && let Some(damaged) = self.network.damage(bytes)
+        {
+            *bytes = damaged.into();
+            return true;
+        }
+        false
     }
 
     /// The trace's account of a message, seen at `node`.

@@ -12,7 +12,7 @@
 //! What judges would have to remember of every operation is not there: a [check](Cluster::check) knows what is owed to
 //! clients, and not what was read before or written once.
 
-use super::Cluster;
+use super::{Cluster, Simulation};
 use crate::storage::store::Listed;
 use crate::types::{Key, KeyCounts, Time, Token, TokenRange};
 
@@ -34,8 +34,8 @@ pub(crate) struct Glance {
 impl Cluster {
     /// From here on this process is the only entrance: see the module's page.
     pub(crate) fn be_the_only_entrance(&mut self) {
-        self.is_served = true;
-        self.ledger.keep_only_what_is_due();
+        self.simulation.is_served = true;
+        self.checkers.ledger.keep_only_what_is_due();
     }
 
     /// Counts what nodes do with their disks: where it is as it was, there is nothing new to be synced.
@@ -53,11 +53,13 @@ impl Cluster {
         if self.queue.next_at().is_some_and(|at| at <= until) {
             return self.step();
         }
-        self.now = self.now.max(until);
+        self.simulation.now = self.simulation.now.max(until);
         self.note_clock();
         false
     }
+}
 
+impl Simulation {
     /// Keys with a visible value, in (token, key) order from `from` on, all of a token or none: about `limit` of them, and
     /// where to go on, if not all are told. Of the nodes that are up the newest version decides.
     pub(crate) fn keys_from(&self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {

@@ -27,7 +27,7 @@ mod pause;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::report::{DiskFault, Fault, FaultReport, HealReport, HealScope};
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::sim::latency::Latency;
 use crate::sim::trace::TraceEvent;
@@ -60,7 +60,7 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    /// Whether [`Cluster::faults`] would list none.
+    /// Whether [`Simulation::faults`] would list none.
     pub(super) fn are_off(&self) -> bool {
         let is_network_sound = self.partitions.is_empty()
             && self.drop_percent == 0.0
@@ -70,7 +70,7 @@ impl Faults {
         is_network_sound && is_none_slow_or_off && self.paused.is_empty() && self.doomed.is_empty()
     }
 
-    /// Whether [`Cluster::faults_of`] this node would list none.
+    /// Whether [`Simulation::faults_of`] this node would list none.
     pub(super) fn spare(&self, node: NodeId) -> bool {
         !self.slow.contains_key(&node)
             && !self.skew.contains_key(&node)
@@ -115,36 +115,36 @@ impl Cluster {
                 });
             }
         }
-        let others = self.nodes.keys().copied().filter(|node| !named.contains(node));
+        let others = self.simulation.nodes.keys().copied().filter(|node| !named.contains(node));
         let bystanders = self.labels_of(&others.collect::<Vec<_>>());
         let fault = self.shown_partition(&partition);
-        if !self.faults.partitions.contains(&partition) {
-            self.faults.partitions.push(partition);
+        if !self.simulation.faults.partitions.contains(&partition) {
+            self.simulation.faults.partitions.push(partition);
         }
-        self.apply_partitions();
+        self.simulation.apply_partitions();
         Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
     }
 
     /// From here on so many of 100 messages are lost: none for 0, all for 100 and more.
     pub fn drop_messages(&mut self, percent: f64) -> FaultReport {
-        self.faults.drop_percent = percent;
-        self.network.set_drop(percent / 100.0);
+        self.simulation.faults.drop_percent = percent;
+        self.simulation.network.set_drop(percent / 100.0);
         self.note_fault(None, "drop", millionths(percent / 100.0), percent > 0.0);
         self.fault_report(Fault::Drop { percent }, percent > 0.0)
     }
 
     /// From here on so many of 100 messages arrive twice: none for 0, all for 100 and more.
     pub fn duplicate_messages(&mut self, percent: f64) -> FaultReport {
-        self.faults.duplicate_percent = percent;
-        self.network.set_duplicate(percent / 100.0);
+        self.simulation.faults.duplicate_percent = percent;
+        self.simulation.network.set_duplicate(percent / 100.0);
         self.note_fault(None, "duplicate", millionths(percent / 100.0), percent > 0.0);
         self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
     }
 
     /// From here on messages take these times.
     pub fn set_latency(&mut self, latency: Latency) -> FaultReport {
-        self.faults.latency = Some(latency.clone());
-        self.network.set_latency(Some(latency.clone()));
+        self.simulation.faults.latency = Some(latency.clone());
+        self.simulation.network.set_latency(Some(latency.clone()));
         self.note_fault(None, "latency", 0, true);
         self.fault_report(Fault::Latency(latency), true)
     }
@@ -156,11 +156,11 @@ impl Cluster {
         let (id, is_on) = (self.find(label)?, factor != 1.0);
         self.check_process(id, is_on)?;
         if is_on {
-            self.faults.slow.insert(id, factor);
+            self.simulation.faults.slow.insert(id, factor);
         } else {
-            self.faults.slow.remove(&id);
+            self.simulation.faults.slow.remove(&id);
         }
-        self.network.set_slow(id, factor);
+        self.simulation.network.set_slow(id, factor);
         self.note_fault(Some(id), "slow", millionths(factor), is_on);
         Ok(self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on))
     }
@@ -172,10 +172,10 @@ impl Cluster {
         let (id, is_on) = (self.find(label)?, us != 0);
         self.check_process(id, is_on)?;
         if is_on {
-            self.faults.skew.insert(id, us);
-            self.faults.were_clocks_wrong = true;
+            self.simulation.faults.skew.insert(id, us);
+            self.simulation.faults.were_clocks_wrong = true;
         } else {
-            self.faults.skew.remove(&id);
+            self.simulation.faults.skew.remove(&id);
         }
         let what = if us < 0 { "clock behind" } else { "clock ahead" };
         self.note_fault(Some(id), if is_on { what } else { "clock" }, us.unsigned_abs(), is_on);
@@ -189,10 +189,10 @@ impl Cluster {
     pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<FaultReport, Error> {
         let id = self.find(label)?;
         match fault {
-            Some(fault) => self.faults.disks.insert(id, fault),
-            None => self.faults.disks.remove(&id),
+            Some(fault) => self.simulation.faults.disks.insert(id, fault),
+            None => self.simulation.faults.disks.remove(&id),
         };
-        self.apply_disk_fault(id);
+        self.simulation.apply_disk_fault(id);
         self.note_fault(Some(id), disk_word(fault), 0, fault.is_some());
         let notes = if fault.is_none() { self.stopped_note(id).into_iter().collect() } else { Vec::new() };
         let fault_now = Fault::Disk { node: label.to_owned(), fault };
@@ -205,21 +205,24 @@ impl Cluster {
         // Who stood still goes on last, in a world that is as it should be.
         let (paused, others): (Vec<&Fault>, _) = ended.iter().partition(|fault| matches!(fault, Fault::Pause { .. }));
         others.into_iter().chain(paused).for_each(|fault| self.end(fault));
-        HealReport { ended, notes: self.unhealed(scope) }
+        // While there is a partition both sides go on with what they have.
+        let is_whole = self.simulation.faults.partitions.is_empty();
+        let lost = if is_whole { self.checkers.ledger.tell_conflicts(None) } else { Vec::new() };
+        HealReport { ended, lost: self.lost_writes(lost.iter()), notes: self.unhealed(scope) }
     }
 
     fn end(&mut self, fault: &Fault) {
         match fault {
             Fault::Partition { .. } => {
-                self.faults.partitions.clear();
-                self.apply_partitions();
+                self.simulation.faults.partitions.clear();
+                self.simulation.apply_partitions();
                 self.note_fault(None, "partition", 0, false);
             }
             Fault::Drop { .. } => drop(self.drop_messages(0.0)),
             Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0)),
             Fault::Latency(_) => {
-                self.faults.latency = None;
-                self.network.set_latency(None);
+                self.simulation.faults.latency = None;
+                self.simulation.network.set_latency(None);
                 self.note_fault(None, "latency", 0, false);
             }
             // The nodes are there: their faults were just listed.
@@ -229,10 +232,39 @@ impl Cluster {
             Fault::Pause { node } => drop(self.resume(node)),
             Fault::Doom { node, at, .. } => {
                 let Ok(id) = self.find(node) else { return };
-                self.faults.doomed.remove(&id);
+                self.simulation.faults.doomed.remove(&id);
                 self.note_fault(Some(id), at.told(), 0, false);
             }
         }
+    }
+
+    /// From here on a bit of so many of 100 gossip messages is flipped on the way: a test of what is done about it.
+    pub fn corrupt_gossip(&mut self, percent: f64) {
+        self.simulation.network.set_corrupt(percent.clamp(0.0, 100.0) / 100.0);
+        self.note_fault(None, "corrupt", millionths(percent), percent > 0.0);
+    }
+
+    /// A node has left: nobody heals what it had.
+    pub(super) fn forget_faults_of(&mut self, id: NodeId) {
+        self.end_pause(id);
+        self.simulation.faults.slow.remove(&id);
+        self.simulation.faults.skew.remove(&id);
+        self.simulation.faults.disks.remove(&id);
+        self.simulation.faults.doomed.remove(&id);
+        self.simulation.network.set_slow(id, 1.0);
+    }
+
+    fn note_fault(&mut self, node: Option<NodeId>, what: &'static str, number: u64, is_on: bool) {
+        self.simulation.faults.changed = self.simulation.now;
+        let kind = if is_on { "fault" } else { "heal" };
+        self.note(TraceEvent { node, what, number, ..self.event(kind) });
+    }
+}
+
+impl Simulation {
+    /// The time by which `node` stamps, and tells what has expired: one for all where clients come through one process.
+    pub(super) fn clients_now_at(&self, node: NodeId) -> Time {
+        if self.is_served { self.now } else { self.now_at(node) }
     }
 
     /// The faults that are on: the network's, then each node's.
@@ -266,33 +298,12 @@ impl Cluster {
         (is_sound && !self.network.is_corrupting()).then_some(on.changed.max(on.slow_until))
     }
 
-    /// From here on a bit of so many of 100 gossip messages is flipped on the way: a test of what is done about it.
-    pub fn corrupt_gossip(&mut self, percent: f64) {
-        self.network.set_corrupt(percent.clamp(0.0, 100.0) / 100.0);
-        self.note_fault(None, "corrupt", millionths(percent), percent > 0.0);
-    }
-
     /// What a node takes for the time.
     pub(super) fn now_at(&self, node: NodeId) -> Time {
         match self.faults.skew.get(&node) {
             Some(us) => Time(self.now.0.saturating_add_signed(*us)),
             None => self.now,
         }
-    }
-
-    /// The time by which `node` stamps, and tells what has expired: one for all where clients come through one process.
-    pub(super) fn clients_now_at(&self, node: NodeId) -> Time {
-        if self.is_served { self.now } else { self.now_at(node) }
-    }
-
-    /// A node has left: nobody heals what it had.
-    pub(super) fn forget_faults_of(&mut self, id: NodeId) {
-        self.end_pause(id);
-        self.faults.slow.remove(&id);
-        self.faults.skew.remove(&id);
-        self.faults.disks.remove(&id);
-        self.faults.doomed.remove(&id);
-        self.network.set_slow(id, 1.0);
     }
 
     /// Has the node's disk do what its fault says, also after a power loss.
@@ -323,12 +334,6 @@ impl Cluster {
             Some(node) if is_needed && node.process.is_none() => Err(Error::NodeDown { label: self.label(id) }),
             _ => Ok(()),
         }
-    }
-
-    fn note_fault(&mut self, node: Option<NodeId>, what: &'static str, number: u64, is_on: bool) {
-        self.faults.changed = self.now;
-        let kind = if is_on { "fault" } else { "heal" };
-        self.note(TraceEvent { node, what, number, ..self.event(kind) });
     }
 
     fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {

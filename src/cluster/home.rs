@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::report::Opened;
-use super::{Backing, Cluster, ClusterConfig, NodeId};
+use super::{Backing, Cluster, ClusterConfig, NodeId, Simulation};
 use crate::error::Error;
 use crate::node::Durability;
 use crate::protocol::election::{Ballot, FORGOTTEN};
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Format, node_uid};
+use crate::storage::directory::{ClockKind, Directory, Format, Note, node_uid};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use crate::storage::log::{Log, LogIdentity, LogOptions, Recovered};
 use crate::storage::record::Body;
@@ -33,6 +33,8 @@ pub(super) struct Home {
     directory: Directory,
     /// Each node's own disk: the directory's, with an account of what the node has synced in virtual time.
     disks: BTreeMap<String, Arc<FaultyDisk>>,
+    /// How often the power of each node has failed.
+    power_losses: BTreeMap<String, u64>,
 }
 
 /// What the logs of a disk say.
@@ -80,7 +82,11 @@ impl Home {
             }
         };
         let Format { copies, vnodes, .. } = directory.format;
-        let home = Home { directory, disks: BTreeMap::new() };
+        let noted = directory.note(Note::Boots)?;
+        let power_losses = noted.lines().filter_map(|line| line.split_once(' '));
+        let power_losses =
+            power_losses.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
+        let home = Home { directory, disks: BTreeMap::new(), power_losses };
         Ok((home, ClusterConfig { copies, vnodes, ..config }, labels))
     }
 
@@ -103,6 +109,18 @@ impl Home {
         let below = self.disk();
         let disk = self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(below)));
         Arc::clone(disk)
+    }
+
+    /// The boot in which the machine of a node is: another after each power loss.
+    pub(super) fn boot_of(&self, label: &str) -> u128 {
+        1 + u128::from(self.power_losses.get(label).copied().unwrap_or_default())
+    }
+
+    /// The machine of a node boots anew, also if that is in another session.
+    pub(super) fn note_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
+        *self.power_losses.entry(label.to_owned()).or_default() += 1;
+        let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
+        self.directory.keep_note(Note::Boots, &lines.collect::<String>())
     }
 
     /// The number in every header of a node's log. A directory belongs to one node at a time, so its label tells it:
@@ -186,31 +204,20 @@ impl Cluster {
     /// synced, before anybody plans with it. There is nothing to move, and no time passes.
     pub(super) fn found(&mut self) -> Result<(), Error> {
         let members = self.founders()?;
-        let mut record = self.topology.record().clone();
+        let mut record = self.simulation.topology.record().clone();
         if let Some(last) = members.last() {
             record.epoch = Epoch(1);
             record.next_node = NodeId(last.id.0 + 1);
             record.members.clone_from(&members);
             record.voters = founding_voters(&members);
-            self.topology = Arc::new(Topology::new(record));
+            self.simulation.topology = Arc::new(Topology::new(record));
         }
         for member in &members {
             self.create_founder(member)?;
         }
         self.hurry_election();
-        self.home.directory.found()?;
-        Ok(self.home.note_nodes(!members.is_empty())?)
-    }
-
-    /// `node1` and so on, numbered as they are named.
-    fn founders(&self) -> Result<Vec<Member>, Error> {
-        let given = self.config.nodes;
-        if given > MAX_NODES {
-            return Err(Error::Setting { setting: "the number of nodes", given, least: 0, most: MAX_NODES });
-        }
-        let member =
-            |id| Ok(Member { id: NodeId(id), label: Arc::from(format!("node{id}")), vnodes: self.vnodes(1.0)? });
-        (1..).take(given).map(member).collect()
+        self.simulation.home.directory.found()?;
+        Ok(self.simulation.home.note_nodes(!members.is_empty())?)
     }
 
     /// Finds the nodes in `labels` again and goes on where their logs end.
@@ -218,7 +225,7 @@ impl Cluster {
         let mut survey = self.survey(labels)?;
         if let Some(newest) = &survey.newest {
             // After all that was: no version is given twice.
-            self.now = self.now.max(survey.time.plus(Time(1)));
+            self.simulation.now = self.simulation.now.max(survey.time.plus(Time(1)));
             self.start_found(newest, &survey.recovered, survey.term, &mut survey.decoded, opened)?;
             self.begin_ledger()?;
             for member in newest.nodes() {
@@ -232,8 +239,8 @@ impl Cluster {
         // Only now: the one log with the newest topology may be that of a node which has left.
         let has_nodes = survey.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
         // The files of the last node stay while FORMAT says that there is one.
-        if self.home.note_nodes(has_nodes).is_ok() || has_nodes {
-            let remains = |label: &String| Some(files_remain(label, &self.home.remove(label).err()?));
+        if self.simulation.home.note_nodes(has_nodes).is_ok() || has_nodes {
+            let remains = |label: &String| Some(files_remain(label, &self.simulation.home.remove(label).err()?));
             opened.notes.extend(survey.strays.iter().filter_map(remains));
         }
         let Some(newest) = survey.newest else { return Ok(()) };
@@ -243,7 +250,7 @@ impl Cluster {
         }
         self.hurry_election();
         // A clearing that only some logs had taken in is complete with the fence.
-        self.ledger.cleared(newest.record().cleared_before);
+        self.checkers.ledger.cleared(newest.record().cleared_before);
         self.changes.last = None;
         if has_nodes {
             // It goes on with the change that the newest topology names, if it names one. Where it finds agreed on that the
@@ -253,13 +260,93 @@ impl Cluster {
                     opened.notes.push(self.only_read(&file));
                     return Ok(());
                 }
-                Err(error) if !self.nodes.is_empty() => return Err(error),
+                Err(error) if !self.simulation.nodes.is_empty() => return Err(error),
                 _ => {}
             }
         }
         self.finish_changes()?;
-        let survivors: Vec<NodeId> = self.nodes.keys().copied().collect();
+        let survivors: Vec<NodeId> = self.simulation.nodes.keys().copied().collect();
         self.settle(&survivors, &mut opened.notes)
+    }
+
+    /// Starts every node that `newest` names.
+    fn start_found(
+        &mut self,
+        newest: &Arc<Topology>,
+        recovered: &BTreeMap<String, Recovered>,
+        term: u64,
+        decoded: &mut Decoded,
+        opened: &mut Opened,
+    ) -> Result<(), Error> {
+        (self.simulation.config.copies, self.simulation.config.vnodes) =
+            (newest.record().copies, newest.record().vnodes);
+        self.simulation.topology = Arc::clone(newest);
+        for member in newest.nodes() {
+            let label = member.label.to_string();
+            // Who is a member has at least a topology in its log: an empty one is not the one that was left.
+            let was_member = newest.record().members.contains(&member);
+            match recovered.get(&label).filter(|recovered| recovered.records > 0 || !was_member) {
+                // A second reading finds the log as the first has left it.
+                Some(recovered) => {
+                    opened.notes.extend(recovered.note(&label));
+                    opened.recovered.push((label, recovered.records));
+                }
+                // The old owners hold all that it may have acknowledged, and it is copied again.
+                None if !was_member && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {}
+                None => opened.notes.push(self.miss(&member.label)?),
+            }
+            self.start_one_found(&member, term, decoded)?;
+        }
+        Ok(())
+    }
+
+    fn start_one_found(&mut self, member: &Member, term: u64, decoded: &mut Decoded) -> Result<(), Error> {
+        self.simulation.insert_node(member);
+        // With the topology of an empty cluster it adopts the log's own; the newest comes when all are up.
+        let restored = self.open_node(member.id, self.nothing(), None, (term, true), decoded)?;
+        self.note(TraceEvent { node: Some(member.id), number: restored.log.records, ..self.event("open") });
+        Ok(())
+    }
+
+    /// Brings a node to `topology`, durably, before anything else happens.
+    fn fence(&mut self, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
+        self.with_node(id, |node, now| node.adopt(now, topology));
+        let Some(process) = self.simulation.nodes.get(&id).and_then(|node| node.process.as_ref()) else {
+            return Ok(());
+        };
+        process.replica().commit(Durability::Synced).map_err(|_| {
+            let failure = process.replica().store().failure();
+            failure.map_or_else(|| Error::NodeDown { label: self.label(id) }, Error::Storage)
+        })
+    }
+
+    /// What was found counts as written, its newest versions as acknowledged.
+    fn begin_ledger(&mut self) -> Result<(), Error> {
+        let mut ledger = std::mem::take(&mut self.checkers.ledger);
+        for id in self.simulation.nodes.keys() {
+            self.each_version(*id, &mut |key, entry| {
+                let wanted = self.simulation.topology.replicas(key.token()).as_slice();
+                let process = |id: &NodeId| self.simulation.nodes.get(id).and_then(|node| node.process.as_ref());
+                let mut replicas = wanted.iter().filter_map(process);
+                let is_deleted = replicas.any(|process| process.replica().knows_deleted(&key, entry.stamp).is_some());
+                ledger.found(&key, &entry, *id, wanted, is_deleted);
+            })?;
+        }
+        self.checkers.ledger = ledger;
+        Ok(())
+    }
+}
+
+impl Simulation {
+    /// `node1` and so on, numbered as they are named.
+    fn founders(&self) -> Result<Vec<Member>, Error> {
+        let given = self.config.nodes;
+        if given > MAX_NODES {
+            return Err(Error::Setting { setting: "the number of nodes", given, least: 0, most: MAX_NODES });
+        }
+        let member =
+            |id| Ok(Member { id: NodeId(id), label: Arc::from(format!("node{id}")), vnodes: self.vnodes(1.0)? });
+        (1..).take(given).map(member).collect()
     }
 
     /// The disk had no room for `file`. All nodes share it, so all logs stop here, also those whose last page has some bytes left:
@@ -321,36 +408,6 @@ impl Cluster {
         Ok(survey)
     }
 
-    /// Starts every node that `newest` names.
-    fn start_found(
-        &mut self,
-        newest: &Arc<Topology>,
-        recovered: &BTreeMap<String, Recovered>,
-        term: u64,
-        decoded: &mut Decoded,
-        opened: &mut Opened,
-    ) -> Result<(), Error> {
-        (self.config.copies, self.config.vnodes) = (newest.record().copies, newest.record().vnodes);
-        self.topology = Arc::clone(newest);
-        for member in newest.nodes() {
-            let label = member.label.to_string();
-            // Who is a member has at least a topology in its log: an empty one is not the one that was left.
-            let was_member = newest.record().members.contains(&member);
-            match recovered.get(&label).filter(|recovered| recovered.records > 0 || !was_member) {
-                // A second reading finds the log as the first has left it.
-                Some(recovered) => {
-                    opened.notes.extend(recovered.note(&label));
-                    opened.recovered.push((label, recovered.records));
-                }
-                // The old owners hold all that it may have acknowledged, and it is copied again.
-                None if !was_member && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {}
-                None => opened.notes.push(self.miss(&member.label)?),
-            }
-            self.start_one_found(&member, term, decoded)?;
-        }
-        Ok(())
-    }
-
     /// A member's log is not there: refused as a missing segment is, unless the user wants what is left; then what to tell of it.
     fn miss(&self, label: &str) -> Result<String, Error> {
         if !self.config.recover_prefix {
@@ -360,44 +417,10 @@ impl Cluster {
         Ok(format!("note: {label}: its log is gone. The node recovers from the others."))
     }
 
-    /// Before a member is started again: a log that is gone is [missed](Cluster::miss).
+    /// Before a member is started again: a log that is gone is [missed](Simulation::miss).
     pub(super) fn miss_if_gone(&self, label: &str) -> Result<Option<String>, Error> {
         let is_there = Log::is_begun(&*self.home.disk(), label)?;
         if is_there { Ok(None) } else { self.miss(label).map(Some) }
-    }
-
-    fn start_one_found(&mut self, member: &Member, term: u64, decoded: &mut Decoded) -> Result<(), Error> {
-        self.insert_node(member);
-        // With the topology of an empty cluster it adopts the log's own; the newest comes when all are up.
-        let restored = self.open_node(member.id, self.nothing(), None, (term, true), decoded)?;
-        self.note(TraceEvent { node: Some(member.id), number: restored.log.records, ..self.event("open") });
-        Ok(())
-    }
-
-    /// Brings a node to `topology`, durably, before anything else happens.
-    fn fence(&mut self, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
-        self.with_node(id, |node, now| node.adopt(now, topology));
-        let Some(process) = self.nodes.get(&id).and_then(|node| node.process.as_ref()) else { return Ok(()) };
-        process.replica().commit(Durability::Synced).map_err(|_| {
-            let failure = process.replica().store().failure();
-            failure.map_or_else(|| Error::NodeDown { label: self.label(id) }, Error::Storage)
-        })
-    }
-
-    /// What was found counts as written, its newest versions as acknowledged.
-    fn begin_ledger(&mut self) -> Result<(), Error> {
-        let mut ledger = std::mem::take(&mut self.ledger);
-        for id in self.nodes.keys() {
-            self.each_version(*id, &mut |key, entry| {
-                let wanted = self.topology.replicas(key.token()).as_slice();
-                let process = |id: &NodeId| self.nodes.get(id).and_then(|node| node.process.as_ref());
-                let mut replicas = wanted.iter().filter_map(process);
-                let is_deleted = replicas.any(|process| process.replica().knows_deleted(&key, entry.stamp).is_some());
-                ledger.found(&key, &entry, *id, wanted, is_deleted);
-            })?;
-        }
-        self.ledger = ledger;
-        Ok(())
     }
 }
 

@@ -3,7 +3,7 @@
 //! A kind is one word. What happens at a node has that node's name before it, so the rest says what it concludes, does
 //! or gets: `node3  suspect  node1 phi 8.1`.
 
-use super::Cluster;
+use super::Simulation;
 use super::change::{REPAIRED, TAKEN_OVER};
 use super::event::NO_OPERATION;
 use super::report::EventReport;
@@ -45,7 +45,7 @@ pub const EVENT_KINDS: [(&str, &str); 32] = [
     ("upkeep", "syncs, expires and merges a little"),
 ];
 
-impl Cluster {
+impl Simulation {
     pub(super) fn event_report(&self, event: &TraceEvent) -> EventReport {
         let mut words: Vec<String> = Vec::new();
         // An errand: whom it was for, and what that one has done.

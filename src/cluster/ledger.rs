@@ -19,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::protocol::operation::NodeList;
 use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Stamp, Time};
 
-pub(super) use losses::{Beginning, Losses, Told};
+pub(super) use losses::{Beginning, Hidden, Losses, Told};
 
 /// The account.
 #[derive(Debug, Default)]

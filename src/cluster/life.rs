@@ -6,7 +6,7 @@ use super::home::{Home, files_remain};
 use super::host::Host;
 use super::probes::Probe;
 use super::report::RestartReport;
-use super::{Cluster, Done, NodeId, Order};
+use super::{Cluster, Done, NodeId, Order, Simulation};
 use crate::error::Error;
 use crate::node::{Durability, Node, Start};
 use crate::ring::Member;
@@ -21,7 +21,7 @@ impl Cluster {
     /// Kills a node's process: what its log had not handed to the operating system is gone.
     pub fn kill(&mut self, label: &str) -> Result<(), Error> {
         let id = self.find(label)?;
-        self.met_crash(id);
+        self.checkers.met_crash(&self.simulation, id);
         self.lose_change_of(id);
         if !self.end_process(id) {
             return Err(Error::NodeDown { label: label.to_owned() });
@@ -47,26 +47,32 @@ impl Cluster {
     /// records it found, and what there is to tell.
     pub(super) fn start_again_from_log(&mut self, label: &str) -> Result<(NodeId, u64, Vec<String>), Error> {
         let id = self.find(label)?;
-        let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
-        if process.is_some_and(|process| process.replica().store().failure().is_some()) && !self.faults.is_paused(id) {
+        let process = self.simulation.nodes.get(&id).and_then(|node| node.process.as_ref());
+        if process.is_some_and(|process| process.replica().store().failure().is_some())
+            && !self.simulation.faults.is_paused(id)
+        {
             // It serves nobody, or only reads: to start it again is to end it first.
             self.kill(label)?;
         }
-        if self.nodes.get(&id).is_some_and(|node| node.process.is_some()) {
+        if self.simulation.nodes.get(&id).is_some_and(|node| node.process.is_some()) {
             let label = label.to_owned();
-            return Err(if self.faults.is_paused(id) { Error::NodePaused { label } } else { Error::NodeUp { label } });
+            return Err(if self.simulation.faults.is_paused(id) {
+                Error::NodePaused { label }
+            } else {
+                Error::NodeUp { label }
+            });
         }
         let started = self.miss_if_gone(label).and_then(|missed| {
             let restored = self.start_process(id, self.nothing(), None)?;
             Ok((missed, restored))
         });
-        if let Some(node) = self.nodes.get_mut(&id) {
+        if let Some(node) = self.simulation.nodes.get_mut(&id) {
             node.is_damaged = matches!(&started, Err(Error::Storage(error)) if error.is_damage());
         }
         let (missed, restored) = started?;
-        self.met(Probe::TornTail, u64::from(restored.log.torn.is_some()));
+        self.checkers.met(Probe::TornTail, u64::from(restored.log.torn.is_some()));
         if restored.log.set_aside.is_none() && missed.is_none() {
-            self.forgive_unnoticed(id);
+            self.checkers.forgive_unnoticed(&mut self.simulation, id);
         }
         self.account_for_power_loss(id);
         let mut notes: Vec<String> = missed.into_iter().chain(restored.log.note(label)).collect();
@@ -79,47 +85,37 @@ impl Cluster {
 
     /// Makes a node that is to join, with an empty log. It knows nobody but the one it joins through.
     pub(super) fn create_node(&mut self, member: &Member, contact: Option<NodeId>) -> Result<(), Error> {
-        let serving = || self.nodes.iter().find(|(_, node)| node.is_serving()).map(|(id, _)| *id);
+        let serving = || self.simulation.nodes.iter().find(|(_, node)| node.is_serving()).map(|(id, _)| *id);
         let contact = contact.or_else(serving);
         self.create(member, self.nothing(), contact)
     }
 
     /// Makes one of the first nodes: it begins with the topology that names them all.
     pub(super) fn create_founder(&mut self, member: &Member) -> Result<(), Error> {
-        self.create(member, Arc::clone(&self.topology), None)?;
+        self.create(member, Arc::clone(&self.simulation.topology), None)?;
         self.note(TraceEvent { node: Some(member.id), number: u64::from(member.vnodes), ..self.event("add") });
         Ok(())
     }
 
-    /// The topology of those who have not been told one.
-    pub(super) fn nothing(&self) -> Arc<Topology> {
-        Arc::new(Topology::empty(self.config.copies, self.config.vnodes))
-    }
-
     fn create(&mut self, member: &Member, topology: Arc<Topology>, contact: Option<NodeId>) -> Result<(), Error> {
-        self.insert_node(member);
-        self.watch_created(member.id);
+        self.simulation.insert_node(member);
+        self.checkers.watch_created(member.id);
         let started = self.start_process(member.id, Arc::clone(&topology), contact).and_then(|restored| {
             if restored.log.records == 0 {
                 return Ok(());
             }
             // What a node of that name left behind, because its directory could not be removed.
             self.stop_process(member.id);
-            self.home.remove(&member.label)?;
+            self.simulation.home.remove(&member.label)?;
             self.start_process(member.id, topology, contact).map(|_| ())
         });
         started.map_err(|error| {
-            self.nodes.remove(&member.id);
+            self.simulation.nodes.remove(&member.id);
             match error {
                 Error::Storage(error) => error.of_making().into(),
                 error => error,
             }
         })
-    }
-
-    pub(super) fn insert_node(&mut self, member: &Member) {
-        self.labels.insert(member.id, Arc::clone(&member.label));
-        self.nodes.insert(member.id, Host::new(Arc::clone(&member.label)));
     }
 
     /// Starts the node `id` on its disk, at `topology` if its log has no newer one.
@@ -130,7 +126,7 @@ impl Cluster {
         contact: Option<NodeId>,
     ) -> Result<Restored, Error> {
         // Where it is alone nobody could count a vote that it has forgotten.
-        let newest_term = (self.changes.elected, self.nodes.len() == 1);
+        let newest_term = (self.changes.elected, self.simulation.nodes.len() == 1);
         self.open_node(id, topology, contact, newest_term, &mut Decoded::default())
     }
 
@@ -143,34 +139,34 @@ impl Cluster {
         newest_term: (u64, bool),
         decoded: &mut Decoded,
     ) -> Result<Restored, Error> {
-        let Some((label, life)) = self.nodes.get(&id).map(|host| (Arc::clone(&host.label), host.life)) else {
+        let Some((label, life)) = self.simulation.nodes.get(&id).map(|host| (Arc::clone(&host.label), host.life))
+        else {
             return Ok(Restored::default());
         };
-        // A start takes time: no version is given in the microsecond in which the process before died.
-        let begun = Stamp { time: self.clients_now_at(id).plus(Time(1)), coordinator: id, counter: 0 };
         let start = Start {
-            disk: self.home.disk_of(&label),
+            disk: self.simulation.home.disk_of(&label),
             id,
-            uid: self.home.uid(&label),
-            label,
-            store: Home::store_options(&self.config),
+            uid: self.simulation.home.uid(&label),
+            store: Home::store_options(&self.simulation.config),
             topology,
             contact,
-            agent: self.config.agents.clone(),
-            hints: self.config.hints,
+            agent: self.simulation.config.agents.clone(),
+            hints: self.simulation.config.hints,
             newest_term,
-            boot: None,
-            newest: if life > 0 { begun } else { Stamp::ZERO },
+            boot: self.simulation.home.boot_of(&label),
+            label,
+            is_first: life == 0,
             rng: self.streams.stream(&format!("start {life} of node {}", id.0)),
         };
         let (mut node, restored) = Node::open(start, &self.time_at(id), decoded)?;
         node.observe();
         let newest = restored.newest.unwrap_or(Stamp::ZERO);
-        self.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);
-        self.values.on_started(id, newest);
-        self.faults.upheaval = self.now;
-        if let Some(host) = self.nodes.get_mut(&id) {
-            host.start(node, self.now);
+        self.simulation.newest =
+            self.simulation.newest.max(newest).max(node.replica().topology().record().cleared_before);
+        self.checkers.values.on_started(id, newest);
+        self.simulation.faults.upheaval = self.simulation.now;
+        if let Some(host) = self.simulation.nodes.get_mut(&id) {
+            host.start(node, self.simulation.now);
         }
         self.with_node(id, |_, _| ());
         Ok(restored)
@@ -183,15 +179,15 @@ impl Cluster {
 
     /// The process of `id` is gone, and with it what it had in memory. Whether there was one.
     fn end_process(&mut self, id: NodeId) -> bool {
-        if self.nodes.get(&id).is_some_and(|host| host.full_disk().is_some()) {
+        if self.simulation.nodes.get(&id).is_some_and(|host| host.full_disk().is_some()) {
             // Its next process does not know what this one told, and may tell the same.
-            self.keep_incarnation(id);
-            self.watch_created(id);
+            self.simulation.keep_incarnation(id);
+            self.checkers.watch_created(id);
         }
-        let process = self.nodes.get_mut(&id).and_then(|host| host.process.take());
+        let process = self.simulation.nodes.get_mut(&id).and_then(|host| host.process.take());
         let is_ended = process.is_some();
         if let Some(process) = process {
-            self.faults.upheaval = self.now;
+            self.simulation.faults.upheaval = self.simulation.now;
             self.clients.hints_of_gone.add(&process.node.end());
         }
         is_ended
@@ -200,50 +196,43 @@ impl Cluster {
     /// Nodes that are in no ring any more stop, and their files go. Returns what the operator is to know of it.
     pub(super) fn drop_strangers(&mut self) -> Vec<String> {
         let mut notes = Vec::new();
-        let topology = Arc::clone(&self.topology);
+        let topology = Arc::clone(&self.simulation.topology);
         let has_nodes = !topology.nodes().is_empty();
         // Where FORMAT still says that there are nodes the last one's files stay until the next opening.
-        let may_go = self.home.note_nodes(has_nodes).is_ok() || has_nodes;
-        let strangers: Vec<NodeId> = self.nodes.keys().copied().filter(|id| topology.label(*id).is_none()).collect();
+        let may_go = self.simulation.home.note_nodes(has_nodes).is_ok() || has_nodes;
+        let strangers: Vec<NodeId> =
+            self.simulation.nodes.keys().copied().filter(|id| topology.label(*id).is_none()).collect();
         let may_go = may_go && (strangers.is_empty() || !has_nodes || self.is_on_a_disk(&topology));
         for id in strangers {
             self.orphan_clients_of(id);
             self.forget_faults_of(id);
-            self.faults.upheaval = self.now;
+            self.simulation.faults.upheaval = self.simulation.now;
             if id >= topology.record().next_node {
                 // It never was a member, so the next to join gets its number.
-                self.keep_incarnation(id);
+                self.simulation.keep_incarnation(id);
             }
             // The files are closed before they go.
             self.end_process(id);
-            let Some(Host { label, .. }) = self.nodes.remove(&id) else { continue };
+            let Some(Host { label, .. }) = self.simulation.nodes.remove(&id) else { continue };
             // What cannot be removed is removed at the next opening, or when the name is used again.
-            let removed = if may_go { self.home.remove(&label) } else { Ok(()) };
+            let removed = if may_go { self.simulation.home.remove(&label) } else { Ok(()) };
             notes.extend(removed.err().map(|why| files_remain(&label, &why)));
             self.note(TraceEvent { node: Some(id), ..self.event("stop") });
         }
         notes
     }
 
-    /// Whether the log of a member says durably that this topology is in force: an opening would ask for the files of who is
-    /// gone else. A leader's log may have it only in memory, where another had begun what it ended.
-    fn is_on_a_disk(&self, topology: &Topology) -> bool {
-        let members = topology.nodes().into_iter().filter_map(|member| self.nodes.get(&member.id)?.process.as_ref());
-        let mut adopters =
-            members.map(|process| process.replica()).filter(|replica| replica.topology().epoch() >= topology.epoch());
-        adopters.any(|replica| replica.has_synced_epoch() || replica.commit(Durability::Synced).is_ok())
-    }
-
     /// Notes in every log how far time has come, if that is news: a session resumes after it.
     pub(super) fn note_clock(&mut self) {
-        let every = if self.is_served { SERVED_CLOCK_NOTED_EVERY } else { CLOCK_NOTED_EVERY };
-        if self.now.since(self.clock_noted) < every {
+        let every = if self.simulation.is_served { SERVED_CLOCK_NOTED_EVERY } else { CLOCK_NOTED_EVERY };
+        if self.simulation.now.since(self.clock_noted) < every {
             return;
         }
-        self.clock_noted = self.now;
-        let is_at_work = |id: &NodeId, node: &Host| node.process.is_some() && !self.faults.is_paused(*id);
-        let up: Vec<NodeId> = self.nodes.iter().filter(|(id, node)| is_at_work(id, node)).map(|(id, _)| *id).collect();
-        let time = self.now;
+        self.clock_noted = self.simulation.now;
+        let is_at_work = |id: &NodeId, node: &Host| node.process.is_some() && !self.simulation.faults.is_paused(*id);
+        let up: Vec<NodeId> =
+            self.simulation.nodes.iter().filter(|(id, node)| is_at_work(id, node)).map(|(id, _)| *id).collect();
+        let time = self.simulation.now;
         for id in up {
             self.with_node(id, |node, _| node.note_clock(time));
         }
@@ -253,11 +242,11 @@ impl Cluster {
     /// count as a sync by the nodes, whose own come in virtual time: they would survive a power loss with more than
     /// they had synced.
     pub fn sync_host(&mut self) -> Result<(), Error> {
-        if self.config.sync == SyncPolicy::Never {
+        if self.simulation.config.sync == SyncPolicy::Never {
             return Ok(());
         }
-        for node in self.nodes.values().filter(|node| node.process.is_some()) {
-            let Err((name, error)) = self.home.disk_of(&node.label).sync_below() else { continue };
+        for node in self.simulation.nodes.values().filter(|node| node.process.is_some()) {
+            let Err((name, error)) = self.simulation.home.disk_of(&node.label).sync_below() else { continue };
             let Some(process) = &node.process else { continue };
             return Err(process.replica().store().stop(&name, &error).into());
         }
@@ -267,11 +256,11 @@ impl Cluster {
     /// Syncs and closes every log. Returns how many. One that had failed before is left as it is: its failure was told then.
     pub fn close(self) -> Result<usize, Error> {
         let mut closed = 0;
-        let stores = self.nodes.values().filter_map(|node| Some(node.process.as_ref()?.replica().store()));
+        let stores = self.simulation.nodes.values().filter_map(|node| Some(node.process.as_ref()?.replica().store()));
         for store in stores.filter(|store| store.failure().is_none()) {
             store.sync()?;
             // The second record says that all before it was synced: damage there is then told from a torn tail.
-            for time in [self.now, self.now.plus(Time(1))] {
+            for time in [self.simulation.now, self.simulation.now.plus(Time(1))] {
                 // A log that fails now says so when it is synced.
                 let _ = store.note_clock(time);
                 match store.sync() {
@@ -283,6 +272,27 @@ impl Cluster {
             closed += 1;
         }
         Ok(closed)
+    }
+}
+
+impl Simulation {
+    /// The topology of those who have not been told one.
+    pub(super) fn nothing(&self) -> Arc<Topology> {
+        Arc::new(Topology::empty(self.config.copies, self.config.vnodes))
+    }
+
+    pub(super) fn insert_node(&mut self, member: &Member) {
+        self.labels.insert(member.id, Arc::clone(&member.label));
+        self.nodes.insert(member.id, Host::new(Arc::clone(&member.label)));
+    }
+
+    /// Whether the log of a member says durably that this topology is in force: an opening would ask for the files of who is
+    /// gone else. A leader's log may have it only in memory, where another had begun what it ended.
+    fn is_on_a_disk(&self, topology: &Topology) -> bool {
+        let members = topology.nodes().into_iter().filter_map(|member| self.nodes.get(&member.id)?.process.as_ref());
+        let mut adopters =
+            members.map(|process| process.replica()).filter(|replica| replica.topology().epoch() >= topology.epoch());
+        adopters.any(|replica| replica.has_synced_epoch() || replica.commit(Durability::Synced).is_ok())
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::host::Host;
 use super::report::{EventReport, NodeReport, Placement, StatsReport};
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::storage::StorageError;
 use crate::storage::store::Listed;
@@ -31,7 +31,7 @@ impl Cluster {
     /// Plays events until `count` of those that people are told have happened, and returns them; fewer where so many do not
     /// happen within ten seconds, or when interrupted. One cause can have several at once: all of these are told.
     pub fn step_seen(&mut self, count: u64) -> Vec<EventReport> {
-        let (before, until) = (self.trace.total(), self.now.plus(STEP_PATIENCE));
+        let (before, until) = (self.trace.total(), self.simulation.now.plus(STEP_PATIENCE));
         let seen = |cluster: &Cluster| cluster.trace.total() - before;
         while seen(self) < count && self.queue.next_at().is_some_and(|at| at <= until) && !self.is_interrupted() {
             self.step();
@@ -40,6 +40,45 @@ impl Cluster {
         self.trace.latest(limit, None, None).into_iter().map(|event| self.event_report(event)).collect()
     }
 
+    /// The nodes with their state, by label.
+    pub fn nodes(&self) -> Vec<NodeReport> {
+        self.stats().nodes
+    }
+
+    /// Balance, cache and log figures.
+    pub fn stats(&self) -> StatsReport {
+        let Holdings { keys, copies } = self.holdings();
+        let mut primaries: BTreeMap<NodeId, u64> = BTreeMap::new();
+        for key in &keys {
+            if let Some(primary) = self.simulation.topology.replicas(key.token()).as_slice().first() {
+                *primaries.entry(*primary).or_default() += 1;
+            }
+        }
+        let mut nodes: Vec<NodeReport> = self
+            .simulation
+            .nodes
+            .keys()
+            .map(|id| {
+                let of = |counts: &BTreeMap<NodeId, u64>| counts.get(id).copied().unwrap_or_default();
+                self.node_report(*id, of(&copies), of(&primaries), keys.len() as u64)
+            })
+            .collect();
+        nodes.sort_by(|one, other| one.id.cmp(&other.id));
+        let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
+        let (cv, max_over_mean) = balance(up.map(|node| node.keys as f64 / f64::from(node.tokens)));
+        StatsReport {
+            keys: keys.len() as u64,
+            copies: nodes.iter().map(|node| node.keys).sum(),
+            nodes,
+            cv,
+            max_over_mean,
+            operations: self.clients.counts(),
+            notes: down_note(&self.down_nodes(), "its copies are not counted", "their copies are not counted"),
+        }
+    }
+}
+
+impl Simulation {
     /// Hash, token and preference list of a key.
     pub fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
         Placement::of(&Key::new(key)?, &self.topology)
@@ -72,51 +111,10 @@ impl Cluster {
         self.known_labels()
     }
 
-    /// The nodes with their state, by label.
-    pub fn nodes(&self) -> Vec<NodeReport> {
-        self.stats().nodes
-    }
-
-    /// Balance, cache and log figures.
-    pub fn stats(&self) -> StatsReport {
-        let Holdings { keys, copies } = self.holdings();
-        let mut primaries: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for key in &keys {
-            if let Some(primary) = self.topology.replicas(key.token()).as_slice().first() {
-                *primaries.entry(*primary).or_default() += 1;
-            }
-        }
-        let mut nodes: Vec<NodeReport> = self
-            .nodes
-            .keys()
-            .map(|id| {
-                let of = |counts: &BTreeMap<NodeId, u64>| counts.get(id).copied().unwrap_or_default();
-                self.node_report(*id, of(&copies), of(&primaries), keys.len() as u64)
-            })
-            .collect();
-        nodes.sort_by(|one, other| one.id.cmp(&other.id));
-        let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
-        let (cv, max_over_mean) = balance(up.map(|node| node.keys as f64 / f64::from(node.tokens)));
-        StatsReport {
-            keys: keys.len() as u64,
-            copies: nodes.iter().map(|node| node.keys).sum(),
-            nodes,
-            cv,
-            max_over_mean,
-            operations: self.clients.counts(),
-            notes: self.down_note("its copies are not counted", "their copies are not counted"),
-        }
-    }
-
-    /// That nodes are down, and what follows from it for one or for several; nothing while all are up.
-    pub(super) fn down_note(&self, one: &str, several: &str) -> Vec<String> {
+    /// The nodes without a process.
+    pub(crate) fn down_nodes(&self) -> Vec<String> {
         let is_down = |(_, node): &(&NodeId, &Host)| node.process.is_none();
-        let down: Vec<String> = self.nodes.iter().filter(is_down).map(|(id, _)| self.label(*id)).collect();
-        match down.as_slice() {
-            [] => Vec::new(),
-            [node] => vec![format!("{node} is down: {one}")],
-            nodes => vec![format!("{} are down: {several}", nodes.join(", "))],
-        }
+        self.nodes.iter().filter(is_down).map(|(id, _)| self.label(*id)).collect()
     }
 
     fn node_report(&self, id: NodeId, copies: u64, primaries: u64, keys: u64) -> NodeReport {
@@ -243,6 +241,15 @@ impl Placement {
         let (token, _) = owner.ok_or(Error::NoNodes)?;
         let labels = topology.replicas(key.token()).as_slice().iter().filter_map(|node| topology.label(*node));
         Ok(Placement { hash: key.token().0, token: token.0, replicas: labels.map(|label| label.to_string()).collect() })
+    }
+}
+
+/// That nodes are down, and what follows from it for one or for several; nothing while all are up.
+pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
+    match down {
+        [] => Vec::new(),
+        [node] => vec![format!("{node} is down: {one}")],
+        nodes => vec![format!("{} are down: {several}", nodes.join(", "))],
     }
 }
 

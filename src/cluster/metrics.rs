@@ -9,28 +9,18 @@ use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
 
-use super::ledger::{Losses, Told};
+use super::ledger::{Hidden, Losses, Told};
 use super::report::{LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, ToldWrite};
-use super::{Cluster, NodeId};
-use crate::types::Time;
+use super::{Cluster, NodeId, Simulation};
+use crate::types::{Time, named_enum};
 
-/// The kinds of operation a client can ask for.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum OperationKind {
-    Put,
-    Get,
-    Delete,
-}
-
-impl OperationKind {
-    const ALL: [OperationKind; 3] = [OperationKind::Put, OperationKind::Get, OperationKind::Delete];
-
-    fn name(self) -> &'static str {
-        match self {
-            OperationKind::Put => "put",
-            OperationKind::Get => "get",
-            OperationKind::Delete => "del",
-        }
+named_enum! {
+    /// The kinds of operation a client can ask for.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub(super) enum OperationKind {
+        Put = "put",
+        Get = "get",
+        Delete = "del",
     }
 }
 
@@ -158,30 +148,36 @@ impl Cluster {
             operations: OperationKind::ALL.map(|kind| metrics.of_cluster(kind)).to_vec(),
             nodes: metrics.by_node(|node| self.label(node)),
             in_flight: stats.operations.in_flight,
-            messages: self.network.counts(),
+            messages: self.simulation.network.counts(),
             late_answers: metrics.late_answers,
             read_repairs: metrics.read_repairs,
             repairs: self.repairs,
             hints: self.hint_counts(),
-            lost_to_skew: self.losses(&self.ledger.lost_to_skew),
-            lost_to_conflict: self.losses(&self.ledger.lost_to_conflict),
+            lost_to_skew: self.losses(&self.checkers.ledger.lost_to_skew),
+            lost_to_conflict: self.losses(&self.checkers.ledger.lost_to_conflict),
             cache_hits: stats.nodes.iter().map(|node| node.cache_hits).sum(),
             cache_misses: stats.nodes.iter().map(|node| node.cache_misses).sum(),
         }
     }
+}
 
+impl Simulation {
     fn losses(&self, losses: &Losses) -> LossesReport {
-        let newest = losses.newest.iter().map(|loss| LostWrite {
+        LossesReport { count: losses.count, newest: self.lost_writes(losses.newest.iter()) }
+    }
+
+    pub(super) fn lost_writes<'a>(&self, losses: impl Iterator<Item = &'a Hidden>) -> Vec<LostWrite> {
+        let report = |loss: &Hidden| LostWrite {
             key: loss.key.bytes().to_vec(),
             lost: self.told_write(&loss.lost),
             winner: self.told_write(&loss.winner),
             before: loss.before(),
             ahead: loss.ahead(),
-        });
-        LossesReport { count: losses.count, newest: newest.collect() }
+        };
+        losses.map(report).collect()
     }
 
-    fn told_write(&self, told: &Told) -> ToldWrite {
+    pub(super) fn told_write(&self, told: &Told) -> ToldWrite {
         ToldWrite {
             version: told.stamp,
             is_deletion: told.is_tombstone(),

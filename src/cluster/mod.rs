@@ -1,6 +1,6 @@
 //! The simulated cluster: every node, the network between them and their disks, in virtual time from one seed.
 //!
-//! A cluster is a table of hosts and a queue of events. A host is a disk and, while its process is up, a
+//! A [`Cluster`] plays events on the machines of a [`Simulation`]. A host is a disk and, while its process is up, a
 //! [`Node`](crate::node::Node): the very one that `kvsim node` runs on sockets. Events are messages that arrive, commits that
 //! end and timers that ring; each is played at its time, in the order of its scheduling, by one thread. Virtual time moves only
 //! inside the methods here, and only as far as they need.
@@ -8,7 +8,7 @@
 //! A client's request goes to a coordinator: the first replica in preference order whose process is up, or the node
 //! the client names. What nodes send travels through the [`Network`]; a commit takes as long as the disk does. What nodes do
 //! with each other is their business. Here it is carried out, and observed from outside: for the trace, for the figures, and for
-//! the [checkers](crate::sim::checkers).
+//! the checkers, which look at the machines before and after each step.
 //!
 //! Caveats: clients sit beside their coordinator, so a request and its answer cost no network. A killed node is
 //! silent. All nodes of one process share its machine: no simulated copy protects from the loss of that one disk.
@@ -17,6 +17,7 @@ mod account;
 mod beliefs;
 mod change;
 mod check;
+mod checkers;
 mod clients;
 mod control;
 mod damage;
@@ -42,6 +43,7 @@ mod report;
 mod requests;
 mod settle;
 mod shortfall;
+mod simulation;
 mod stop;
 mod story;
 mod succession;
@@ -49,6 +51,7 @@ mod undertaking;
 mod watch;
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -57,12 +60,13 @@ pub use account::RingAccount;
 pub use change::stage_name;
 pub use clients::MAX_CLIENTS;
 pub use kinds::EVENT_KINDS;
-pub use look::{Holdings, balance};
+pub use look::{Holdings, balance, down_note};
 pub use probes::Probe;
 pub use report::*;
 pub use requests::MAX_IN_FLIGHT;
+pub use simulation::Simulation;
 pub use stop::StopAt;
-pub(crate) use undertaking::{Done, Order, Undertaking};
+pub use undertaking::{Done, Order, Undertaking};
 
 pub use crate::protocol::envelope::OperationId;
 
@@ -70,28 +74,25 @@ use crate::error::Error;
 use crate::node::Output;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
-use crate::sim::checkers::values::Values;
 use crate::sim::latency::Latency;
-use crate::sim::network::{Network, Struck};
+use crate::sim::network::Network;
 use crate::sim::queue::EventQueue;
 use crate::sim::trace::{Trace, TraceEvent};
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::topology::Topology;
 use crate::types::rng::{Rng, Streams};
-use crate::types::{DEFAULT_MAX_VALUE, Epoch, Level, NodeId, Stamp, Time};
+use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, NodeId, Stamp, Time};
 use change::Changes;
-use check::Findings;
-use clients::SimulatedClients;
+use checkers::Checkers;
+use clients::Workload;
 use delivery::CommitDelays;
 use event::Event;
 use faults::Faults;
 use home::Home;
-use ledger::Ledger;
 use node_map::NodeMap;
 use requests::Clients;
 use stop::Stop;
-use watch::Watch;
 
 /// Who takes the stamp of what clears all data. No node has this number.
 const OPERATOR: NodeId = NodeId(u32::MAX);
@@ -110,8 +111,8 @@ pub struct ClusterConfig {
     pub cache_entries: usize,
     /// When logs are synced.
     pub sync: SyncPolicy,
-    /// Level of reads and writes that name none.
-    pub level: Level,
+    /// The levels of requests that name none.
+    pub levels: Levels,
     /// Time an operation has.
     pub timeout: Time,
     /// From which all randomness comes.
@@ -141,7 +142,7 @@ impl Default for ClusterConfig {
             nodes: 0,
             cache_entries: 1_000,
             sync: SyncPolicy::Interval,
-            level: Level::Quorum,
+            levels: Levels::both(Level::Quorum),
             timeout: Time::SECOND,
             seed: 1,
             max_value: DEFAULT_MAX_VALUE,
@@ -208,59 +209,36 @@ pub struct RequestOptions {
 /// ```
 #[derive(Debug)]
 pub struct Cluster {
-    config: ClusterConfig,
+    simulation: Simulation,
+    checkers: Checkers,
     streams: Streams,
-    home: Home,
-    now: Time,
     queue: EventQueue<Event>,
-    network: Network,
     commits: CommitDelays,
     trace: Trace,
     /// What of an unsynced tail a power loss leaves.
     crash: Rng,
-    nodes: NodeMap,
-    /// Of every node there ever was, for the trace.
-    labels: BTreeMap<NodeId, Arc<str>>,
-    /// The incarnations that disks held which are damaged since or gone. The number of a node that came to nothing is given
-    /// again.
-    had_incarnations: BTreeMap<NodeId, u64>,
-    /// The newest topology that is committed, as an observer of all nodes knows it. Each node has its own replica's.
-    topology: Arc<Topology>,
-    /// The newest version that was given or found.
-    newest: Stamp,
     changes: Changes,
     /// What passes of repair have done since the cluster was opened.
     repairs: RepairCounts,
-    /// When the last pass of repair began that left nobody out, and at which epoch.
-    equal_since: Option<(Time, Epoch)>,
-    /// When a replica was last given what it need not have had: by a client, or as a hint.
-    last_put: Time,
-    faults: Faults,
     clients: Clients,
-    ledger: Ledger,
-    /// Simulated clients at work, and the report of those that ended.
-    simulated: Option<SimulatedClients>,
-    clients_ended: Option<ClientsReport>,
-    clients_started: u64,
+    workload: Workload,
     /// The newest time that the logs hold a clock record of.
     clock_noted: Time,
     stop: Stop,
-    /// What a check has found of the ring of a topology.
-    judged_ring: Option<(Arc<Topology>, Findings)>,
-    /// Judges what clients are told.
-    values: Values,
-    /// What judges have found on the way. At most [`MAX_FINDINGS`](ledger::MAX_FINDINGS): more say nothing new.
-    violations: Vec<String>,
-    /// Whether one process is the only [entrance].
-    is_served: bool,
     /// How often a node has done something with its disk.
     disk_work: u64,
     /// What nodes want done, when it is empty: a queue to be used again.
     outputs: Vec<Output>,
     /// How often a replica has refused a request.
     refusals: u64,
-    /// Judges every event, in tests.
-    watch: Option<Box<Watch>>,
+}
+
+impl Deref for Cluster {
+    type Target = Simulation;
+
+    fn deref(&self) -> &Simulation {
+        &self.simulation
+    }
 }
 
 impl Cluster {
@@ -281,56 +259,40 @@ impl Cluster {
     fn without_nodes(home: Home, config: ClusterConfig) -> Cluster {
         let streams = Streams::new(config.seed);
         Cluster {
-            now: Time(0),
             queue: EventQueue::new(),
-            network: Network::new(config.latency.clone(), &streams),
             commits: CommitDelays::new(config.sync, streams.stream("disk")),
             trace: Trace::default(),
             crash: streams.stream("crash"),
-            nodes: NodeMap::default(),
-            labels: BTreeMap::new(),
-            had_incarnations: BTreeMap::new(),
-            topology: Arc::new(Topology::empty(config.copies, config.vnodes)),
-            newest: Stamp::ZERO,
             changes: Changes::default(),
-            faults: Faults::default(),
             clients: Clients::default(),
-            ledger: Ledger::default(),
-            simulated: None,
-            clients_ended: None,
-            clients_started: 0,
+            workload: Workload::default(),
             clock_noted: Time(0),
-            streams,
             stop: Stop::default(),
             repairs: RepairCounts::default(),
-            equal_since: None,
-            last_put: Time(0),
-            judged_ring: None,
-            values: Values::default(),
-            violations: Vec::new(),
-            is_served: false,
             disk_work: 0,
             outputs: Vec::new(),
             refusals: 0,
-            watch: None,
-            home,
-            config,
+            checkers: Checkers::default(),
+            simulation: Simulation {
+                now: Time(0),
+                network: Network::new(config.latency.clone(), &streams),
+                nodes: NodeMap::default(),
+                labels: BTreeMap::new(),
+                had_incarnations: BTreeMap::new(),
+                topology: Arc::new(Topology::empty(config.copies, config.vnodes)),
+                faults: Faults::default(),
+                newest: Stamp::ZERO,
+                is_served: false,
+                home,
+                config,
+            },
+            streams,
         }
     }
 
-    /// The configuration in force (copies and vnodes are the directory's).
-    pub fn config(&self) -> &ClusterConfig {
-        &self.config
-    }
-
-    /// Sets the level of requests that name none.
-    pub fn set_level(&mut self, level: Level) {
-        self.config.level = level;
-    }
-
-    /// Virtual time.
-    pub fn now(&self) -> Time {
-        self.now
+    /// Sets the levels of requests that name none.
+    pub fn set_levels(&mut self, levels: Levels) {
+        self.simulation.config.levels = levels;
     }
 
     /// The hash of every event so far: equal for equal (seed, image, commands).
@@ -344,34 +306,24 @@ impl Cluster {
         self.clients.metrics.forgets_latencies = true;
     }
 
-    /// Messages between nodes so far.
-    pub fn messages_sent(&self) -> u64 {
-        self.network.counts().sent
-    }
-
-    /// What the network did to messages at random.
-    pub fn struck(&self) -> Struck {
-        self.network.struck()
-    }
-
     /// Plays the next event; false when nothing is in flight.
     pub fn step(&mut self) -> bool {
         let Some((at, event)) = self.queue.pop() else { return false };
-        self.now = self.now.max(at);
+        self.simulation.now = self.simulation.now.max(at);
         self.play(event);
         true
     }
 
     /// Moves virtual time on by `duration`, playing what falls due; less far when interrupted.
     pub fn advance(&mut self, duration: Time) {
-        let until = self.stop.bound(self.now.plus(duration));
+        let until = self.stop.bound(self.simulation.now.plus(duration));
         while self.queue.next_at().is_some_and(|at| at <= until) {
             if self.is_interrupted() {
                 return self.note_clock();
             }
             self.step();
         }
-        self.now = until;
+        self.simulation.now = until;
         self.note_clock();
     }
 
@@ -383,7 +335,7 @@ impl Cluster {
 
     /// Whether the command that runs is to stop: somebody wants it to, or it did so when it was executed before.
     pub fn is_interrupted(&self) -> bool {
-        self.stop.look(self.now)
+        self.stop.look(self.simulation.now)
     }
 
     /// Another command begins. `planned` is where it stops if it is executed again.
@@ -408,10 +360,11 @@ impl Cluster {
     }
 
     fn play_now(&mut self, event: Event) {
-        let watched = event.node().filter(|_| self.watch.is_some()).map(|node| (node, event.is_agents()));
+        let watched = event.node().filter(|_| self.checkers.watch.is_some());
+        let watched = watched.map(|node| (node, self.simulation.is_agents(&event)));
         self.play_unwatched(event);
         if let Some((node, is_agents)) = watched {
-            self.watch_played(node, is_agents);
+            self.checkers.watch_played(&self.simulation, node, is_agents);
         }
     }
 
@@ -429,29 +382,5 @@ impl Cluster {
 
     fn note(&mut self, event: TraceEvent) {
         self.trace.record(event);
-    }
-
-    fn event(&self, kind: &'static str) -> TraceEvent {
-        TraceEvent::new(self.now, kind)
-    }
-
-    fn label(&self, node: NodeId) -> String {
-        self.labels.get(&node).map_or_else(|| node.0.to_string(), |label| String::from(&**label))
-    }
-
-    fn labels_of(&self, nodes: &[NodeId]) -> Vec<String> {
-        nodes.iter().map(|node| self.label(*node)).collect()
-    }
-
-    /// The node that is called exactly `label`; E133 if there is none.
-    fn find(&self, label: &str) -> Result<NodeId, Error> {
-        let found = self.nodes.iter().find(|(_, node)| *node.label == *label).map(|(id, _)| *id);
-        found.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.known_labels() })
-    }
-
-    fn known_labels(&self) -> Vec<String> {
-        let mut labels: Vec<String> = self.nodes.values().map(|node| node.label.to_string()).collect();
-        labels.sort_unstable();
-        labels
     }
 }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use super::plan::{effective_shares, primary_shares};
 use super::report::{OwnerReport, RingReport, StatusReport, TokenReport, Vitality};
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::ring::{Member, Ring};
 use crate::types::Epoch;
 
 impl Cluster {
     /// Each member as `nodetool status` shows it, by label. O(tokens).
     pub fn status(&self) -> Vec<StatusReport> {
-        let effective = effective_shares(self.topology.ring());
+        let effective = effective_shares(self.simulation.topology.ring());
         let nodes = self.stats().nodes.into_iter();
         nodes
             .filter_map(|node| {
@@ -26,7 +26,7 @@ impl Cluster {
                     load_bytes: (node.log_bytes > 0).then_some(node.log_bytes),
                     tokens: node.tokens,
                     owns: effective.get(&id).copied().unwrap_or_default(),
-                    host_id: self.home.uid(&node.id),
+                    host_id: self.simulation.home.uid(&node.id),
                     is_recovering: node.state == "recovering",
                     faults: node.faults,
                     id: node.id,
@@ -34,7 +34,9 @@ impl Cluster {
             })
             .collect()
     }
+}
 
+impl Simulation {
     /// The ring in force: each owner's share, and every token. O(tokens).
     pub fn ring(&self) -> RingReport {
         RingReport::of(&self.topology.nodes(), self.topology.ring(), self.topology.epoch())

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::account::{RingAccount, tokens};
 use super::look::{Holdings, balance};
 use super::report::{PairReport, PlannedMember, PlannedTraffic, RingChangeReport, RingPlan};
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::protocol::ring_change::Change;
 use crate::ring::{Member, Ring};
@@ -18,16 +18,13 @@ impl Cluster {
         self.plan(&Change::Add(self.joiner(label, weight)?))
     }
 
-    /// What [`Cluster::remove_node`] would do, refused as it would be; a node that is down is planned for as if forced.
-    pub fn plan_remove_node(&self, label: &str) -> Result<RingPlan, Error> {
-        self.plan_remove_nodes(&[label])
-    }
-
-    /// What [`Cluster::remove_nodes`] would do, likewise.
+    /// What [`Cluster::remove_nodes`] would do, refused as it would be; nodes that are down are planned for as if forced.
     pub fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
-        self.plan(&self.removal(labels)?)
+        self.plan(&self.removal(labels, true)?)
     }
+}
 
+impl Simulation {
     fn plan(&self, change: &Change) -> Result<RingPlan, Error> {
         let is_up = |node: NodeId| self.nodes.get(&node).is_some_and(|node| node.process.is_some());
         let value_of = |node: NodeId, key: &Key| {

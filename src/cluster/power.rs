@@ -2,8 +2,8 @@
 //!
 //! Each node has a disk of its own around the cluster's, with an account of what the node has synced by its policy and
 //! in virtual time; the host's syncs are not among it. A power loss cuts the files to that, and may leave a torn tail.
-//! Under a policy other than `always` something acknowledged may be gone, so the node is marked as recovering: started
-//! again it takes writes and counts for them, but answers no reads until it has merged each of its ranges with as many
+//! Under a policy other than `always` something acknowledged may be gone. The node finds that the machine has booted since, as
+//! on a real one, and is recovering: it takes writes and counts for them, but answers no reads until it has merged each of its ranges with as many
 //! sound replicas as every write quorum meets. Where there are not so many, because others have lost data too, it
 //! waits until all its fellow replicas are up, and merges what each of them still has.
 //!
@@ -14,12 +14,11 @@ use std::sync::Arc;
 
 use super::ledger::Loss;
 use super::report::PowerLossReport;
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::protocol::message::PAGE_KEYS;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
-use crate::storage::log::{Log, SyncPolicy};
 use crate::types::{Key, Level, Stamp, TokenRange};
 
 impl Cluster {
@@ -29,48 +28,48 @@ impl Cluster {
     /// E136 when it is down. An error of the disk leaves the node down, with its files as far as they were cut.
     pub fn power_loss(&mut self, label: &str) -> Result<PowerLossReport, Error> {
         let id = self.find(label)?;
-        if self.nodes.get(&id).is_none_or(|node| node.process.is_none()) {
+        if self.simulation.nodes.get(&id).is_none_or(|node| node.process.is_none()) {
             return Err(Error::NodeDown { label: label.to_owned() });
         }
         let held = self.held(id);
-        self.met_crash(id);
+        self.checkers.met_crash(&self.simulation, id);
         self.stop_process(id);
-        if let Some(node) = self.nodes.get_mut(&id) {
-            node.held_at_power_loss = Some((Arc::clone(&self.topology), held));
+        if let Some(node) = self.simulation.nodes.get_mut(&id) {
+            node.held_at_power_loss = Some((Arc::clone(&self.simulation.topology), held));
         }
         self.note(TraceEvent { node: Some(id), what: "power loss", ..self.event("kill") });
         self.end_pause(id);
         self.orphan_clients_of(id);
-        let disk = self.home.disk_of(label);
+        let disk = self.simulation.home.disk_of(label);
         // What fails is the node's own use of its disk, and that is over.
         disk.mend();
-        if self.config.sync != SyncPolicy::Always {
-            // First: a node that has lost something and does not know it would answer reads.
-            Log::mark_loss(&*disk, label)?;
-        }
+        // First: a node that has lost something and does not know it would answer reads.
+        self.simulation.home.note_power_loss(label)?;
         let crash = &mut self.crash;
         let cut = disk.power_loss_torn(&mut || crash.next_u64());
         let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
-        self.apply_disk_fault(id);
+        self.simulation.apply_disk_fault(id);
         Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes })
     }
 
     /// A node was started: what its log has no more, its power loss destroyed.
     pub(super) fn account_for_power_loss(&mut self, id: NodeId) {
-        let Some(node) = self.nodes.get_mut(&id) else { return };
+        let Some(node) = self.simulation.nodes.get_mut(&id) else { return };
         let Some((topology, had)) = node.held_at_power_loss.take() else { return };
         let was_disk_damaged = std::mem::take(&mut node.was_disk_damaged);
         let kept = self.held(id);
         for (key, had) in had {
             let kept = kept.get(&key).copied().unwrap_or(Stamp::ZERO);
             if !was_disk_damaged {
-                self.watch_kept(id, &key, had, kept);
+                self.checkers.watch_kept(&self.simulation, id, &key, had, kept);
             }
             let quorum = Level::Quorum.need(topology.replicas(key.token()).len());
-            self.ledger.lost_power(key, Loss { node: id, had, kept, quorum });
+            self.checkers.ledger.lost_power(key, Loss { node: id, had, kept, quorum });
         }
     }
+}
 
+impl Simulation {
     /// The newest version of each key that a node which is up has in its table.
     fn held(&self, id: NodeId) -> BTreeMap<Key, Stamp> {
         let mut held = BTreeMap::new();

@@ -7,101 +7,54 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, NodeId};
+use super::{Checkers, Cluster, NodeId, Simulation};
 use crate::protocol::hints::HintEnd;
 use crate::protocol::message::Refusal;
 use crate::topology::Stage;
+use crate::types::named_enum;
 
-/// A situation that the simulation has to reach.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Probe {
-    /// A start found an incomplete last record, and cut it.
-    TornTail,
-    /// A read brought a replica up to date.
-    ReadRepair,
-    /// The replicas that a read asked held three versions or more.
-    ThreeVersions,
-    /// A hint was kept for so long that it was dropped.
-    HintExpired,
-    /// A merge of segments left a tombstone out.
-    TombstoneCollected,
-    /// A replica refused a version that is at or below its floor.
-    BelowFloor,
-    /// A node died while a ring change was fencing.
-    CrashAtFencing,
-    /// The same, copying.
-    CrashAtCopying,
-    /// The same, reading from both rings.
-    CrashAtReading,
-    /// The same, retiring the old owners.
-    CrashAtRetiring,
-    /// A node died while it was recovering what a power loss took.
-    CrashInRecovery,
-    /// A recovering node refused a read.
-    KeptOutOfReads,
-    /// A node was told something by the leader of a term that is over.
-    StaleLeader,
-    /// A suspect was up after all.
-    SuspicionRefuted,
-    /// A log became read-only.
-    DiskFull,
-    /// A log stopped.
-    SyncFailed,
-    /// A write was acknowledged by no more replicas than it needed.
-    ExactQuorum,
-    /// A read at ONE missed what had been acknowledged before.
-    StaleAtOne,
-    /// A write was lost because clocks were wrong.
-    LostToSkew,
-}
-
-impl Probe {
-    /// All of them.
-    pub const ALL: [Probe; 19] = [
-        Probe::TornTail,
-        Probe::ReadRepair,
-        Probe::ThreeVersions,
-        Probe::HintExpired,
-        Probe::TombstoneCollected,
-        Probe::BelowFloor,
-        Probe::CrashAtFencing,
-        Probe::CrashAtCopying,
-        Probe::CrashAtReading,
-        Probe::CrashAtRetiring,
-        Probe::CrashInRecovery,
-        Probe::KeptOutOfReads,
-        Probe::StaleLeader,
-        Probe::SuspicionRefuted,
-        Probe::DiskFull,
-        Probe::SyncFailed,
-        Probe::ExactQuorum,
-        Probe::StaleAtOne,
-        Probe::LostToSkew,
-    ];
-
-    /// A few words.
-    pub fn name(self) -> &'static str {
-        match self {
-            Probe::TornTail => "torn tail recovered",
-            Probe::ReadRepair => "read that repaired",
-            Probe::ThreeVersions => "three versions met",
-            Probe::HintExpired => "hint expired",
-            Probe::TombstoneCollected => "tombstone collected",
-            Probe::BelowFloor => "version refused by a floor",
-            Probe::CrashAtFencing => "crash while fencing",
-            Probe::CrashAtCopying => "crash while copying",
-            Probe::CrashAtReading => "crash while reading both",
-            Probe::CrashAtRetiring => "crash while retiring",
-            Probe::CrashInRecovery => "crash during recovery",
-            Probe::KeptOutOfReads => "recovering node kept out of reads",
-            Probe::StaleLeader => "stale leader refused",
-            Probe::SuspicionRefuted => "suspicion refuted",
-            Probe::DiskFull => "disk full",
-            Probe::SyncFailed => "sync failed",
-            Probe::ExactQuorum => "write at exactly W",
-            Probe::StaleAtOne => "stale read at ONE",
-            Probe::LostToSkew => "write lost to skew",
-        }
+named_enum! {
+    /// A situation that the simulation has to reach.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum Probe {
+        /// A start found an incomplete last record, and cut it.
+        TornTail = "torn tail recovered",
+        /// A read brought a replica up to date.
+        ReadRepair = "read that repaired",
+        /// The replicas that a read asked held three versions or more.
+        ThreeVersions = "three versions met",
+        /// A hint was kept for so long that it was dropped.
+        HintExpired = "hint expired",
+        /// A merge of segments left a tombstone out.
+        TombstoneCollected = "tombstone collected",
+        /// A replica refused a version that is at or below its floor.
+        BelowFloor = "version refused by a floor",
+        /// A node died while a ring change was fencing.
+        CrashAtFencing = "crash while fencing",
+        /// The same, copying.
+        CrashAtCopying = "crash while copying",
+        /// The same, reading from both rings.
+        CrashAtReading = "crash while reading both",
+        /// The same, retiring the old owners.
+        CrashAtRetiring = "crash while retiring",
+        /// A node died while it was recovering what a power loss took.
+        CrashInRecovery = "crash during recovery",
+        /// A recovering node refused a read.
+        KeptOutOfReads = "recovering node kept out of reads",
+        /// A node was told something by the leader of a term that is over.
+        StaleLeader = "stale leader refused",
+        /// A suspect was up after all.
+        SuspicionRefuted = "suspicion refuted",
+        /// A log became read-only.
+        DiskFull = "disk full",
+        /// A log stopped.
+        SyncFailed = "sync failed",
+        /// A write was acknowledged by no more replicas than it needed.
+        ExactQuorum = "write at exactly W",
+        /// A read at ONE missed what had been acknowledged before.
+        StaleAtOne = "stale read at ONE",
+        /// A write was lost because clocks were wrong.
+        LostToSkew = "write lost to skew",
     }
 }
 
@@ -109,17 +62,19 @@ impl Cluster {
     /// How often each situation was met since the observer was [turned on](Cluster::watch); those that never were are
     /// missing.
     pub fn probes(&self) -> BTreeMap<Probe, u64> {
-        let Some(watch) = &self.watch else { return BTreeMap::new() };
+        let Some(watch) = &self.checkers.watch else { return BTreeMap::new() };
         let counted = [
             (Probe::ReadRepair, self.clients.metrics.read_repairs),
             (Probe::HintExpired, self.hint_counts().ended(HintEnd::Expired)),
-            (Probe::LostToSkew, self.ledger.lost_to_skew.count),
-            (Probe::StaleAtOne, self.values.stale),
+            (Probe::LostToSkew, self.checkers.ledger.lost_to_skew.count),
+            (Probe::StaleAtOne, self.checkers.values.stale),
         ];
         let counted = counted.into_iter().chain(watch.met.iter().map(|(probe, count)| (*probe, *count)));
         counted.filter(|(_, count)| *count > 0).collect()
     }
+}
 
+impl Checkers {
     pub(super) fn met(&mut self, probe: Probe, count: u64) {
         if let Some(watch) = self.watch.as_mut().filter(|_| count > 0) {
             *watch.met.entry(probe).or_default() += count;
@@ -127,14 +82,14 @@ impl Cluster {
     }
 
     /// The process of `node` is about to die.
-    pub(super) fn met_crash(&mut self, node: NodeId) {
-        let stage = self.topology.stage().map(|stage| match stage {
+    pub(super) fn met_crash(&mut self, sim: &Simulation, node: NodeId) {
+        let stage = sim.topology.stage().map(|stage| match stage {
             Stage::Fencing => Probe::CrashAtFencing,
             Stage::Copying => Probe::CrashAtCopying,
             Stage::ReadBoth => Probe::CrashAtReading,
             Stage::Retiring => Probe::CrashAtRetiring,
         });
-        let Some(process) = self.nodes.get(&node).and_then(|node| node.process.as_ref()) else { return };
+        let Some(process) = sim.nodes.get(&node).and_then(|node| node.process.as_ref()) else { return };
         let recovering = process.replica().is_recovering().then_some(Probe::CrashInRecovery);
         stage.into_iter().chain(recovering).for_each(|probe| self.met(probe, 1));
     }

@@ -2,7 +2,7 @@
 //! leader began by itself.
 
 use super::report::{RepairCounts, RepairReport};
-use super::{Cluster, Done, NodeId, Order};
+use super::{Cluster, Done, NodeId, Order, Simulation};
 use crate::error::Error;
 use crate::protocol::ring_change::Moved;
 use crate::types::Time;
@@ -22,15 +22,19 @@ impl Cluster {
 
     pub(super) fn check_repair(&self) -> Result<(), Error> {
         self.check_no_change()?;
-        if self.nodes.is_empty() {
+        if self.simulation.nodes.is_empty() {
             return Err(Error::NoNodes);
         }
-        if let Some(first) = self.nodes.keys().next().filter(|_| self.nodes.keys().all(|node| self.is_down(*node))) {
+        if let Some(first) =
+            self.simulation.nodes.keys().next().filter(|_| self.simulation.nodes.keys().all(|node| self.is_down(*node)))
+        {
             return Err(Error::NodeDown { label: self.label(*first) });
         }
         Ok(())
     }
+}
 
+impl Simulation {
     pub(super) fn repair_report(&self, moved: &Moved, started: Time) -> RepairReport {
         let left_out: Vec<NodeId> = moved.left_out.iter().copied().collect();
         RepairReport {

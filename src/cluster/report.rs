@@ -10,6 +10,8 @@ pub use metrics::*;
 
 use std::borrow::Cow;
 
+use serde::Serialize;
+
 use crate::error::Error;
 use crate::protocol::ring_change::Compared;
 use crate::types::{Epoch, Stamp, Time, Value};
@@ -81,10 +83,23 @@ pub struct ReadReport {
     pub expires: Option<Time>,
     /// Replicas brought up to date before the answer.
     pub repaired: Vec<String>,
+    /// What makes the read stale. Only a simulated cluster knows.
+    pub missed: Option<MissedWrite>,
+    /// Acknowledged writes of the key that are lost: the read met them and the newer ones that hide them.
+    pub lost: Vec<LostWrite>,
     /// How long it took, in virtual time; by the wall clock where a live node was asked.
     pub took: Time,
     /// Whether live nodes were asked, not simulated ones.
     pub is_live: bool,
+}
+
+/// The newest write of a key, which a read should have returned: it was acknowledged before the read began.
+#[derive(Clone, Debug)]
+pub struct MissedWrite {
+    /// The write.
+    pub write: ToldWrite,
+    /// How long before the read it was acknowledged.
+    pub before: Time,
 }
 
 /// The answer of an operation that was started without waiting.
@@ -136,7 +151,7 @@ pub struct RingChangeReport {
 
 /// Keys whose primary, the first of their replicas, is another after a ring change; counted over the keys that had a value when
 /// it began.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct NewPrimaries {
     /// All keys.
     pub keys: u64,
@@ -147,7 +162,7 @@ pub struct NewPrimaries {
 }
 
 /// A ring change that is under way.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct ChangeUnderWay {
     /// `fencing`, `copying`, `reading both`, `retiring` or `settled`.
     pub stage: &'static str,
@@ -158,7 +173,7 @@ pub struct ChangeUnderWay {
 }
 
 /// One donor and one receiver of a ring change.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct PairReport {
     /// Donor.
     pub from: String,
@@ -250,7 +265,7 @@ pub struct PlannedTraffic {
 }
 
 /// A member in a plan.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct PlannedMember {
     /// Its label.
     pub id: String,
@@ -299,7 +314,7 @@ pub struct RingReport {
 }
 
 /// An owner's part of the ring.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct OwnerReport {
     /// Its label.
     pub id: String,
@@ -371,9 +386,10 @@ pub struct RestartReport {
 }
 
 /// One event of the run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct EventReport {
     /// When.
+    #[serde(rename = "virtual_us")]
     pub at: Time,
     /// Where, if at one node.
     pub node: Option<String>,
@@ -395,15 +411,17 @@ pub struct Placement {
 }
 
 /// A node, as the operator sees it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct NodeReport {
     /// Its label.
     pub id: String,
     /// `up`, `down`, `joining`, `leaving`, `recovering`, `read-only`, `stopped`, `paused`.
     pub state: &'static str,
     /// The faults that concern it alone.
+    #[serde(skip)]
     pub faults: Vec<Fault>,
     /// Its tokens.
+    #[serde(skip)]
     pub tokens: u16,
     /// Copies it holds (live keys; 0 while down).
     pub keys: u64,
@@ -439,7 +457,7 @@ pub struct StatsReport {
 }
 
 /// issued = ok + failed + indeterminate + in flight.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct OperationCounts {
     /// Started.
     pub issued: u64,

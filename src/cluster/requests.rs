@@ -8,9 +8,9 @@ use super::host::Process;
 use super::ledger::Acknowledged;
 use super::metrics::{Ending, Metrics, OperationKind};
 use super::probes::Probe;
-use super::report::{Answer, OperationCounts, ReadReport, WriteReport};
+use super::report::{Answer, MissedWrite, OperationCounts, ReadReport, WriteReport};
 use super::shortfall::{DOWN, SeenFrom};
-use super::{Cluster, NodeId, OperationId, RequestOptions};
+use super::{Cluster, NodeId, OperationId, RequestOptions, Simulation};
 use crate::error::Error;
 use crate::error::outcome::{self, Attempt};
 use crate::node::{self, ClientOp, ClientRequest};
@@ -118,7 +118,7 @@ impl Cluster {
 
     /// Starts a put without waiting.
     pub fn start_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        let max = self.config.max_value;
+        let max = self.simulation.config.max_value;
         if value.len() > max {
             return Err(LimitError::Value { len: value.len(), max }.into());
         }
@@ -155,9 +155,9 @@ impl Cluster {
         self.clients.answers.remove(&id)
     }
 
-    /// All answers that are there.
-    pub fn take_answers(&mut self) -> BTreeMap<OperationId, Result<Answer, Error>> {
-        std::mem::take(&mut self.clients.answers)
+    /// The answers that are there of some operations.
+    pub fn take_answers(&mut self, of: impl Fn(OperationId) -> bool) -> BTreeMap<OperationId, Result<Answer, Error>> {
+        self.clients.answers.extract_if(.., |id, _| of(*id)).collect()
     }
 
     pub(super) fn wait(&mut self, id: OperationId) -> Result<Answer, Error> {
@@ -177,7 +177,8 @@ impl Cluster {
     }
 
     fn start(&mut self, key: Key, wish: Wish, options: &RequestOptions) -> Result<OperationId, Error> {
-        let level = options.level.unwrap_or(self.config.level);
+        let levels = self.simulation.config.levels;
+        let level = options.level.unwrap_or(if matches!(wish, Wish::Get) { levels.read } else { levels.write });
         let in_flight = self.clients.open.len();
         let admitted = match wish {
             _ if in_flight >= MAX_IN_FLIGHT => Err(Error::Busy { in_flight }),
@@ -203,9 +204,9 @@ impl Cluster {
             number: id.0,
             ..self.event("start")
         });
-        let deadline = self.now.plus(self.config.timeout);
-        let client = Client { coordinator, key, wish, level, started: self.now, deadline };
-        self.watch_asked(id, &client.key, client.level);
+        let deadline = self.simulation.now.plus(self.simulation.config.timeout);
+        let client = Client { coordinator, key, wish, level, started: self.simulation.now, deadline };
+        self.checkers.watch_asked(&self.simulation, id, &client.key, client.level);
         self.clients.open.insert(id, client);
         self.ask(id, coordinator, deadline);
         // What cannot even begin is answered at once: nothing was sent.
@@ -244,31 +245,20 @@ impl Cluster {
             Wish::Get => ClientOp::Get,
         };
         let (key, level, deadline, node) = (client.key.clone(), client.level, client.deadline, client.coordinator);
-        let request = ClientRequest { key, op, level, deadline: self.monotonic().plus(deadline.since(self.now)) };
+        let request =
+            ClientRequest { key, op, level, deadline: self.monotonic().plus(deadline.since(self.simulation.now)) };
         if self.with_node(node, |node, now| node.request(now, id, request)).is_none() {
             self.finish(id, Err(Error::NoNodes));
         }
     }
 
-    /// `--via`: E133 for a name that is unknown or leaving, E136 for a node that is down.
-    pub(super) fn named_coordinator(&self, label: &str) -> Result<NodeId, Error> {
-        let id = self.find(label)?;
-        match self.nodes.get(&id) {
-            Some(node) if node.is_retiring => {
-                Err(Error::UnknownNode { label: label.to_owned(), known: self.known_labels() })
-            }
-            Some(node) if node.is_serving() => Ok(id),
-            _ => Err(Error::NodeDown { label: label.to_owned() }),
-        }
-    }
-
     /// The first replica in preference order whose process is up.
     fn first_coordinator(&mut self, key: &Key, level: Level, kind: OperationKind) -> Result<NodeId, Error> {
-        let replicas = *self.topology.replicas(key.token());
+        let replicas = *self.simulation.topology.replicas(key.token());
         if replicas.is_empty() {
             return Err(Error::NoNodes);
         }
-        let serving = |node: &NodeId| self.nodes.get(node).is_some_and(|node| node.is_serving());
+        let serving = |node: &NodeId| self.simulation.nodes.get(node).is_some_and(|node| node.is_serving());
         if let Some(first) = replicas.as_slice().iter().copied().find(serving) {
             return Ok(first);
         }
@@ -290,16 +280,16 @@ impl Cluster {
         entry: &Entry,
         replicas: NodeList,
     ) {
-        self.newest = self.newest.max(entry.stamp);
+        self.simulation.newest = self.simulation.newest.max(entry.stamp);
         self.watch_stamped(node, key, entry.stamp);
-        self.ledger.wrote(key, entry);
+        self.checkers.ledger.wrote(key, entry);
         let is_known = |process: &Process| process.beginnings.contains_key(&operation);
-        if self.nodes.get(&node).and_then(|host| host.process.as_ref()).is_none_or(is_known) {
+        if self.simulation.nodes.get(&node).and_then(|host| host.process.as_ref()).is_none_or(is_known) {
             return;
         }
         let holds = |node: NodeId, stamp: Stamp| self.held_of(node, key).is_some_and(|(held, _)| held >= stamp);
-        let beginning = self.ledger.begins(key, replicas, self.now, holds);
-        if let Some(process) = self.process_mut(node) {
+        let beginning = self.checkers.ledger.begins(key, replicas, self.simulation.now, holds);
+        if let Some(process) = self.simulation.process_mut(node) {
             process.beginnings.insert(operation, beginning);
         }
     }
@@ -308,13 +298,13 @@ impl Cluster {
     pub(super) fn on_outcome(&mut self, node: NodeId, answer: node::Answer) {
         match &answer.outcome {
             Ok(Outcome::Stored { .. }) => {
-                self.watch_acknowledged(node, &answer);
+                self.checkers.watch_acknowledged(&self.simulation, node, &answer);
                 // One confirmation less would have been too few.
                 let is_exact = answer.confirmed.len() == usize::from(answer.planned.needed);
-                self.met(Probe::ExactQuorum, u64::from(is_exact));
-                self.watch_stored(node, &answer);
+                self.checkers.met(Probe::ExactQuorum, u64::from(is_exact));
+                self.checkers.watch_stored(&self.simulation, node, &answer);
             }
-            Ok(Outcome::Found { .. }) => self.met(Probe::ThreeVersions, u64::from(answer.versions_met > 2)),
+            Ok(Outcome::Found { .. }) => self.checkers.met(Probe::ThreeVersions, u64::from(answer.versions_met > 2)),
             Ok(Outcome::Failed(_)) => self.watch_failed(node, &answer),
             Ok(Outcome::Indeterminate(_)) | Err(_) => {}
         }
@@ -336,20 +326,20 @@ impl Cluster {
 
     fn enter_in_ledger(&mut self, node: NodeId, answer: &node::Answer) {
         let Some(entry) = &answer.written else { return };
-        let beginnings = self.process_mut(node).map(|process| &mut process.beginnings);
+        let beginnings = self.simulation.process_mut(node).map(|process| &mut process.beginnings);
         let Some(beginning) = beginnings.and_then(|beginnings| beginnings.remove(&answer.operation)) else { return };
         let key = &answer.key;
         match &answer.outcome {
             Ok(Outcome::Stored { newer, .. }) => {
                 // Who was to gain the key has dropped it if the change was called off meanwhile.
-                let is_settled = self.topology.stage().is_none();
-                let holds = |node: &NodeId| !is_settled || self.topology.is_replica(*node, key.token());
+                let is_settled = self.simulation.topology.stage().is_none();
+                let holds = |node: &NodeId| !is_settled || self.simulation.topology.is_replica(*node, key.token());
                 let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
                 let mut acknowledged = Acknowledged::new(entry, confirmed, answer.planned.everybody);
                 acknowledged.promised = Some((answer.planned.epoch, answer.level));
-                self.ledger.completes(key, acknowledged, beginning, *newer, self.now);
+                self.checkers.ledger.completes(key, acknowledged, beginning, *newer, self.simulation.now);
             }
-            Ok(Outcome::Indeterminate(_)) => self.ledger.doubts(key, entry, &beginning, self.now),
+            Ok(Outcome::Indeterminate(_)) => self.checkers.ledger.doubts(key, entry, &beginning, self.simulation.now),
             Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
         }
     }
@@ -358,13 +348,13 @@ impl Cluster {
     /// nothing.
     pub(super) fn on_orphaned(&mut self, id: OperationId) {
         let Some(client) = self.clients.open.get(&id) else { return };
-        let why = match self.nodes.get(&client.coordinator).and_then(|node| node.process.as_ref()) {
-            _ if self.faults.is_paused(client.coordinator) => "paused while it coordinated this",
+        let why = match self.simulation.nodes.get(&client.coordinator).and_then(|node| node.process.as_ref()) {
+            _ if self.simulation.faults.is_paused(client.coordinator) => "paused while it coordinated this",
             // It has gone on since, and its machine answers at the deadline.
             Some(process) if process.node.tasks().any(|task| task.operation() == id && !task.is_answered()) => return,
             _ => "died while it coordinated this",
         };
-        let needed = client.level.need(self.topology.replicas(client.key.token()).len());
+        let needed = client.level.need(self.simulation.topology.replicas(client.key.token()).len());
         let missing = vec![(self.label(client.coordinator), why.into())];
         let error = match client.wish {
             Wish::Get => Error::ReadTimeout { needed, acks: Vec::new(), missing },
@@ -385,8 +375,8 @@ impl Cluster {
             Err(_) => (&mut counts.failed, Ending::Failed, "failed"),
         };
         *count += 1;
-        let took = self.now.since(client.started);
-        self.watch_answered(id, client.coordinator, took);
+        let took = self.simulation.now.since(client.started);
+        self.checkers.watch_answered(&self.simulation, id, client.coordinator, took);
         self.clients.metrics.ended(Some(client.coordinator), client.wish.kind(), ending, took);
         self.note(TraceEvent {
             node: Some(client.coordinator),
@@ -405,10 +395,10 @@ impl Cluster {
         let Ok(Outcome::Stored { stamp, acks, newer }) = &answer.outcome else { return None };
         let replicas = answer.planned.replicas;
         let missing = replicas.as_slice().iter().filter(|replica| !acks.contains(**replica));
-        let why = missing.map(|replica| {
-            (self.label(*replica), self.silence(*replica, Some(node), self.log_failure(*replica).into()))
-        });
-        let unreachable = why.filter(|(_, why)| !why.is_empty()).collect();
+        let why =
+            missing.map(|replica| (replica, self.silence(*replica, Some(node), self.log_failure(*replica).into())));
+        let unreachable =
+            why.filter(|(_, why)| !why.is_empty()).map(|(replica, why)| (self.label(*replica), why)).collect();
         let client = self.clients.open.get(&answer.operation)?;
         Some(WriteReport {
             hinted: self.labels_of(answer.hinted.as_slice()),
@@ -420,7 +410,7 @@ impl Cluster {
             version: *stamp,
             newer: *newer,
             existed: answer.existed,
-            took: self.now.since(client.started),
+            took: self.simulation.now.since(client.started),
             is_live: false,
         })
     }
@@ -428,13 +418,18 @@ impl Cluster {
     fn read_report(&mut self, node: NodeId, answer: &node::Answer) -> Option<ReadReport> {
         let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { return None };
         if let Some(entry) = entry {
-            self.ledger.read(&answer.key, entry);
+            self.checkers.ledger.read(&answer.key, entry);
         }
         let version = entry.as_ref().map(|entry| entry.stamp);
-        self.watch_found(answer.operation, node, &answer.key, version);
-        version.into_iter().for_each(|version| self.watch_returned(node, answer, version));
+        self.checkers.watch_found(&self.simulation, answer.operation, node, &answer.key, version);
+        version.into_iter().for_each(|version| self.checkers.watch_returned(&self.simulation, node, answer, version));
+        // Only where a person sees it: what was told is not told again.
+        let is_seen = !self.simulation.is_served && !self.workload.waits_for(answer.operation);
+        let met_both = version.filter(|_| is_seen && answer.versions_met > 1);
+        let lost = met_both.map(|version| self.checkers.ledger.tell_conflicts(Some((&answer.key, version))));
         let client = self.clients.open.get(&answer.operation)?;
         let value = entry.as_ref().and_then(|entry| entry.visible(self.clients_now_at(node))).cloned();
+        let missed = self.checkers.ledger.missed(&answer.key, (version, value.is_some()), client.started);
         Some(ReadReport {
             key: answer.key.bytes().to_vec(),
             value,
@@ -444,7 +439,12 @@ impl Cluster {
             version,
             expires: entry.as_ref().and_then(|entry| entry.expires),
             repaired: self.labels_of(repaired.as_slice()),
-            took: self.now.since(client.started),
+            missed: missed.map(|write| MissedWrite {
+                write: self.told_write(write),
+                before: client.started.since(write.acknowledged),
+            }),
+            lost: self.lost_writes(lost.iter().flatten()),
+            took: self.simulation.now.since(client.started),
             is_live: false,
         })
     }
@@ -452,7 +452,21 @@ impl Cluster {
     /// Clients of a coordinator that has died, or stands still, give up at their deadlines.
     pub(super) fn orphan_clients_of(&mut self, node: NodeId) {
         for (id, deadline) in self.clients.of_coordinator(node) {
-            self.queue.schedule(deadline.max(self.now), Event::Orphaned(id));
+            self.queue.schedule(deadline.max(self.simulation.now), Event::Orphaned(id));
+        }
+    }
+}
+
+impl Simulation {
+    /// `--via`: E133 for a name that is unknown or leaving, E136 for a node that is down.
+    pub(super) fn named_coordinator(&self, label: &str) -> Result<NodeId, Error> {
+        let id = self.find(label)?;
+        match self.nodes.get(&id) {
+            Some(node) if node.is_retiring => {
+                Err(Error::UnknownNode { label: label.to_owned(), known: self.known_labels() })
+            }
+            Some(node) if node.is_serving() => Ok(id),
+            _ => Err(Error::NodeDown { label: label.to_owned() }),
         }
     }
 }

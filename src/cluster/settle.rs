@@ -5,7 +5,7 @@
 use super::change::LEADER_PATIENCE;
 use super::host::Host;
 use super::watch::believed;
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::protocol::agent::{Agent, Errand};
 use crate::protocol::ring_change::Ended;
@@ -23,7 +23,7 @@ impl Cluster {
     /// Nodes have just started. Until when they may stay unheard.
     pub(super) fn begin_to_settle(&mut self) -> Time {
         self.changes.errands.clear();
-        self.now.plus(LEADER_PATIENCE)
+        self.simulation.now.plus(LEADER_PATIENCE)
     }
 
     /// The nodes that were `started` are settled, or that cannot be now: what is to be told of it.
@@ -57,16 +57,10 @@ impl Cluster {
     /// Whether all is as it should be: no change is under way, no disk is at work on what it began while it was slow, and every
     /// node is up, believed alive by all, at the topology in force, has handed over what is not its own, and lacks nothing.
     pub fn is_at_rest(&self) -> bool {
-        let all = || self.nodes.keys().copied();
+        let all = || self.simulation.nodes.keys().copied();
         let is_believed = |node| all().all(|observer| observer == node || self.is_believed_alive(observer, node));
-        let is_quiet = self.ring_change().is_none() && self.faults.slow_until <= self.now;
+        let is_quiet = self.ring_change().is_none() && self.simulation.faults.slow_until <= self.simulation.now;
         is_quiet && all().all(|node| self.is_settled(node) && is_believed(node))
-    }
-
-    /// Whether all that are up believe the same of everyone.
-    pub fn is_agreed(&self) -> bool {
-        let mut views = self.agents().map(|(_, agent)| believed(agent, self.monotonic()));
-        views.next().is_none_or(|first| views.all(|view| view == first))
     }
 
     /// Whether there is something to wait for: what a leader sees to, or has yet to hear of by `give_up`.
@@ -74,12 +68,20 @@ impl Cluster {
         if self.ring_change().is_some() {
             return true;
         }
-        if self.nodes.iter().all(|(id, node)| node.process.is_none() || self.is_settled(*id)) {
+        if self.simulation.nodes.iter().all(|(id, node)| node.process.is_none() || self.is_settled(*id)) {
             return false;
         }
         let Some(leader) = self.ready_leader().and_then(|leader| self.agent(leader)) else { return true };
         let are_heard = started.iter().all(|node| self.is_heard_by(leader, *node));
-        leader.errand(self.monotonic()).is_some() || (self.now < give_up && !are_heard)
+        leader.errand(self.monotonic()).is_some() || (self.simulation.now < give_up && !are_heard)
+    }
+}
+
+impl Simulation {
+    /// Whether all that are up believe the same of everyone.
+    pub fn is_agreed(&self) -> bool {
+        let mut views = self.agents().map(|(_, agent)| believed(agent, self.monotonic()));
+        views.next().is_none_or(|first| views.all(|view| view == first))
     }
 
     /// Whether a node that is up is at the topology in force, has handed over, and lacks nothing.

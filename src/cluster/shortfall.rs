@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, Simulation};
 use crate::error::outcome::{FLUSH_FAILED, NodeFacts};
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::operation::Silence;
@@ -34,7 +34,7 @@ impl NodeFacts for SeenFrom<'_> {
     }
 }
 
-impl Cluster {
+impl Simulation {
     /// Why the log of a node takes no writes; nothing where it does.
     pub(super) fn log_failure(&self, node: NodeId) -> &'static str {
         let process = self.nodes.get(&node).and_then(|node| node.process.as_ref());

@@ -1,30 +1,12 @@
 //! The story of one operation, told from the trace: who sent what to whom, and when it arrived.
 
 use super::report::{Answer, Explanation, Message, MessageEnd};
-use super::{Cluster, NodeId, OperationId, RequestOptions};
+use super::{Cluster, NodeId, OperationId, Simulation};
 use crate::error::Error;
 use crate::sim::trace::TraceEvent;
 use crate::types::Time;
 
 impl Cluster {
-    /// Puts, and tells how it went. An error that comes before anything is sent is returned as it is.
-    pub fn explain_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<Explanation, Error> {
-        let id = self.start_put(key, value, options)?;
-        self.explain(id, key)
-    }
-
-    /// Gets, and tells how it went. An error that comes before anything is sent is returned as it is.
-    pub fn explain_get(&mut self, key: &[u8], options: &RequestOptions) -> Result<Explanation, Error> {
-        let id = self.start_get(key, options)?;
-        self.explain(id, key)
-    }
-
-    fn explain(&mut self, id: OperationId, key: &[u8]) -> Result<Explanation, Error> {
-        let started = self.now;
-        let answer = self.wait(id);
-        self.tell(id, key, started, answer)
-    }
-
     /// How an operation that was `started` then went.
     pub(crate) fn tell(
         &self,
@@ -47,7 +29,7 @@ impl Cluster {
             placement,
             coordinator: coordinator.map_or_else(String::new, |node| self.label(node)),
             started,
-            took: self.now.since(started),
+            took: self.simulation.now.since(started),
             messages,
             answer,
         })
@@ -104,7 +86,9 @@ impl Cluster {
         }
         (coordinator, messages)
     }
+}
 
+impl Simulation {
     fn message(&self, event: &TraceEvent, from: NodeId, to: NodeId) -> Message {
         Message {
             sent: event.at,

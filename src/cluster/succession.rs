@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::change::{LEADER_PATIENCE, Purpose, Running, TAKEN_OVER, stage_name};
 use super::host::Host;
 use super::report::Absence;
-use super::{Cluster, NodeId, OPERATOR};
+use super::{Cluster, NodeId, OPERATOR, Simulation};
 use crate::error::Error;
 use crate::protocol::agent::ChangeId;
 use crate::protocol::ring_change::{Ended, Moved};
@@ -22,9 +22,9 @@ use crate::types::Key;
 impl Cluster {
     /// Plays events until there is a leader that can propose; E204 if none comes, E120 as soon as a node finds its disk full.
     pub(super) fn await_leader(&mut self) -> Result<NodeId, Error> {
-        let give_up = self.now.plus(LEADER_PATIENCE);
+        let give_up = self.simulation.now.plus(LEADER_PATIENCE);
         loop {
-            if let Some(full) = self.nodes.values().find_map(Host::full_disk) {
+            if let Some(full) = self.simulation.nodes.values().find_map(Host::full_disk) {
                 return Err(full.into());
             }
             if let Some(leader) = self.look_for_leader(give_up) {
@@ -32,16 +32,6 @@ impl Cluster {
             }
             self.step();
         }
-    }
-
-    /// E120 where the disk of every node that is up is full: nobody takes a write, or could vote.
-    pub(super) fn check_room(&self) -> Result<(), Error> {
-        if self.nodes.values().any(|host| host.process.is_some() && host.full_disk().is_none()) {
-            return Ok(());
-        }
-        let full = self.nodes.iter().filter(|(_, host)| host.process.is_some());
-        let nodes: Vec<String> = full.map(|(id, _)| self.label(*id)).collect();
-        if nodes.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes }) }
     }
 
     pub(super) fn no_leader(&self) -> Error {
@@ -52,53 +42,28 @@ impl Cluster {
         }
     }
 
-    /// The voters that are down or paused, or forgot what they promised, where the others are no majority.
-    pub(super) fn missing_voters(&self) -> BTreeSet<NodeId> {
-        self.missing_of(&self.topology.record().voters)
-    }
-
-    pub(super) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
-        let votes = |voter: NodeId| self.is_at_work(voter) && !self.is_forgetful(voter);
-        let missing: BTreeSet<NodeId> = voters.iter().copied().filter(|voter| !votes(*voter)).collect();
-        if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
-    }
-
-    /// Whether it is up, and does not vote any more because it lost what it promised.
-    pub(super) fn is_forgetful(&self, node: NodeId) -> bool {
-        self.agent(node).is_some_and(|agent| agent.election().is_forgetful())
-    }
-
-    /// Whether no member votes any more, because all that are there have lost what they promised. Who starts alone, or with
-    /// all others, votes again.
-    pub fn nobody_votes(&self) -> bool {
-        let members = &self.topology.record().members;
-        !members.is_empty() && members.iter().all(|member| self.is_forgetful(member.id))
-    }
-
-    pub(super) fn is_at_work(&self, node: NodeId) -> bool {
-        !self.is_down(node) && !self.faults.is_paused(node)
-    }
-
     /// A topology is committed, as `node` has learned.
     pub(super) fn on_agreed(&mut self, node: NodeId, topology: &Arc<Topology>) {
-        self.watch_agreed(node, topology);
-        if topology.epoch() > self.topology.epoch() {
+        self.checkers.watch_agreed(&self.simulation, node, topology);
+        if topology.epoch() > self.simulation.topology.epoch() {
             let what = stage_name(topology.stage());
             self.note(TraceEvent { node: Some(node), what, number: topology.epoch().0, ..self.event("stage") });
-            let before = std::mem::replace(&mut self.topology, Arc::clone(topology));
+            let before = std::mem::replace(&mut self.simulation.topology, Arc::clone(topology));
             if before.record().voters != topology.record().voters {
                 // One of those that went may have led.
-                self.faults.upheaval = self.now;
+                self.simulation.faults.upheaval = self.simulation.now;
             }
             self.doom(before.stage(), topology.stage());
             // Its operator may have been told of a failure before.
-            self.ledger.cleared(topology.record().cleared_before);
+            self.checkers.ledger.cleared(topology.record().cleared_before);
             match before.stage().filter(|_| topology.stage().is_none()) {
                 Some(Stage::Retiring) => {
-                    self.ledger.moved(|key| move_of(&before, key).map(|moved| moved.old.without(&moved.new)));
+                    self.checkers.ledger.moved(|key| move_of(&before, key).map(|moved| moved.old.without(&moved.new)));
                 }
                 Some(_) => {
-                    self.ledger.called_off(|key| move_of(&before, key).map(|moved| moved.new.without(&moved.old)));
+                    self.checkers
+                        .ledger
+                        .called_off(|key| move_of(&before, key).map(|moved| moved.new.without(&moved.old)));
                 }
                 None => {}
             }
@@ -134,7 +99,7 @@ impl Cluster {
             return self.go_on_with(resumed, leader);
         }
         let event = TraceEvent { what: TAKEN_OVER, peer: Some(running.leader), ..self.event("change") };
-        self.note(TraceEvent { node: Some(leader), number: self.topology.epoch().0, ..event });
+        self.note(TraceEvent { node: Some(leader), number: self.simulation.topology.epoch().0, ..event });
         // One that stands still, or is cut off, has yet to learn that it leads no longer.
         let moved = self.machine(&running).map(|machine| machine.moved().clone());
         running.moved_before.add_earlier(moved.unwrap_or_default());
@@ -155,22 +120,11 @@ impl Cluster {
         self.on_change_done(ended);
     }
 
-    /// Whether the ring is the one that the change was to bring about.
-    fn is_done(&self, running: &Running) -> bool {
-        let members = &self.topology.record().members;
-        let is_member = |node: &NodeId| members.iter().any(|member| member.id == *node);
-        let nodes = running.account.as_ref().map(|account| account.nodes()).unwrap_or_default();
-        match running.purpose {
-            Purpose::Add(_) => nodes.iter().all(is_member),
-            _ => !nodes.iter().any(is_member),
-        }
-    }
-
     /// `--force`, where so many voters are down for good that nobody can be elected: the operator appoints the survivors
     /// as voters, but those that forgot what they promised. Nothing else could, and nothing is agreed on behind their backs:
     /// the dead do not return.
     pub(super) fn replace_dead_voters(&mut self) -> Result<(), Error> {
-        let record = self.topology.record();
+        let record = self.simulation.topology.record();
         let survivors: Vec<_> = record.members.iter().filter(|member| self.is_at_work(member.id)).cloned().collect();
         let votes = |member: &&Member| !self.is_forgetful(member.id);
         let voters = founding_voters(&survivors.iter().filter(votes).cloned().collect::<Vec<_>>());
@@ -186,11 +140,61 @@ impl Cluster {
             self.with_node(*node, |node, now| node.adopt(now, &topology));
         }
         self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
-        self.topology = Arc::clone(&topology);
-        self.faults.upheaval = self.now;
-        self.watch_agreed(OPERATOR, &topology);
+        self.simulation.topology = Arc::clone(&topology);
+        self.simulation.faults.upheaval = self.simulation.now;
+        self.checkers.watch_agreed(&self.simulation, OPERATOR, &topology);
         self.hurry_election();
         Ok(())
+    }
+}
+
+impl Simulation {
+    /// E120 where the disk of every node that is up is full: nobody takes a write, or could vote.
+    pub(super) fn check_room(&self) -> Result<(), Error> {
+        if self.nodes.values().any(|host| host.process.is_some() && host.full_disk().is_none()) {
+            return Ok(());
+        }
+        let full = self.nodes.iter().filter(|(_, host)| host.process.is_some());
+        let nodes: Vec<String> = full.map(|(id, _)| self.label(*id)).collect();
+        if nodes.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes }) }
+    }
+
+    /// The voters that are down or paused, or forgot what they promised, where the others are no majority.
+    pub(super) fn missing_voters(&self) -> BTreeSet<NodeId> {
+        self.missing_of(&self.topology.record().voters)
+    }
+
+    pub(super) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
+        let votes = |voter: NodeId| self.is_at_work(voter) && !self.is_forgetful(voter);
+        let missing: BTreeSet<NodeId> = voters.iter().copied().filter(|voter| !votes(*voter)).collect();
+        if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
+    }
+
+    /// Whether it is up, and does not vote any more because it lost what it promised.
+    pub(super) fn is_forgetful(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().is_forgetful())
+    }
+
+    /// Whether no member votes any more, because all that are there have lost what they promised. Who starts alone, or with
+    /// all others, votes again.
+    pub fn nobody_votes(&self) -> bool {
+        let members = &self.topology.record().members;
+        !members.is_empty() && members.iter().all(|member| self.is_forgetful(member.id))
+    }
+
+    pub(super) fn is_at_work(&self, node: NodeId) -> bool {
+        !self.is_down(node) && !self.faults.is_paused(node)
+    }
+
+    /// Whether the ring is the one that the change was to bring about.
+    fn is_done(&self, running: &Running) -> bool {
+        let members = &self.topology.record().members;
+        let is_member = |node: &NodeId| members.iter().any(|member| member.id == *node);
+        let nodes = running.account.as_ref().map(|account| account.nodes()).unwrap_or_default();
+        match running.purpose {
+            Purpose::Add(_) => nodes.iter().all(is_member),
+            _ => !nodes.iter().any(is_member),
+        }
     }
 }
 

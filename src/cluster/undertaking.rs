@@ -14,7 +14,7 @@ use crate::types::Time;
 
 /// What an operator wants done.
 #[derive(Clone, Debug)]
-pub(crate) enum Order {
+pub enum Order {
     /// A node joins.
     AddNode {
         /// Its name.
@@ -44,9 +44,11 @@ pub(crate) enum Order {
 
 /// What came of it.
 #[derive(Debug)]
-pub(crate) enum Done {
-    /// The ring has changed.
-    Ring(RingChangeReport),
+pub enum Done {
+    /// A node has joined.
+    Added(RingChangeReport),
+    /// Nodes have left.
+    Removed(RingChangeReport),
     /// A node has started.
     Restarted(RestartReport),
     /// The replicas are equal.
@@ -57,7 +59,7 @@ pub(crate) enum Done {
 
 /// An order that is being carried out.
 #[derive(Debug)]
-pub(crate) struct Undertaking {
+pub struct Undertaking {
     work: Work,
     phase: Phase,
     started: Time,
@@ -108,8 +110,8 @@ impl Cluster {
         if !matches!(order, Order::Restart { .. }) {
             self.check_room()?;
         }
-        let started = self.now;
-        let turn = Phase::Turn(Turn::at(self.now));
+        let started = self.simulation.now;
+        let turn = Phase::Turn(Turn::at(self.simulation.now));
         let (work, phase) = match order {
             Order::AddNode { label, weight, via } => self.begin_joining(label, weight, via.as_deref())?,
             Order::RemoveNodes { labels, force } => self.begin_leaving(&labels, force)?,
@@ -120,8 +122,8 @@ impl Cluster {
             }
             Order::ClearData => {
                 let keys = self.check_clear()?;
-                let is_empty = self.nodes.is_empty();
-                (Work::Clear { keys }, if is_empty { Phase::UnderWay(Wait::from(self.now)) } else { turn })
+                let is_empty = self.simulation.nodes.is_empty();
+                (Work::Clear { keys }, if is_empty { Phase::UnderWay(Wait::from(self.simulation.now)) } else { turn })
             }
         };
         Ok(Undertaking { work, phase, started })
@@ -166,7 +168,7 @@ impl Cluster {
                 Ok(_) => {
                     undertaking.phase = match undertaking.work {
                         Work::Restart { .. } => self.begin_settling(&mut undertaking.work),
-                        _ => Phase::Turn(Turn::at(self.now)),
+                        _ => Phase::Turn(Turn::at(self.simulation.now)),
                     };
                 }
             }
@@ -176,7 +178,7 @@ impl Cluster {
             if let Err(error) = begun {
                 return Some(Err(error));
             }
-            undertaking.phase = Phase::UnderWay(Wait::from(self.now));
+            undertaking.phase = Phase::UnderWay(Wait::from(self.simulation.now));
         }
         Some(Ok(()))
     }
@@ -188,14 +190,15 @@ impl Cluster {
         }
         // Without a majority nobody can be elected, however long one waits.
         let is_hopeless = !self.missing_voters().is_empty();
-        let is_over = is_hopeless || self.now > by || self.is_interrupted() || self.queue.next_at().is_none();
+        let is_over =
+            is_hopeless || self.simulation.now > by || self.is_interrupted() || self.queue.next_at().is_none();
         is_over.then(|| Err(self.no_leader()))
     }
 
     /// Whether a leader can take an operator's change: a new one sees first to what waited for it. E204 if none comes, E301
     /// if what is under way does not end.
     pub(super) fn look_for_turn(&self, turn: &mut Turn) -> Option<Result<(), Error>> {
-        let leader_by = *turn.leader_by.get_or_insert(self.now.plus(LEADER_PATIENCE));
+        let leader_by = *turn.leader_by.get_or_insert(self.simulation.now.plus(LEADER_PATIENCE));
         let leader = match self.look_for_leader(leader_by)? {
             Ok(leader) => leader,
             Err(error) => return Some(Err(error)),
@@ -204,8 +207,10 @@ impl Cluster {
         if self.ring_change().is_none() && self.agent(leader).is_some_and(|agent| agent.change().is_none()) {
             return Some(Ok(()));
         }
-        let is_over =
-            self.now > turn.by || self.is_interrupted() || self.blocked().is_some() || self.queue.next_at().is_none();
+        let is_over = self.simulation.now > turn.by
+            || self.is_interrupted()
+            || self.blocked().is_some()
+            || self.queue.next_at().is_none();
         is_over.then(|| Err(self.in_the_way()))
     }
 
@@ -227,7 +232,7 @@ impl Cluster {
             Work::Repair => self.begin_change(Purpose::Repair, Change::Repair),
             Work::Clear { .. } => {
                 // Above every version given so far.
-                let newest = self.newest;
+                let newest = self.simulation.newest;
                 let stamp = |node: &mut Node, now: &Now| node.stamp(&Now { newest, ..*now });
                 let before = self.ready_leader().and_then(|leader| self.with_node(leader, stamp));
                 if let Some(before) = before {
@@ -252,7 +257,7 @@ impl Cluster {
         }
         Some(match work {
             Work::Add { .. } | Work::Remove { .. } => match self.take_ring_change() {
-                Some(ended) => ended.map(Done::Ring),
+                Some(ended) => ended.map(if matches!(work, Work::Add { .. }) { Done::Added } else { Done::Removed }),
                 None => unreachable!("a change of the ring ends with a report or an error"),
             },
             Work::Repair => match self.changes.last.take() {
@@ -271,44 +276,43 @@ impl Cluster {
     fn begin_joining(&mut self, label: String, weight: f64, via: Option<&str>) -> Result<(Work, Phase), Error> {
         let contact = via.map(|via| self.named_coordinator(via)).transpose()?;
         self.joiner(&label, weight)?;
-        let phase = if self.topology.nodes().is_empty() {
+        let phase = if self.simulation.topology.nodes().is_empty() {
             self.start_first_node(&label, weight)?;
-            Phase::UnderWay(Wait::from(self.now))
+            Phase::UnderWay(Wait::from(self.simulation.now))
         } else {
-            Phase::Turn(Turn::at(self.now))
+            Phase::Turn(Turn::at(self.simulation.now))
         };
         Ok((Work::Add { label, weight, contact }, phase))
     }
 
     fn begin_leaving(&mut self, labels: &[String], force: bool) -> Result<(Work, Phase), Error> {
-        let change = self.removal(labels)?;
+        let change = self.removal(labels, force)?;
         let (nodes, are_dead) = match &change {
             Change::ForceRemove(nodes) => (nodes.iter().copied().collect(), true),
             Change::Remove(node) => (vec![*node], false),
             _ => (Vec::new(), false),
         };
-        if let Some(node) = nodes.first().filter(|_| are_dead && !force) {
-            return Err(Error::LeaverDown { label: self.label(*node) });
-        }
         let phase = if are_dead && !self.missing_voters().is_empty() {
             self.check_survivors(&nodes)?;
             self.replace_dead_voters()?;
-            Phase::Leader { by: self.now.plus(LEADER_PATIENCE) }
+            Phase::Leader { by: self.simulation.now.plus(LEADER_PATIENCE) }
         } else {
-            Phase::Turn(Turn::at(self.now))
+            Phase::Turn(Turn::at(self.simulation.now))
         };
         Ok((Work::Remove { change, nodes, are_dead }, phase))
     }
 
     fn begin_restart(&mut self, label: String) -> Result<(Work, Phase), Error> {
         let (id, records, notes) = self.start_again_from_log(&label)?;
-        let knows_it = self.topology_at(id).is_some_and(|topology| topology.epoch() >= self.topology.epoch());
-        let is_voter = self.topology.record().voters.contains(&id) && knows_it;
-        let mut work = Work::Restart { id, report: RestartReport { node: label, records, notes }, give_up: self.now };
-        let phase = if self.nodes.len() == 1 && !is_voter {
+        let knows_it =
+            self.topology_at(id).is_some_and(|topology| topology.epoch() >= self.simulation.topology.epoch());
+        let is_voter = self.simulation.topology.record().voters.contains(&id) && knows_it;
+        let mut work =
+            Work::Restart { id, report: RestartReport { node: label, records, notes }, give_up: self.simulation.now };
+        let phase = if self.simulation.nodes.len() == 1 && !is_voter {
             // Who could tell it what was agreed on, or have it vote, is gone for good.
             self.replace_dead_voters()?;
-            Phase::Leader { by: self.now.plus(LEADER_PATIENCE) }
+            Phase::Leader { by: self.simulation.now.plus(LEADER_PATIENCE) }
         } else {
             self.begin_settling(&mut work)
         };
@@ -319,6 +323,6 @@ impl Cluster {
         if let Work::Restart { give_up, .. } = work {
             *give_up = self.begin_to_settle();
         }
-        Phase::UnderWay(Wait::from(self.now))
+        Phase::UnderWay(Wait::from(self.simulation.now))
     }
 }

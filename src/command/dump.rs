@@ -8,20 +8,21 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
+use super::backend::{Answer, Backend, Request, ask};
 use super::error::CommandError;
 use super::escape;
-use super::keyspace::Keyspace;
+use super::load::{EXACT, is_of_windows};
 use super::response::Response;
 use crate::cluster::RequestOptions;
 
 pub(super) fn dump(
-    keyspace: &mut impl Keyspace,
+    backend: &mut impl Backend,
     path: &Path,
     options: &RequestOptions,
 ) -> Result<Response, CommandError> {
     let name = escape::shown(path.as_os_str().as_encoded_bytes());
     let file = File::create_new(path).map_err(|error| failed(&name, &error))?;
-    let written = write(keyspace, file, &name, options);
+    let written = write(backend, file, &name, options);
     if written.is_err() {
         // What is left of it would be taken for a whole one.
         let _ = fs::remove_file(path);
@@ -30,27 +31,27 @@ pub(super) fn dump(
 }
 
 /// What a dump does to a cluster: it reads every key.
-pub(super) fn read(keyspace: &mut impl Keyspace, options: &RequestOptions) {
-    for key in keyspace.keys(None).unwrap_or_default() {
-        if keyspace.is_interrupted() || keyspace.get(&key, options).is_err() {
+pub(super) fn read(backend: &mut impl Backend, options: &RequestOptions) {
+    for key in backend.key_list(None).unwrap_or_default() {
+        if backend.must_stop() || ask(backend, Request::Get(&key, options)).is_err() {
             return;
         }
     }
 }
 
 fn write(
-    keyspace: &mut impl Keyspace,
+    backend: &mut impl Backend,
     file: File,
     name: &str,
     options: &RequestOptions,
 ) -> Result<Response, CommandError> {
     let mut output = BufWriter::new(file);
     let (mut keys, mut bytes) = (0, 0);
-    for key in keyspace.keys(None)? {
-        if keyspace.is_interrupted() {
+    for key in backend.key_list(None)? {
+        if backend.must_stop() {
             return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
         }
-        let Some(value) = keyspace.get(&key, options)?.value else { continue };
+        let Some(value) = ask(backend, Request::Get(&key, options)).map(Answer::read)?.value else { continue };
         check(&key, &value).map_err(|problem| CommandError::File {
             path: name.to_owned(),
             problem,
@@ -58,6 +59,9 @@ fn write(
             remedy: "delete the key, or read it with get",
         })?;
         let line = [&key[..], b"\t", &value, b"\n"].concat();
+        if keys == 0 && is_of_windows(&line) {
+            output.write_all(EXACT).map_err(|error| failed(name, &error))?;
+        }
         output.write_all(&line).map_err(|error| failed(name, &error))?;
         keys += 1;
         bytes += u64::try_from(line.len()).unwrap_or(0);

@@ -4,23 +4,32 @@
 use std::io;
 
 use super::grammar::{self, Spec};
-use super::split::{MAX_LINE, MAX_WORDS};
-use super::suggest;
+use super::render::hint_apart;
+use super::split::{MAX_LINE, MAX_WORDS, Word};
+use super::{escape, suggest};
 use crate::error::Error;
 
 /// E401: a line that is not a command. Nothing was changed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum UsageError {
     /// No command has this name.
-    #[error("KV-E401 unknown command '{typed}': nothing was changed; {}", did_you_mean(.nearest, "help lists the commands"))]
+    #[error("KV-E401 unknown command '{typed}'; {}", did_you_mean(.meant.as_deref(), "help lists the commands"))]
     UnknownCommand {
+        /// The beginning of what was typed.
+        typed: String,
+        /// The whole line with the command that was probably meant.
+        meant: Option<String>,
+    },
+    /// Neither a command nor a topic has this name.
+    #[error("KV-E401 help has nothing on '{typed}'; {}", did_you_mean(*.nearest, "help lists the commands and topics"))]
+    UnknownTopic {
         /// The beginning of what was typed.
         typed: String,
         /// The nearest name.
         nearest: Option<&'static str>,
     },
     /// An argument is missing.
-    #[error("KV-E401 {} needs {name}: nothing was changed; usage: {}{}", .spec.name, .spec.usage(), comment_hint(*.commented))]
+    #[error("KV-E401 {} needs {name}; usage: {}{}", .spec.name, .spec.usage(), comment_hint(*.commented))]
     MissingArgument {
         /// The command.
         spec: &'static Spec,
@@ -30,7 +39,7 @@ pub enum UsageError {
         commented: bool,
     },
     /// An argument too many.
-    #[error("KV-E401 {} does not take '{typed}': nothing was changed; usage: {} (quote what has spaces)", .spec.name, .spec.usage())]
+    #[error("KV-E401 {} does not take '{typed}'; usage: {} (quote what has spaces)", .spec.name, .spec.usage())]
     ExtraArgument {
         /// The command.
         spec: &'static Spec,
@@ -38,7 +47,7 @@ pub enum UsageError {
         typed: String,
     },
     /// An argument or a flag's value of the wrong kind.
-    #[error("KV-E401 {}: '{typed}' is not {expected}: nothing was changed; usage: {}", .spec.name, .spec.usage())]
+    #[error("KV-E401 {}: '{typed}' is not {expected}; usage: {}", .spec.name, .spec.usage())]
     BadArgument {
         /// The command.
         spec: &'static Spec,
@@ -49,7 +58,7 @@ pub enum UsageError {
     },
     /// A description of latencies that is none.
     #[error(
-        "KV-E401 latency: '{typed}' is wrong from character {at} on, expected {expected}: nothing was changed; for example latency uniform:1,3"
+        "KV-E401 latency: '{typed}' is wrong from character {at} on, expected {expected}; for example latency uniform:1,3"
     )]
     BadLatency {
         /// What was typed.
@@ -60,7 +69,7 @@ pub enum UsageError {
         expected: &'static str,
     },
     /// The command has no such flag.
-    #[error("KV-E401 {} has no flag '{typed}': nothing was changed; {} (a value that begins with -- goes in quotes, or after --)", .spec.name, did_you_mean(.nearest, &.spec.usage_hint()))]
+    #[error("KV-E401 {} has no flag '{typed}'; {} (a value that begins with -- goes in quotes, or after --)", .spec.name, did_you_mean(*.nearest, &.spec.usage_hint()))]
     UnknownFlag {
         /// The command.
         spec: &'static Spec,
@@ -70,7 +79,7 @@ pub enum UsageError {
         nearest: Option<&'static str>,
     },
     /// A flag without the value it needs, or with one it does not take, or given twice.
-    #[error("KV-E401 {}: {flag} {problem}: nothing was changed; usage: {}", .spec.name, .spec.usage())]
+    #[error("KV-E401 {}: {flag} {problem}; usage: {}", .spec.name, .spec.usage())]
     BadFlag {
         /// The command.
         spec: &'static Spec,
@@ -104,9 +113,17 @@ pub enum UsageError {
     /// `clear --data` where nobody can be asked.
     #[error("KV-E401 clear --data deletes every key: nothing was changed; in a script, say clear --data --yes")]
     NotConfirmed,
+    /// `remove` with the name of a node: it deletes keys.
+    #[error(
+        "KV-E401 {name} is a node: nothing was changed; removenode {name} removes the node, del {name} deletes the key"
+    )]
+    NodeOrKey {
+        /// The name.
+        name: String,
+    },
     /// `back` further than to the beginning.
     #[error(
-        "KV-E401 back: of {asked} to be taken back there {} {there}: nothing was changed; goto 0s is the beginning", if *.there == 1 { "is" } else { "are" }
+        "KV-E401 back: of {asked} to be taken back there {} {there}; goto 0s is the beginning", if *.there == 1 { "is" } else { "are" }
     )]
     NothingToUndo {
         /// How many were to be.
@@ -116,7 +133,7 @@ pub enum UsageError {
     },
     /// A weight that gives a node no token, or too many.
     #[error(
-        "KV-E401 weight {weight} makes {tokens} tokens of {vnodes} a node: nothing was changed; a node has 1 to {} tokens",
+        "KV-E401 weight {weight} makes {tokens} tokens of {vnodes} a node; a node has 1 to {} tokens",
         crate::types::MAX_VNODES
     )]
     BadWeight {
@@ -134,12 +151,14 @@ impl UsageError {
     pub fn command(&self) -> Option<&str> {
         match self {
             UsageError::UnknownCommand { typed, .. } => Some(typed),
+            UsageError::UnknownTopic { .. } => Some("help"),
             UsageError::MissingArgument { spec, .. }
             | UsageError::ExtraArgument { spec, .. }
             | UsageError::BadArgument { spec, .. }
             | UsageError::UnknownFlag { spec, .. }
             | UsageError::BadFlag { spec, .. } => Some(spec.name),
             UsageError::NotConfirmed => Some("clear"),
+            UsageError::NodeOrKey { .. } => Some("del"),
             UsageError::BadWeight { .. } => Some("addnode"),
             UsageError::NothingToUndo { .. } => Some("back"),
             UsageError::BadLatency { .. } => Some("latency"),
@@ -173,7 +192,7 @@ pub enum CommandError {
         remedy: &'static str,
     },
     /// A `load` that stopped in the middle because the cluster refused a line.
-    #[error("{} line {line} of {path}: {}; {} acknowledged", .source.code(), message(.source), lines_are(line.saturating_sub(1)))]
+    #[error("{} line {line} of {path}: {}", .source.code(), with_done(&message(.source), &lines_are(line.saturating_sub(1))))]
     Load {
         /// As it was typed, escaped.
         path: String,
@@ -184,14 +203,14 @@ pub enum CommandError {
     },
     /// E142: an earlier state is had by doing everything again.
     #[error(
-        "KV-E142 {command} does again what was done before, which a data directory remembers: nothing was changed; try it in a session in memory (kvsim --ephemeral)"
+        "KV-E142 {command} does again what was done before, which a data directory remembers; try it in a session in memory (kvsim --ephemeral)"
     )]
     NeedsMemory {
         /// The command.
         command: &'static str,
     },
     /// E143: what it does takes time, which nothing does where a cluster runs without delays.
-    #[error("KV-E143 {command} is not for a cluster without delays (--fast): nothing was changed; {instead}")]
+    #[error("KV-E143 {command} is not for a cluster without delays (--fast); {instead}")]
     NeedsTime {
         /// The command, with the flag that is meant.
         command: &'static str,
@@ -199,7 +218,7 @@ pub enum CommandError {
         instead: &'static str,
     },
     /// E147: only a simulated cluster has this, or only nodes that know each other.
-    #[error("KV-E147 {command} is not for {of}: nothing was changed; {instead}")]
+    #[error("KV-E147 {command} is not for {of}; {instead}")]
     NotLive {
         /// The command.
         command: &'static str,
@@ -209,9 +228,7 @@ pub enum CommandError {
         instead: &'static str,
     },
     /// E147: it opens a file of the server's machine, and it came over the network.
-    #[error(
-        "KV-E147 {command} opens a file on the server, which a client may not do over the network: nothing was changed; {instead}"
-    )]
+    #[error("KV-E147 {command} opens a file on the server, which a client may not do over the network; {instead}")]
     OpensFile {
         /// The command.
         command: &'static str,
@@ -274,6 +291,13 @@ pub(crate) fn without_code(text: &str, code: Option<&str>) -> String {
     code.and_then(|code| text.strip_prefix(code)).map_or(text, str::trim_start).to_owned()
 }
 
+/// The text of an error, with what was acknowledged before it in front of what to do.
+fn with_done(text: &str, lines_are: &str) -> String {
+    let (what, hint) = hint_apart(text);
+    let hint = hint.map_or(String::new(), |hint| format!("; {hint}"));
+    format!("{what} ({lines_are} acknowledged){hint}")
+}
+
 /// `the first 3 lines are`, for messages about files.
 pub(crate) fn lines_are(count: u64) -> String {
     match count {
@@ -290,15 +314,23 @@ impl Spec {
 }
 
 impl UsageError {
-    /// An unknown command, with the nearest known one.
-    pub(super) fn unknown_command(typed: &[u8]) -> UsageError {
-        let typed = super::escape::shown(typed);
-        let nearest = grammar::nearest(&typed);
-        UsageError::UnknownCommand { typed, nearest }
+    /// An unknown command, with the known one that means the same, or whose name is near.
+    pub(super) fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
+        let typed = escape::shown(&typed.bytes);
+        let command = suggest::meant(&typed).or_else(|| grammar::nearest(&typed));
+        let meant = command.map(|command| {
+            let words = arguments.iter().map(|word| escape::word(&word.bytes));
+            let line = std::iter::once(command.to_owned()).chain(words).collect::<Vec<_>>().join(" ");
+            if line.len() <= MAX_REPEATED { line } else { command.to_owned() }
+        });
+        UsageError::UnknownCommand { typed, meant }
     }
 }
 
-fn did_you_mean(nearest: &Option<&str>, otherwise: &str) -> String {
+/// The longest line that a suggestion repeats.
+const MAX_REPEATED: usize = 60;
+
+fn did_you_mean(nearest: Option<&str>, otherwise: &str) -> String {
     match nearest {
         Some(name) => format!("did you mean {name}?"),
         None => otherwise.to_owned(),

@@ -1,128 +1,39 @@
-//! Executes a command on a cluster. What comes back is data; nothing is printed here.
+//! Executes commands on a [`Backend`]. What comes back is data; nothing is printed here.
 
+use super::backend::{Answer, Backend, Request};
 use super::error::{CommandError, UsageError};
-use super::keyspace::Keyspace;
-use super::parse::{Command, FaultCommand};
+use super::parse::Command;
 use super::render::clock;
 use super::response::{Keyed, Loaded, Response, Written};
-use super::{dump, latency, load};
-use crate::cluster::{Cluster, ReadReport, RequestOptions};
+use super::{dump, load};
+use crate::cluster::{Cluster, Order, RequestOptions, WriteReport, down_note};
 use crate::error::Error;
-use crate::types::{Key, LimitError, MAX_VNODES, Time};
+use crate::types::{Key, Levels, LimitError, MAX_VNODES, Time};
 
 /// Told how far a `load` has come, now and then. An error stops the command.
 pub type Progress<'a> = &'a mut dyn FnMut(Loaded) -> std::io::Result<()>;
 
-/// Executes `command`.
+/// Executes `command`, and waits for the answer.
 ///
 /// Errors leave the cluster as it was, but for E202 (see there) and a `load` that stopped in the middle (its error
 /// says where). `Command::ClearData` that nobody confirmed is refused: asking is the terminal's business.
 ///
-/// Once the cluster is told to stop ([`Cluster::set_interrupt`]), a command that takes long ends with
+/// Once the backend is told to stop ([`Cluster::set_interrupt`]), a command that takes long ends with
 /// [`CommandError::Stopped`], which says what holds.
-pub fn execute(cluster: &mut Cluster, command: Command, progress: Progress<'_>) -> Result<Response, CommandError> {
-    Ok(match command {
-        Command::AddNode { id, weight, via } => add_node(cluster, &id, weight, via.as_deref())?,
-        Command::RemoveNode { ids, force } => {
-            Response::NodeRemoved(stoppable(cluster, "removenode", |cluster| cluster.remove_nodes(&ids, force))?)
-        }
-        Command::PlanAddNode { id, weight } => {
-            check_weight(weight, cluster.config().vnodes)?;
-            Response::Planned(cluster.plan_add_node(&id, weight)?)
-        }
-        Command::PlanRemoveNode { ids } => Response::Planned(cluster.plan_remove_nodes(&ids)?),
-        Command::Repair => Response::Repaired(stoppable(cluster, "repair", Cluster::repair)?),
-        Command::ExplainPut { key, value, options } => {
-            let explanation = cluster.explain_put(&key, &value, &options)?;
-            Response::Explained { key, put: Some(value), explanation }
-        }
-        Command::ExplainGet { key, options } => {
-            let explanation = cluster.explain_get(&key, &options)?;
-            Response::Explained { key, put: None, explanation }
-        }
-        Command::Where { key } => {
-            let placement = cluster.locate(&key)?;
-            Response::Where { key, placement }
-        }
-        Command::Count => Response::Count(cluster.count()),
-        Command::ClearData { confirmed: false } => return Err(UsageError::NotConfirmed.into()),
-        Command::ClearData { confirmed: true } => Response::Cleared(cluster.clear_data()?),
-        Command::Nodes => Response::Nodes { nodes: cluster.nodes(), change: cluster.change_under_way() },
-        Command::Show => Response::Show(cluster.stats()),
-        Command::Stats => Response::Stats(cluster.stats()),
-        Command::Status { seen_by } => {
-            let status = seen_by.as_deref().map_or_else(|| Ok(cluster.status()), |by| cluster.status_seen_by(by));
-            let change = cluster.change_under_way().filter(|_| seen_by.is_none());
-            Response::Status { nodes: status?, seen_by, change }
-        }
-        Command::Members { seen_by } => Response::Members(cluster.beliefs(seen_by.as_deref())?),
-        Command::Leader => Response::Leader(cluster.leader()),
-        Command::Ring { tokens } => Response::Ring { ring: cluster.ring(), tokens },
-        Command::Metrics => Response::Metrics(cluster.metrics()),
-        Command::Kill { id, power_loss } => kill(cluster, id, power_loss)?,
-        Command::Restart { id } => Response::Restarted(stoppable(cluster, "restart", |cluster| cluster.restart(&id))?),
-        Command::Fault(fault) => break_or_heal(cluster, fault)?,
-        Command::Advance { duration } => advance(cluster, duration)?,
-        Command::Step { count } => step(cluster, count),
-        // Only who has kept what was done can go back.
-        Command::Back { .. } => return Err(CommandError::NeedsMemory { command: "back" }),
-        Command::GoTo { time } => go_on_to(cluster, time)?,
-        Command::Clients(options) => {
-            cluster.start_clients(options)?;
-            Response::ClientsStarted { options, until: cluster.now().plus(options.duration) }
-        }
-        Command::Clock => Response::Clock { now: cluster.now(), event_hash: cluster.event_hash() },
-        Command::Events { limit, node, kind } => {
-            Response::Events(cluster.events(limit, node.as_deref(), kind.as_deref())?)
-        }
-        Command::Consistency { level } => {
-            level.into_iter().for_each(|level| cluster.set_level(level));
-            Response::Consistency { level: cluster.config().level, set: level.is_some() }
-        }
-        Command::Check => Response::Checked(cluster.check()),
-        // What has clusters of its own is the shell's.
-        Command::Demo { .. } => Response::Demonstrated(Vec::new()),
-        Command::Benchmark { ops } => Response::Benchmarked { ops },
-        command => match on_keys(cluster, command, progress)? {
-            Ok(response) => response,
-            Err(command) => {
-                aside(&command).unwrap_or_else(|| unreachable!("every other command is above: {command:?}"))
+pub fn execute(backend: &mut impl Backend, command: Command, progress: Progress<'_>) -> Result<Response, CommandError> {
+    match command {
+        Command::Load { path, options } => load::load(backend, &path, &options, progress).map(Response::Loaded),
+        Command::Dump { path, options } => dump::dump(backend, &path, &options),
+        command => {
+            let mut execution = Execution::new(command);
+            loop {
+                if let Some(answer) = execution.poll(backend) {
+                    return answer;
+                }
+                backend.pass_time();
             }
-        },
-    })
-}
-
-/// Executes a command on keys, whoever holds them; gives back one that is of something else.
-pub fn on_keys(
-    keyspace: &mut impl Keyspace,
-    command: Command,
-    progress: Progress<'_>,
-) -> Result<Result<Response, Command>, CommandError> {
-    Ok(Ok(match command {
-        Command::Put { key, value, options } => Response::Put(keyspace.put(&key, value, &options)?),
-        Command::Get { key, quiet, options } => Response::Get { read: keyspace.get(&key, &options)?, quiet },
-        Command::Delete { key, options } => Response::Deleted(keyspace.delete(&key, &options)?),
-        Command::Exists { key, options } => Response::Exists(keyspace.get(&key, &options)?),
-        Command::PutMany { pairs, options } => Response::PutMany(put_many(keyspace, pairs, &options)?),
-        Command::GetMany { keys, options } => Response::GetMany(get_many(keyspace, keys, &options)?),
-        Command::Load { path, options } => Response::Loaded(load::load(keyspace, &path, &options, progress)?),
-        Command::Dump { path, options } => dump::dump(keyspace, &path, &options)?,
-        Command::Keys { node } => Response::Keys(keyspace.keys(node.as_deref())?),
-        command => return Ok(Err(command)),
-    }))
-}
-
-/// The answer to a command that concerns nothing but the session.
-pub fn aside(command: &Command) -> Option<Response> {
-    Some(match command {
-        Command::ClearScreen => Response::ClearScreen,
-        Command::Timing { on } => Response::Timing { on: *on },
-        // Only a terminal has one: there the shell answers.
-        Command::History { .. } => Response::History(Vec::new()),
-        Command::Help { about } => Response::Help(*about),
-        Command::Exit => Response::Exit,
-        _ => return None,
-    })
+        }
+    }
 }
 
 /// Executes a command again, of which nothing but its effect on the cluster is wanted: nobody is told, and no file written.
@@ -133,29 +44,197 @@ pub fn repeat(cluster: &mut Cluster, command: Command) {
     }
 }
 
-fn kill(cluster: &mut Cluster, id: String, power_loss: bool) -> Result<Response, CommandError> {
-    if power_loss {
-        let report = cluster.power_loss(&id)?;
-        return Ok(Response::PowerLost { report, now: cluster.now() });
-    }
-    cluster.kill(&id)?;
-    Ok(Response::Killed { node: id, now: cluster.now() })
+/// A command under way, for who has other things to do meanwhile.
+#[derive(Debug)]
+pub struct Execution<P> {
+    command: Option<Command>,
+    /// The request that has no answer yet, and when it began.
+    pending: Option<(P, Time)>,
+    answers: Vec<Answered<P>>,
 }
 
-fn break_or_heal(cluster: &mut Cluster, command: FaultCommand) -> Result<Response, CommandError> {
-    Ok(Response::Faulted(match command {
-        FaultCommand::KillAt { id, at, power_loss } => cluster.kill_at(&id, at, power_loss)?,
-        FaultCommand::Pause { id } => cluster.pause(&id)?,
-        FaultCommand::Resume { id } => cluster.resume(&id)?,
-        FaultCommand::Partition { sides, is_one_way } => cluster.partition(&sides, is_one_way)?,
-        FaultCommand::Heal { scope } => return Ok(Response::Healed(cluster.heal(scope))),
-        FaultCommand::Drop { percent } => cluster.drop_messages(percent),
-        FaultCommand::Duplicate { percent } => cluster.duplicate_messages(percent),
-        FaultCommand::Latency { spec } => cluster.set_latency(latency::read(&spec)?),
-        FaultCommand::Slow { id, factor } => cluster.slow(&id, factor)?,
-        FaultCommand::Skew { id, us } => cluster.skew(&id, us)?,
-        FaultCommand::Disk { id, fault } => cluster.set_disk(&id, fault)?,
-    }))
+/// What came of a request. The first field is missing where it was refused before it began.
+type Answered<P> = (Option<(P, Time)>, Result<Answer, Error>);
+
+impl<P> Execution<P> {
+    /// Begins with the first poll. `load` and `dump` are not for it: they take files.
+    pub fn new(command: Command) -> Execution<P> {
+        Execution { command: Some(command), pending: None, answers: Vec::new() }
+    }
+
+    /// Makes the next request once the last is answered. Gives the answer to the command when there is no more.
+    pub fn poll(&mut self, backend: &mut impl Backend<Pending = P>) -> Option<Result<Response, CommandError>> {
+        let command = self.command.as_ref()?;
+        if self.pending.is_none()
+            && let Err(refused) = check(command, backend)
+        {
+            self.command = None;
+            return Some(Err(refused));
+        }
+        loop {
+            if let Some((pending, _)) = &mut self.pending {
+                let answer = backend.poll(pending)?;
+                self.answers.push((self.pending.take(), answer));
+            }
+            let Some(request) = request(command, self.answers.len()) else { break };
+            match backend.start(request) {
+                Ok(pending) => self.pending = Some((pending, backend.time().unwrap_or_default())),
+                Err(error) => self.answers.push((None, Err(error))),
+            }
+        }
+        let command = self.command.take()?;
+        Some(answer(backend, command, std::mem::take(&mut self.answers).into_iter()))
+    }
+}
+
+/// The requests that a command makes, one after the other.
+pub(crate) fn request(command: &Command, nth: usize) -> Option<Request<'_>> {
+    match command {
+        Command::GetMany { keys, options } => return keys.get(nth).map(|key| Request::Get(key, options)),
+        Command::PutMany { pairs, options } => {
+            return pairs.get(nth).map(|(key, value)| Request::Put(key, value, options));
+        }
+        _ if nth > 0 => return None,
+        _ => {}
+    }
+    Some(match command {
+        Command::Get { key, options, .. } | Command::Exists { key, options } | Command::ExplainGet { key, options } => {
+            Request::Get(key, options)
+        }
+        Command::Put { key, value, options } | Command::ExplainPut { key, value, options } => {
+            Request::Put(key, value, options)
+        }
+        Command::Delete { key, options } => Request::Delete(key, options),
+        Command::AddNode { id, weight, via } => {
+            Request::Admin(Order::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
+        }
+        Command::RemoveNode { ids, force } => Request::Admin(Order::RemoveNodes { labels: ids.clone(), force: *force }),
+        Command::Restart { id } => Request::Admin(Order::Restart { label: id.clone() }),
+        Command::Repair => Request::Admin(Order::Repair),
+        Command::ClearData { confirmed: true } => Request::Admin(Order::ClearData),
+        _ => return None,
+    })
+}
+
+/// The answer to a command whose requests were answered.
+fn answer<B: Backend>(
+    backend: &mut B,
+    command: Command,
+    mut answers: impl Iterator<Item = Answered<B::Pending>>,
+) -> Result<Response, CommandError> {
+    let mut next = || answers.next().unwrap_or((None, Err(Error::NoNodes)));
+    Ok(match command {
+        Command::Get { quiet, .. } => Response::Get { read: next().1?.read(), quiet },
+        Command::Exists { .. } => Response::Exists(next().1?.read()),
+        Command::Put { value, options, .. } => {
+            Response::Put(written(next().1?.written(), value, &options, backend.time()))
+        }
+        Command::Delete { .. } => Response::Deleted(next().1?.written()),
+        Command::GetMany { keys, .. } => {
+            let each = keys.into_iter().map(|key| Keyed { key, result: next().1.map(Answer::read) });
+            Response::GetMany(each.collect())
+        }
+        Command::PutMany { pairs, options } => {
+            let each = pairs.into_iter().map(|(key, value)| {
+                let report = next().1.map(Answer::written);
+                Keyed { key, result: report.map(|report| written(report, value, &options, backend.time())) }
+            });
+            Response::PutMany(each.collect())
+        }
+        Command::ExplainPut { key, value, .. } => explained(backend, key, Some(value), next())?,
+        Command::ExplainGet { key, .. } => explained(backend, key, None, next())?,
+        Command::AddNode { .. } => next().1.map_err(|error| stopped(backend, "addnode", error))?.done(),
+        Command::RemoveNode { .. } => next().1.map_err(|error| stopped(backend, "removenode", error))?.done(),
+        Command::Restart { .. } => next().1.map_err(|error| stopped(backend, "restart", error))?.done(),
+        Command::Repair => next().1.map_err(|error| stopped(backend, "repair", error))?.done(),
+        Command::ClearData { .. } => next().1?.done(),
+        Command::PlanAddNode { id, weight } => Response::Planned(backend.addition_plan(&id, weight)?),
+        Command::PlanRemoveNode { ids } => Response::Planned(backend.removal_plan(&ids)?),
+        Command::Where { key } => {
+            let placement = backend.placement(&key)?;
+            Response::Where { key, placement }
+        }
+        Command::Keys { node } => Response::Keys {
+            keys: backend.key_list(node.as_deref())?,
+            notes: if node.is_none() { not_asked(backend) } else { Vec::new() },
+        },
+        Command::Count => Response::Count { keys: backend.key_count()?, notes: not_asked(backend) },
+        Command::Nodes => Response::Nodes { nodes: backend.node_reports()?, change: backend.running_change() },
+        Command::Show => Response::Show(backend.stats_report()?),
+        Command::Stats => Response::Stats(backend.stats_report()?),
+        Command::Status { seen_by } => {
+            let nodes = backend.status_reports(seen_by.as_deref())?;
+            let change = backend.running_change().filter(|_| seen_by.is_none());
+            Response::Status { nodes, seen_by, change }
+        }
+        Command::Members { seen_by } => Response::Members(backend.members_report(seen_by.as_deref())?),
+        Command::Leader => Response::Leader(backend.leader_report()?),
+        Command::Ring { tokens } => Response::Ring { ring: backend.ring_report(), tokens },
+        Command::Metrics => backend.metrics_report()?,
+        Command::Kill { id, power_loss } => backend.kill_node(id, power_loss)?,
+        Command::Fault(fault) => backend.inject_fault(fault)?,
+        Command::Consistency { read, write } => {
+            let known = backend.levels();
+            let levels = Levels { read: read.unwrap_or(known.read), write: write.unwrap_or(known.write) };
+            backend.set_levels(levels);
+            Response::Consistency { levels, set: read.is_some() || write.is_some() }
+        }
+        Command::ClearScreen => Response::ClearScreen,
+        Command::Timing { on } => Response::Timing { on },
+        // Only a terminal has one: there the shell answers.
+        Command::History { .. } => Response::History(Vec::new()),
+        Command::Help { about } => Response::Help(about),
+        Command::Exit => Response::Exit,
+        command => on_simulated(backend.cluster(), command)?,
+    })
+}
+
+/// Which nodes a list of all keys is without.
+fn not_asked(backend: &mut impl Backend) -> Vec<String> {
+    down_note(&backend.nodes_not_asked(), "keys that only it holds are missing", "keys that only they hold are missing")
+}
+
+/// Executes what only a simulated cluster has: virtual time, and what is seen from outside.
+fn on_simulated(cluster: &mut Cluster, command: Command) -> Result<Response, CommandError> {
+    Ok(match command {
+        Command::Advance { duration } => advance(cluster, duration)?,
+        Command::Step { count } => {
+            let events = cluster.step_seen(count);
+            Response::Stepped { events, now: cluster.now() }
+        }
+        // Only who has kept what was done can go back.
+        Command::Back { .. } => return Err(CommandError::NeedsMemory { command: "back" }),
+        Command::GoTo { time } if time < cluster.now() => return Err(CommandError::NeedsMemory { command: "goto" }),
+        Command::GoTo { time } => advance(cluster, time.since(cluster.now()))?,
+        Command::Clients(options) => {
+            cluster.start_clients(options)?;
+            Response::ClientsStarted { options, until: cluster.now().plus(options.duration) }
+        }
+        Command::Clock => Response::Clock { now: cluster.now(), event_hash: cluster.event_hash() },
+        Command::Events { limit, node, kind } => {
+            Response::Events(cluster.events(limit, node.as_deref(), kind.as_deref())?)
+        }
+        Command::Check { lists } => Response::Checked { report: cluster.check(), lists },
+        // What has clusters of its own is the shell's.
+        Command::Demo { .. } => Response::Demonstrated(Vec::new()),
+        Command::Benchmark { ops } => Response::Benchmarked { ops },
+        command => unreachable!("every other command is answered above: {command:?}"),
+    })
+}
+
+fn explained<B: Backend>(
+    backend: &mut B,
+    key: Vec<u8>,
+    put: Option<Vec<u8>>,
+    (request, answer): Answered<B::Pending>,
+) -> Result<Response, Error> {
+    let Some((operation, began)) = request else { return answer.map(Answer::done) };
+    let answer = answer.map(|answer| match answer {
+        Answer::Operation(answer) => answer,
+        Answer::Done(response) => unreachable!("an operation is no administrator's: {response:?}"),
+    });
+    let explanation = backend.explanation(&operation, &key, began, answer)?;
+    Ok(Response::Explained { key, put, explanation })
 }
 
 fn advance(cluster: &mut Cluster, duration: Time) -> Result<Response, CommandError> {
@@ -168,79 +247,51 @@ fn advance(cluster: &mut Cluster, duration: Time) -> Result<Response, CommandErr
     Ok(Response::Advanced { now: cluster.now(), change: cluster.change_under_way() })
 }
 
-fn step(cluster: &mut Cluster, count: u64) -> Response {
-    let events = cluster.step_seen(count);
-    Response::Stepped { events, now: cluster.now() }
-}
-
-fn go_on_to(cluster: &mut Cluster, time: Time) -> Result<Response, CommandError> {
-    if time < cluster.now() {
-        return Err(CommandError::NeedsMemory { command: "goto" });
-    }
-    advance(cluster, time.since(cluster.now()))
-}
-
-fn add_node(cluster: &mut Cluster, id: &str, weight: f64, via: Option<&str>) -> Result<Response, CommandError> {
-    check_weight(weight, cluster.config().vnodes)?;
-    Ok(Response::NodeAdded(stoppable(cluster, "addnode", |cluster| cluster.add_node_via(id, weight, via))?))
-}
-
-/// Runs a change of the ring. One that is interrupted goes on beside the commands that follow.
-fn stoppable<T>(
-    cluster: &mut Cluster,
-    command: &'static str,
-    run: impl FnOnce(&mut Cluster) -> Result<T, Error>,
-) -> Result<T, CommandError> {
-    run(cluster).map_err(|error| match error {
-        Error::ChangeGoesOn { percent } if cluster.is_interrupted() => {
+/// A change of the ring that is interrupted goes on beside the commands that follow.
+fn stopped(backend: &mut impl Backend, command: &'static str, error: Error) -> CommandError {
+    match error {
+        Error::ChangeGoesOn { percent } if backend.must_stop() => {
             let holds = format!(
                 " at {percent} %: the ring change goes on while virtual time moves (at the prompt: advance 5s)"
             );
             CommandError::Stopped { command, holds }
         }
         error => error.into(),
-    })
-}
-
-fn put_many(
-    keyspace: &mut impl Keyspace,
-    pairs: Vec<(Vec<u8>, Vec<u8>)>,
-    options: &RequestOptions,
-) -> Result<Vec<Keyed<Written>>, Error> {
-    check_limits(keyspace.max_value(), pairs.iter().map(|(key, value)| (key.as_slice(), value.len())))?;
-    let each = pairs.into_iter().map(|(key, value)| {
-        let result = keyspace.put(&key, value, options);
-        Keyed { key, result }
-    });
-    Ok(each.collect())
-}
-
-fn get_many(
-    keyspace: &mut impl Keyspace,
-    keys: Vec<Vec<u8>>,
-    options: &RequestOptions,
-) -> Result<Vec<Keyed<ReadReport>>, Error> {
-    check_limits(keyspace.max_value(), keys.iter().map(|key| (key.as_slice(), 0)))?;
-    let each = keys.into_iter().map(|key| {
-        let result = keyspace.get(&key, options);
-        Keyed { key, result }
-    });
-    Ok(each.collect())
-}
-
-/// Refuses a command of several keys as a whole, while nothing is written, if one of them is outside the limits.
-pub(crate) fn check_limits<'a>(max: usize, each: impl Iterator<Item = (&'a [u8], usize)>) -> Result<(), LimitError> {
-    for (key, len) in each {
-        Key::new(key)?;
-        if len > max {
-            return Err(LimitError::Value { len, max });
-        }
     }
-    Ok(())
+}
+
+fn written(report: WriteReport, value: Vec<u8>, options: &RequestOptions, now: Option<Time>) -> Written {
+    Written { value, report, ttl: options.ttl.zip(now) }
+}
+
+/// Refuses a command that cannot be meant, or is outside the limits: of several keys as a whole, while nothing is written.
+fn check(command: &Command, backend: &mut impl Backend) -> Result<(), CommandError> {
+    match command {
+        Command::ClearData { confirmed: false } => Err(UsageError::NotConfirmed.into()),
+        Command::AddNode { weight, .. } | Command::PlanAddNode { weight, .. } => {
+            Ok(check_weight(*weight, backend.base_vnodes())?)
+        }
+        Command::GetMany { .. } | Command::PutMany { .. } => {
+            let max = backend.max_value();
+            for request in (0..).map_while(|nth| request(command, nth)) {
+                let (key, len) = match request {
+                    Request::Put(key, value, _) => (key, value.len()),
+                    Request::Get(key, _) | Request::Delete(key, _) => (key, 0),
+                    Request::Admin(_) => continue,
+                };
+                Key::new(key).map_err(Error::from)?;
+                if len > max {
+                    return Err(Error::from(LimitError::Value { len, max }).into());
+                }
+            }
+            Ok(())
+        }
+        _ => Ok(()),
+    }
 }
 
 /// E401 for a weight that gives a node no token, or too many.
-pub(crate) fn check_weight(weight: f64, vnodes: u16) -> Result<(), UsageError> {
+fn check_weight(weight: f64, vnodes: u16) -> Result<(), UsageError> {
     let tokens = (weight * f64::from(vnodes)).round();
     if tokens >= 1.0 && tokens <= f64::from(MAX_VNODES) {
         return Ok(());

@@ -1,20 +1,49 @@
-//! The texts of `help`, made of the grammar and nothing else.
+//! The texts of `help`, made of the grammar and the topics.
 
+use super::availability;
 use super::grammar::{Group, SPECS, Spec};
-use super::live;
 use super::render::{flow, fold};
+use super::topics::{self, TOPICS, Topic};
+
+/// What `help` is asked about.
+#[derive(Clone, Copy, Debug)]
+pub enum About {
+    /// All commands.
+    Everything,
+    /// One of them.
+    Command(&'static Spec),
+    /// A word of the subject.
+    Topic(&'static Topic),
+}
+
+impl About {
+    /// The command or topic of that name, in any case.
+    pub fn find(name: &str) -> Option<About> {
+        super::grammar::find(name).map(About::Command).or_else(|| topics::find(name).map(About::Topic))
+    }
+}
 
 /// The width help is set in: an ordinary terminal's, less one column.
 const WIDTH: usize = 79;
 /// Columns of the group's name.
 const INDENT: usize = 7;
 
-const FOOTER: &str = "help COMMAND explains one, with its flags and an example. ; separates commands, # comments.";
+const FOOTER: &str = "help COMMAND or TOPIC explains it, with an example. ; separates commands, # begins a comment.";
 
-/// The overview, or one command, for a window of `width` columns.
-pub fn text(about: Option<&Spec>, width: usize) -> Vec<String> {
+/// The overview, a command or a topic, for a window of `width` columns.
+pub fn text(about: About, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
-    about.map_or_else(|| overview_in(width), |spec| explain_in(spec, width))
+    match about {
+        About::Everything => overview_in(width),
+        About::Command(spec) => explain_in(spec, width),
+        About::Topic(topic) => {
+            let mut lines = fold(topic.text, width, 0);
+            lines.push(String::new());
+            lines.extend(example(topic.example, width));
+            lines.push(format!("More: kvsim guide {}", topic.page));
+            lines
+        }
+    }
 }
 
 /// Every command without its flags, in groups, at most 24 lines of 80 columns.
@@ -23,12 +52,13 @@ pub fn overview() -> Vec<String> {
 }
 
 /// What is to be added where the nodes are processes of their own: that a command, or some of all, are not for them.
-pub fn not_live(about: Option<&Spec>, width: usize) -> Vec<String> {
+pub fn not_live(about: About, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
     match about {
-        None => flow("Simulated only: ", &live::simulated_only(), ", ", width),
-        Some(spec) => {
-            let instead = live::instead(spec.name).map(|instead| format!("Simulated only: {instead}"));
+        About::Topic(_) => Vec::new(),
+        About::Everything => flow("Simulated only: ", &availability::simulated_only(), ", ", width),
+        About::Command(spec) => {
+            let instead = availability::alternative(spec.name).map(|instead| format!("Simulated only: {instead}"));
             instead.map_or_else(Vec::new, |text| fold(&text, width, 0))
         }
     }
@@ -36,13 +66,20 @@ pub fn not_live(about: Option<&Spec>, width: usize) -> Vec<String> {
 
 fn overview_in(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
-    for (group, name) in Group::ALL {
+    for group in Group::ALL {
+        let name = group.name();
         let usages: Vec<String> = SPECS.iter().filter(|spec| spec.group == group).map(Spec::short_usage).collect();
         lines.extend(flow(&format!("{name:<INDENT$}"), &usages, "   ", width));
     }
+    let names: Vec<String> = TOPICS.iter().filter_map(|topic| topic.names.first()).map(|name| (*name).into()).collect();
+    lines.extend(flow(&format!("{:<INDENT$}", "topics"), &names, "  ", width));
     lines.push(String::new());
     lines.extend(fold(FOOTER, width, 0));
     lines
+}
+
+fn example(line: &str, width: usize) -> Vec<String> {
+    fold(&format!("Example: {line}"), width, "Example: ".len())
 }
 
 /// One command: usage, other names, what it does, flags, and an example that works now.
@@ -63,7 +100,11 @@ fn explain_in(spec: &Spec, width: usize) -> Vec<String> {
     for flag in spec.flags {
         lines.extend(fold(&format!("  {:<widest$}  {}", flag.usage(), flag.summary), width, widest + 4));
     }
+    if let Some(topic) = topics::find(spec.name) {
+        lines.push(String::new());
+        lines.extend(fold(topic.text, width, 0));
+    }
     lines.push(String::new());
-    lines.push(format!("Example: {}", spec.example));
+    lines.extend(example(spec.example, width));
     lines
 }

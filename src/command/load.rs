@@ -3,24 +3,32 @@
 //! The value is everything behind the first tab, byte for byte; a line ends with `\n` and has no quoting. Lines are
 //! read one at a time and none is longer than the limits allow, so a file of any size takes little memory. It stops
 //! at the first line that cannot be put, so that "n keys" always means the first n lines.
+//!
+//! A spreadsheet on Windows writes a byte order mark in front and ends lines with `\r\n`. Both are left out, and a note
+//! says so, if the first line has them. A [dump](super::dump) whose own first line looks like that begins with a line
+//! that has no tab, and so can be no key: then every byte counts.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
+use super::backend::{Answer, Backend, Request, ask};
 use super::error::{CommandError, lines_are};
 use super::escape;
 use super::execute::Progress;
-use super::keyspace::Keyspace;
 use super::response::Loaded;
 use crate::cluster::RequestOptions;
 use crate::types::{Key, Time};
+
+/// The first line of a file whose every byte counts.
+pub(super) const EXACT: &[u8] = b"# kvsim: every byte counts\n";
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// How many keys lie between two reports of progress.
 pub const REPORT_EVERY: u64 = 500;
 
 pub(super) fn load(
-    keyspace: &mut impl Keyspace,
+    backend: &mut impl Backend,
     path: &Path,
     options: &RequestOptions,
     progress: Progress<'_>,
@@ -36,31 +44,41 @@ pub(super) fn load(
     let file = open(path).map_err(|error| unreadable(error, 0))?;
     let total = file.metadata().map_or(0, |metadata| metadata.len());
     let mut reader = BufReader::new(file);
-    let longest = Key::MAX_LEN + 1 + keyspace.max_value();
-    let mut so_far = Loaded { keys: 0, bytes: (0, total), done: false, took: Time(0) };
-    let mut line = Vec::new();
+    let longest = Key::MAX_LEN + 1 + backend.max_value();
+    let mut so_far = Loaded { keys: 0, bytes: (0, total), is_cleaned: false, done: false, took: Time(0) };
+    let (mut line, mut has_returns) = (Vec::new(), false);
     loop {
-        if keyspace.is_interrupted() {
+        if backend.must_stop() {
             return Err(CommandError::Stopped {
                 command: "load",
                 holds: format!(": {} acknowledged", lines_are(so_far.keys)),
             });
         }
         line.clear();
-        let limit = u64::try_from(longest + 2).unwrap_or(u64::MAX);
+        let limit = u64::try_from(BYTE_ORDER_MARK.len() + longest + 3).unwrap_or(u64::MAX);
         let read = reader.by_ref().take(limit).read_until(b'\n', &mut line);
         let read = read.map_err(|error| unreadable(error, so_far.keys))?;
         if read == 0 {
             return Ok(Loaded { done: true, ..so_far });
         }
+        let is_first = so_far.bytes.0 == 0;
+        so_far.bytes.0 += u64::try_from(read).unwrap_or(0);
+        if is_first {
+            if line == EXACT {
+                continue;
+            }
+            so_far.is_cleaned = is_of_windows(&line);
+            has_returns = line.ends_with(b"\r\n");
+        }
         let number = so_far.keys + 1;
-        let (key, value) = pair(&line, longest)
+        let text = line.strip_prefix(BYTE_ORDER_MARK).filter(|_| is_first).unwrap_or(&line);
+        let text = text.strip_suffix(b"\r\n").filter(|_| has_returns).unwrap_or(text);
+        let (key, value) = pair(text, longest)
             .map_err(|what| problem(format!("line {number} {what}"), so_far.keys, "mend the line and load again"))?;
-        let written = keyspace.put(key, value.to_vec(), options);
+        let written = ask(backend, Request::Put(key, value, options)).map(Answer::written);
         let written = written.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?;
         so_far.keys = number;
-        so_far.bytes.0 += u64::try_from(read).unwrap_or(0);
-        so_far.took = so_far.took.plus(written.report.took);
+        so_far.took = so_far.took.plus(written.took);
         if so_far.keys.is_multiple_of(REPORT_EVERY) {
             progress(so_far)?;
         }
@@ -74,6 +92,11 @@ fn open(path: &Path) -> io::Result<File> {
         return Err(io::Error::new(io::ErrorKind::IsADirectory, "is a directory"));
     }
     Ok(file)
+}
+
+/// Whether a file that begins with this line was written by a program on Windows.
+pub(super) fn is_of_windows(first: &[u8]) -> bool {
+    first.starts_with(BYTE_ORDER_MARK) || first.ends_with(b"\r\n")
 }
 
 /// Key and value of a line, or what is wrong with it.

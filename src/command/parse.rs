@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use super::error::UsageError;
 use super::escape;
 use super::grammar::{self, Argument, Datum, Flag, Given, Spec};
+use super::help::About;
 use super::split::{Statement, Word};
-use super::suggest;
+use super::{suggest, topics};
 use crate::cluster::{ClientsOptions, DiskFault, DoomedAt, HealScope, RequestOptions};
 use crate::types::{Level, Time};
 
@@ -188,13 +189,18 @@ pub enum Command {
         /// Only of this kind.
         kind: Option<String>,
     },
-    /// `consistency [L]`
+    /// `consistency [L] [--read L] [--write L]`
     Consistency {
-        /// The new level of requests that name none.
-        level: Option<Level>,
+        /// The new level of reads that name none.
+        read: Option<Level>,
+        /// The new level of writes that name none.
+        write: Option<Level>,
     },
-    /// `check`
-    Check,
+    /// `check [--all]`
+    Check {
+        /// Whether every invariant is listed.
+        lists: bool,
+    },
     /// `timing on|off`
     Timing {
         /// Whether commands are timed from here on.
@@ -237,10 +243,10 @@ pub enum Command {
         /// Level and coordinator.
         options: RequestOptions,
     },
-    /// `help [COMMAND]`
+    /// `help [COMMAND|TOPIC]`
     Help {
-        /// About this one.
-        about: Option<&'static Spec>,
+        /// What is to be explained.
+        about: About,
     },
     /// `exit`
     Exit,
@@ -350,10 +356,8 @@ pub fn parse(statement: Statement) -> Result<Parsed, UsageError> {
     let commented = statement.commented;
     let mut words = statement.words.into_iter();
     let name = words.next().unwrap_or_default();
-    let spec = std::str::from_utf8(&name.bytes)
-        .ok()
-        .and_then(grammar::find)
-        .ok_or_else(|| UsageError::unknown_command(&name.bytes))?;
+    let spec = std::str::from_utf8(&name.bytes).ok().and_then(grammar::find);
+    let Some(spec) = spec else { return Err(UsageError::unknown_command(&name, words.as_slice())) };
     let mut reader = Reader { spec, given: Given::new(spec), commented, opens_file: false };
     reader.read(words)?;
     Ok(Parsed { spec, command: (spec.build)(&mut reader.given)?, opens_file: reader.opens_file })
@@ -437,9 +441,9 @@ impl Reader {
     fn datum(&mut self, bytes: Vec<u8>, argument: Argument) -> Result<Datum, UsageError> {
         self.opens_file |= argument.kind.names_file(&bytes);
         let typed = escape::shown(&bytes);
-        let expected = argument.kind.form();
+        let expected = argument.kind.name();
         Datum::read(bytes, argument.kind).ok_or_else(|| match argument.kind {
-            grammar::Kind::Command => UsageError::UnknownCommand { nearest: grammar::nearest(&typed), typed },
+            grammar::Kind::Command => UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed },
             _ => UsageError::BadArgument { spec: self.spec, typed, expected },
         })
     }

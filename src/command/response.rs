@@ -1,6 +1,6 @@
 //! What a command answers, as data: the cluster's reports, and what rendering needs besides.
 
-use super::grammar::Spec;
+use super::help::About;
 use crate::cluster::{
     ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, EventReport, Explanation, FaultReport, HealReport,
     LeaderReport, MembersReport, MetricsReport, NodeReport, OperationCounts, PairReport, Placement, PowerLossReport,
@@ -8,7 +8,7 @@ use crate::cluster::{
     WriteReport,
 };
 use crate::error::Error;
-use crate::types::{Level, Time};
+use crate::types::{Levels, Time};
 
 /// The answer of one command.
 #[derive(Debug)]
@@ -66,9 +66,19 @@ pub enum Response {
         placement: Placement,
     },
     /// Of `keys`.
-    Keys(Vec<Vec<u8>>),
+    Keys {
+        /// In byte order.
+        keys: Vec<Vec<u8>>,
+        /// Which nodes were not asked: complete sentences.
+        notes: Vec<String>,
+    },
     /// Of `count`.
-    Count(u64),
+    Count {
+        /// How many there are.
+        keys: u64,
+        /// Which nodes were not asked: complete sentences.
+        notes: Vec<String>,
+    },
     /// Of `clear`: a terminal clears its screen.
     ClearScreen,
     /// Of `clear --data`: how many keys there were.
@@ -169,13 +179,18 @@ pub enum Response {
     Events(Vec<EventReport>),
     /// Of `consistency`.
     Consistency {
-        /// The level in force.
-        level: Level,
-        /// Whether it was set just now.
+        /// The levels in force.
+        levels: Levels,
+        /// Whether one was set just now.
         set: bool,
     },
     /// Of `check`.
-    Checked(CheckReport),
+    Checked {
+        /// What was found.
+        report: CheckReport,
+        /// Whether every invariant is listed.
+        lists: bool,
+    },
     /// Of `timing`.
     Timing {
         /// Whether commands are timed from here on.
@@ -198,7 +213,7 @@ pub enum Response {
         ops: u64,
     },
     /// Of `help`.
-    Help(Option<&'static Spec>),
+    Help(About),
     /// Of `exit`: the session ends.
     Exit,
     /// Any of these where the nodes are processes of their own: times are of the wall clock.
@@ -251,6 +266,8 @@ pub struct Loaded {
     pub keys: u64,
     /// Bytes of the file read, of how many (0 if that is unknown).
     pub bytes: (u64, u64),
+    /// Whether a byte order mark and carriage returns were left out: the file was written on Windows.
+    pub is_cleaned: bool,
     /// Whether this is the end.
     pub done: bool,
     /// What it took so far.
@@ -264,7 +281,7 @@ impl Response {
         match self {
             Response::PutMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
             Response::GetMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
-            Response::Checked(report) => report.violations.is_empty(),
+            Response::Checked { report, .. } => report.violations.is_empty(),
             Response::Explained { explanation, .. } => explanation.answer.is_ok(),
             Response::Live(answer) => answer.ok(),
             _ => true,
@@ -278,9 +295,10 @@ impl Response {
             Response::Restarted(report) => &report.notes,
             Response::Faulted(report) => &report.notes,
             Response::Healed(report) => &report.notes,
-            Response::Checked(report) => &report.notes,
+            Response::Checked { report, .. } => &report.notes,
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
+            Response::Keys { notes, .. } | Response::Count { notes, .. } => notes,
             Response::Live(answer) => answer.notes(),
             _ => &[],
         }

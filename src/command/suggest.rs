@@ -1,4 +1,4 @@
-//! Did you mean: the nearest word by Damerau-Levenshtein distance.
+//! Did you mean: what a command is called elsewhere, and the nearest word by Damerau-Levenshtein distance.
 //!
 //! The distance is the restricted one ("optimal string alignment": insert, delete, replace, swap neighbours), divided
 //! by the longer length. Two words are near when at least 0.6 of the longer one stands: `pt` finds `put`, which
@@ -7,17 +7,44 @@
 /// The longest word that is compared; a longer one is near nothing. Bounds the work, which is quadratic.
 const MAX_COMPARED: usize = 32;
 
+/// The command for a word that other programs use for the same.
+pub fn meant(typed: &str) -> Option<&'static str> {
+    let typed = typed.to_ascii_lowercase();
+    SYNONYMS.iter().find(|(_, words)| words.contains(&typed.as_str())).map(|(command, _)| *command)
+}
+
+/// Commands, and the words that people try for them.
+const SYNONYMS: &[(&str, &[&str])] = &[
+    ("get", &["read", "fetch", "cat"]),
+    ("put", &["write", "insert", "store", "update", "save"]),
+    ("del", &["delete", "rm", "unset"]),
+    ("keys", &["ls", "list", "scan"]),
+    ("addnode", &["add", "join", "create", "bootstrap"]),
+    ("removenode", &["leave", "decommission", "drain", "forget"]),
+    ("nodes", &["cluster", "servers"]),
+    ("where", &["find", "locate", "getendpoints"]),
+    ("explain", &["trace", "why", "tracing"]),
+    ("kill", &["stop", "crash", "shutdown", "fail"]),
+    ("restart", &["start", "boot", "up", "revive"]),
+    ("partition", &["split", "cut", "isolate"]),
+    ("heal", &["fix", "mend", "reset", "reconnect"]),
+    ("advance", &["wait", "sleep", "tick"]),
+    ("clients", &["load-test", "workload", "stress"]),
+    ("check", &["verify", "validate"]),
+    ("demo", &["tutorial", "tour"]),
+    ("clock", &["time", "now"]),
+];
+
 /// The candidate nearest to `typed` in any case, the first one among equals; none when nothing is near.
 pub fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let typed: Vec<char> = typed.chars().take(MAX_COMPARED + 1).flat_map(char::to_lowercase).collect();
-    if typed.len() > MAX_COMPARED {
+    let (typed, length) = (typed.to_lowercase(), typed.chars().count());
+    if length > MAX_COMPARED {
         return None;
     }
     let mut best: Option<(&str, usize, usize)> = None;
     for candidate in candidates {
-        let letters: Vec<char> = candidate.chars().collect();
-        let longer = letters.len().max(typed.len());
-        let distance = distance(&typed, &letters);
+        let longer = candidate.chars().count().max(length);
+        let distance = strsim::osa_distance(&typed, candidate);
         let near = 10 * (longer - distance.min(longer)) >= 6 * longer;
         let nearer = best.is_none_or(|(_, least, length)| distance * length < least * longer);
         if near && nearer {
@@ -25,30 +52,6 @@ pub fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -
         }
     }
     best.map(|(candidate, ..)| candidate)
-}
-
-/// Edits from `a` to `b`. O(|a| * |b|) time, three rows of memory.
-fn distance(a: &[char], b: &[char]) -> usize {
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=b.len()).collect();
-    for (i, letter) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, other) in b.iter().enumerate() {
-            let replaced = at(&last, j) + usize::from(letter != other);
-            let mut least = replaced.min(at(&last, j + 1) + 1).min(at(&row, j) + 1);
-            let swapped = i > 0 && j > 0 && a.get(i - 1) == Some(other) && b.get(j - 1) == Some(letter);
-            if swapped {
-                least = least.min(at(&before, j - 1) + 1);
-            }
-            row.push(least);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    at(&last, b.len())
-}
-
-fn at(row: &[usize], column: usize) -> usize {
-    row.get(column).copied().unwrap_or(usize::MAX / 2)
 }
 
 #[cfg(test)]

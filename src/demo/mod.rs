@@ -17,19 +17,33 @@ use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::render::{Look, fold, text};
 use crate::command::{CommandError, Response, execute, parse, split};
 use crate::error::Error;
-
-/// How many chapters there are.
-pub const CHAPTERS: usize = chapters::ALL.len();
+use chapters::{CLOSING, Step};
+pub use chapters::{Chapter, read, tour};
 
 /// What to show.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
     /// One chapter, the first is 1; all without it.
     pub only: Option<usize>,
-    /// Where all randomness comes from.
+    /// Where all randomness comes from, unless a chapter says otherwise.
     pub seed: u64,
     /// Columns of the window; beyond [`MAX_WIDTH`] they are not used.
     pub width: usize,
+}
+
+/// What comes after a chapter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum NextChapter {
+    /// The next one.
+    Forward,
+    /// The one before.
+    Back,
+    /// A list of all, and the same question again.
+    List,
+    /// This one; the first is 1.
+    Chapter(usize),
+    /// Nothing.
+    End,
 }
 
 /// How it ended.
@@ -52,64 +66,37 @@ pub enum DemoError {
     Output(#[from] io::Error),
 }
 
-/// Shows the chapters on `out`. Between two of them `goes_on` is asked whether there is to be more; `stop`, once it is
-/// set, ends a command that runs within milliseconds, and the walkthrough with it.
+/// Shows chapters on `out`. After each of them `next` is asked what to show; `stop`, once it is set, ends a command that runs
+/// within milliseconds, and the walkthrough with it.
 pub fn run(
+    chapters: &[Chapter],
     settings: Settings,
     stop: &Arc<AtomicBool>,
-    goes_on: &mut dyn FnMut() -> bool,
+    next: &mut dyn FnMut() -> NextChapter,
     out: &mut dyn Write,
 ) -> Result<Ending, DemoError> {
-    let wanted = |number: &usize| settings.only.is_none_or(|only| only == *number);
-    let numbers: Vec<usize> = (1..=CHAPTERS).filter(wanted).collect();
     let mut stage = Stage { settings, stop, out };
-    for (nth, number) in numbers.iter().enumerate() {
-        if nth > 0 && !goes_on() {
-            return Ok(Ending::Shown);
-        }
-        if let Some(chapter) = chapters::ALL.get(number - 1) {
-            stage.show(*number, chapter)?;
-        }
+    let mut number = settings.only.unwrap_or(1);
+    while let Some(chapter) = number.checked_sub(1).and_then(|at| chapters.get(at)) {
+        stage.show((number, chapters.len()), chapter)?;
         if stop.load(Ordering::Relaxed) {
             return Ok(Ending::Stopped);
         }
-    }
-    if settings.only.is_none() {
-        if !goes_on() {
+        if settings.only.is_some() {
             return Ok(Ending::Shown);
         }
-        stage.close()?;
+        number = loop {
+            match next() {
+                NextChapter::Forward => break number + 1,
+                NextChapter::Back => break number.saturating_sub(1).max(1),
+                NextChapter::Chapter(chosen) if (1..=chapters.len()).contains(&chosen) => break chosen,
+                NextChapter::List | NextChapter::Chapter(_) => stage.list(chapters)?,
+                NextChapter::End => return Ok(Ending::Shown),
+            }
+        };
     }
+    CLOSING.iter().try_for_each(|text| stage.say(text))?;
     Ok(Ending::Shown)
-}
-
-/// A chapter.
-struct Chapter {
-    title: &'static str,
-    /// The cluster it begins with.
-    scene: Scene,
-    steps: &'static [Step],
-    /// What it taught, in one sentence.
-    taught: &'static str,
-}
-
-/// A new cluster.
-#[derive(Clone, Copy)]
-struct Scene {
-    nodes: usize,
-    vnodes: u16,
-    cache_entries: usize,
-}
-
-enum Step {
-    /// Sentences.
-    Say(&'static str),
-    /// A line typed at the prompt.
-    Type(&'static str),
-    /// The same, without its answers, which were seen before.
-    Again(&'static str),
-    /// The cluster is exchanged for a new one.
-    Change(Scene),
 }
 
 /// Where it is shown.
@@ -120,35 +107,37 @@ struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    fn show(&mut self, number: usize, chapter: &Chapter) -> Result<(), DemoError> {
-        self.say(&format!("--- {number} of {CHAPTERS}: {} ---", chapter.title))?;
-        let mut cluster = self.open(chapter.scene)?;
-        for step in chapter.steps {
+    fn show(&mut self, (number, all): (usize, usize), chapter: &Chapter) -> Result<(), DemoError> {
+        self.say(&format!("--- {number} of {all}: {} ---", chapter.title))?;
+        let mut cluster = self.open(chapter)?;
+        for step in &chapter.steps {
             if self.stop.load(Ordering::Relaxed) {
                 return Ok(());
             }
             match step {
                 Step::Say(text) => self.say(text)?,
-                Step::Type(line) => self.type_line(&mut cluster, line)?,
-                Step::Again(line) => self.type_again(&mut cluster, line)?,
-                Step::Change(scene) => cluster = self.open(*scene)?,
+                Step::Conclude(text) => self.say(&format!("=> {text}"))?,
+                Step::Type(line, is_quiet) => self.type_line(&mut cluster, line, *is_quiet)?,
             }
         }
-        if self.stop.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        self.say(&format!("=> {}", chapter.taught))?;
         Ok(writeln!(self.out)?)
     }
 
-    fn close(&mut self) -> io::Result<()> {
-        chapters::CLOSING.iter().try_for_each(|text| self.say(text))
+    fn list(&mut self, chapters: &[Chapter]) -> io::Result<()> {
+        let mut numbered = chapters.iter().enumerate();
+        numbered.try_for_each(|(at, chapter)| self.say(&format!("{:>3}  {}", at + 1, chapter.title)))
     }
 
-    fn open(&self, scene: Scene) -> Result<Cluster, Error> {
-        let Scene { nodes, vnodes, cache_entries } = scene;
-        let config =
-            ClusterConfig { nodes, vnodes, cache_entries, seed: self.settings.seed, ..ClusterConfig::default() };
+    fn open(&self, chapter: &Chapter) -> Result<Cluster, Error> {
+        let (shape, defaults) = (chapter.shape.clone(), ClusterConfig::default());
+        let config = ClusterConfig {
+            nodes: shape.nodes.map_or(DEFAULT_NODES, usize::from),
+            copies: shape.replicas.unwrap_or(defaults.copies),
+            vnodes: shape.vnodes.unwrap_or(defaults.vnodes),
+            seed: shape.seed.unwrap_or(self.settings.seed),
+            latency: shape.latency.unwrap_or_else(|| defaults.latency.clone()),
+            ..defaults
+        };
         let (mut cluster, _) = Cluster::open(config, Backing::Memory)?;
         cluster.set_interrupt(Arc::clone(self.stop));
         Ok(cluster)
@@ -158,19 +147,15 @@ impl Stage<'_> {
         fold(text, self.look().width, 0).iter().try_for_each(|line| writeln!(self.out, "{line}"))
     }
 
-    fn type_line(&mut self, cluster: &mut Cluster, line: &str) -> io::Result<()> {
+    fn type_line(&mut self, cluster: &mut Cluster, line: &str, is_quiet: bool) -> io::Result<()> {
         self.say(&format!("kvsim> {line}"))?;
         let look = self.look();
         let out = &mut *self.out;
         perform(cluster, line, &mut |answer| match answer {
+            _ if is_quiet => Ok(()),
             Ok(response) => out.write_all(&text::render(&response, look)),
             Err(error) => out.write_all(&text::error(&error, None, look)),
         })
-    }
-
-    fn type_again(&mut self, cluster: &mut Cluster, line: &str) -> io::Result<()> {
-        self.say(&format!("kvsim> {line}"))?;
-        perform(cluster, line, &mut |_| Ok(()))
     }
 
     /// As at a prompt, but without colour, and no wider than everybody's window.
@@ -200,6 +185,8 @@ fn perform(
     Ok(())
 }
 
+/// Nodes of a chapter's cluster that says nothing of them.
+const DEFAULT_NODES: usize = 3;
 /// The width it is set in where there is room.
 pub const MAX_WIDTH: usize = 80;
 

@@ -2,7 +2,7 @@ use super::*;
 
 fn shown(settings: Settings) -> String {
     let mut out = Vec::new();
-    let ending = run(settings, &Arc::default(), &mut || true, &mut out).unwrap();
+    let ending = run(&tour(), settings, &Arc::default(), &mut || NextChapter::Forward, &mut out).unwrap();
     assert_eq!(ending, Ending::Shown);
     String::from_utf8(out).unwrap()
 }
@@ -15,7 +15,7 @@ fn whole(seed: u64, width: usize) -> String {
 fn it_is_the_same_every_time_and_each_chapter_alone() {
     let all = whole(1, 80);
     assert_eq!(all, whole(1, 200), "wider windows change nothing");
-    for number in 1..=CHAPTERS {
+    for number in 1..=tour().len() {
         let alone = shown(Settings { only: Some(number), seed: 1, width: 80 });
         assert!(all.contains(&alone), "chapter {number}");
     }
@@ -34,7 +34,7 @@ fn it_fits_the_window() {
 #[test]
 fn each_chapter_fits_an_ordinary_window() {
     for seed in 1..=3 {
-        for number in 1..=CHAPTERS {
+        for number in 1..=tour().len() {
             let text = shown(Settings { only: Some(number), seed, width: 80 });
             assert!(text.lines().count() < 24, "seed {seed}: {} lines\n{text}", text.lines().count());
         }
@@ -46,31 +46,33 @@ fn each_chapter_fits_an_ordinary_window() {
 fn its_sentences_are_true() {
     for seed in 1..=3 {
         let all = whole(seed, 80);
-        let chapters: Vec<&str> = all.split("--- ").filter(|part| part.contains(" of 13: ")).collect();
-        assert_eq!(chapters.len(), CHAPTERS);
+        let chapters: Vec<&str> = all.split("--- ").filter(|part| part.contains(" of 16: ")).collect();
+        assert_eq!(chapters.len(), tour().len());
         // Wherever a line is broken.
         let one = |text: &str, what: &str| {
             assert_eq!(text.replace('\n', " ").matches(what).count(), 1, "seed {seed}: {what} in\n{text}");
         };
         for (chapter, what) in [
             (1, "2 + 2 > 3"),
-            (4, " keys got a new primary ("),
-            (4, "0 between the others"),
-            (5, "0 between the others"),
-            (5, "every invariant holds"),
-            (6, "KV-E202"),
-            (7, "node2 is down, hint kept"),
-            (7, "0 keys"),
-            (7, "apple 1 key"),
-            (8, "written back to node2"),
-            (8, "repaired 1 version"),
-            (9, "dropped an incomplete"),
-            (9, "may have lost data, and has merged it from its replicas"),
-            (9, "nothing to repair: the replicas are equal"),
-            (10, "node1 leads term 1"),
-            (10, " leads term 2"),
+            (2, "KV-E202"),
+            (3, " keys got a new primary ("),
+            (3, "0 between the others"),
+            (4, "stale: green was acknowledged "),
+            (5, "lost write: apple = left"),
+            (6, "node2 is down, hint kept"),
+            (6, "0 keys"),
+            (6, "apple 1 key"),
+            (7, "written back to node2"),
+            (7, "repaired 1 version"),
+            (8, "node1 leads term 1"),
+            (8, " leads term 2"),
             (11, " ok, 0 failed, 0 indeterminate"),
-            (12, " ok, 0 failed, 0 indeterminate"),
+            (12, "0 between the others"),
+            (12, "every invariant holds"),
+            (13, "dropped an incomplete"),
+            (13, "may have lost data, and has merged it from its replicas"),
+            (13, "nothing to repair: the replicas are equal"),
+            (15, " ok, 0 failed, 0 indeterminate"),
         ] {
             one(chapters[chapter], what);
         }
@@ -83,15 +85,33 @@ fn it_stops_at_once() {
     let stop = Arc::new(AtomicBool::new(true));
     let mut out = Vec::new();
     let settings = Settings { only: None, seed: 1, width: 80 };
-    assert_eq!(run(settings, &stop, &mut || true, &mut out).unwrap(), Ending::Stopped);
+    assert_eq!(run(&tour(), settings, &stop, &mut || NextChapter::Forward, &mut out).unwrap(), Ending::Stopped);
     assert!(out.len() < 100);
 }
 
 #[test]
-fn who_has_seen_enough_leaves_between_chapters() {
+fn one_goes_forward_back_and_to_any_chapter() {
+    let mut answers =
+        [NextChapter::Chapter(11), NextChapter::List, NextChapter::Back, NextChapter::Chapter(99), NextChapter::End]
+            .into_iter();
     let mut out = Vec::new();
     let settings = Settings { only: None, seed: 1, width: 80 };
-    assert_eq!(run(settings, &Arc::default(), &mut || false, &mut out).unwrap(), Ending::Shown);
+    let ending = run(&tour(), settings, &Arc::default(), &mut || answers.next().unwrap(), &mut out).unwrap();
     let text = String::from_utf8(out).unwrap();
-    assert!(text.contains("--- 1 of 13") && !text.contains("--- 2 of 13"));
+    let shown: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("--- ")?.split(" of ").next()).collect();
+    assert_eq!((ending, shown), (Ending::Shown, vec!["1", "11", "10"]));
+    assert_eq!(text.matches("\n  5  What is a stale read?\n").count(), 2, "{text}");
+}
+
+#[test]
+fn anybodys_script_is_shown() {
+    let chapters = read("# A note.\n#: One,\n#: two.\nput a 1\n\nget a  # answers not shown\n", "mine").unwrap();
+    let mut out = Vec::new();
+    let settings = Settings { only: None, seed: 1, width: 80 };
+    run(&chapters, settings, &Arc::default(), &mut || NextChapter::Forward, &mut out).unwrap();
+    let text = String::from_utf8(out).unwrap();
+    assert!(text.starts_with("--- 1 of 1: mine ---\nOne, two.\nkvsim> put a 1\n[node2] PUT a = 1\n"), "{text}");
+    assert!(text.contains("\nkvsim> get a  # answers not shown\n\n"), "{text}");
+    assert!(read("# nothing\n", "mine").is_err());
+    assert!(read("# chapter: one\n# with: --data-dir x\n", "mine").unwrap_err().starts_with("line 2: "));
 }

@@ -1,8 +1,11 @@
-//! From the outcome of an operation to the error that its client is told: one place for simulated clusters, processes and the library.
+//! From the outcome of an operation, or the rejection of a ring change, to the error that is shown: one place for simulated
+//! clusters, processes and the library.
 
 use std::borrow::Cow;
 
 use super::{DISK_FULL, Error};
+#[cfg(feature = "cli")]
+use crate::node::Rejection;
 use crate::protocol::operation::{Hopeless, Outcome, Shortfall, Silence};
 use crate::topology::NoPlan;
 use crate::types::NodeId;
@@ -56,6 +59,27 @@ pub(crate) fn error(
             too_few_alive(*need, replicas.as_slice(), coordinator, facts)
         }
         Err(Hopeless::TooFewAlive(need)) => too_few_alive(need.need, need.replicas.as_slice(), coordinator, facts),
+    }
+}
+
+/// Why a change of the ring is not begun.
+#[cfg(feature = "cli")]
+pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
+    match rejection {
+        Rejection::ChangeInProgress { percent } => Error::ChangeInProgress { percent },
+        Rejection::NoVoterStays(staying) => {
+            let staying: Vec<String> = staying.into_iter().map(name).collect();
+            let why = format!("of those that stay ({}) none votes any more", staying.join(", "));
+            Error::NoLeader { why, remedy: "add a node first (addnode)".to_owned() }
+        }
+        Rejection::Suspect(node) => Error::LeaverSuspect { label: name(node) },
+        Rejection::Up(node) => Error::LeaverUp { label: name(node) },
+        Rejection::Down(node) => Error::LeaverDown { label: name(node) },
+        Rejection::AllDown(node) => Error::NodeDown { label: name(node) },
+        Rejection::LastCopy { node, keys } => Error::LastCopy { label: name(node), keys },
+        Rejection::Needed { by, awaited } => {
+            Error::HeirRecovering { label: name(by), awaited: awaited.into_iter().map(name).collect() }
+        }
     }
 }
 

@@ -6,17 +6,11 @@ use crate::protocol::agent::{self, Agent, ChangeRequest, Outbox, Promise};
 use crate::protocol::envelope::{About, Body};
 use crate::protocol::membership::MembershipEvent;
 use crate::protocol::message::Request;
-use crate::protocol::ring_change::RingChange;
 use crate::sync::Arc;
 use crate::topology::Topology;
 use crate::types::Time;
 
 impl Node {
-    /// Carries `change` out, as the leader that is ready to propose and carries out nothing else. An event says how it ended.
-    pub fn lead(&mut self, now: &Now, change: RingChange) {
-        self.with_agent(now, |agent, now, _, out| agent.lead(now, change, out));
-    }
-
     /// Campaigns at once: where all nodes start now there is no leader to wait for.
     pub fn hurry(&mut self, now: &Now) {
         self.with_agent(now, |agent, now, _, _| agent.hurry(now));

@@ -91,7 +91,8 @@ impl Planned {
 /// An operation at work.
 #[derive(Debug)]
 pub struct Task {
-    operation: Operation,
+    /// In a box: it is about a kilobyte, and a map moves its entries about.
+    operation: Box<Operation>,
     client: OperationId,
     key: Key,
     level: Level,
@@ -155,13 +156,13 @@ impl Node {
 
     /// The operations that it coordinates and that are not over, the oldest first.
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = &Task> {
-        self.tasks.values().map(Box::as_ref)
+        self.tasks.values()
     }
 
     /// The task that `about` belongs to, if an answer to that would be heard.
     pub fn task_of(&self, about: &About) -> Option<&Task> {
         let About::Task { run, task, stamping, .. } = about else { return None };
-        self.tasks.get(task).map(Box::as_ref).filter(|task| *run == self.run && *stamping == task.stamping)
+        self.tasks.get(task).filter(|task| *run == self.run && *stamping == task.stamping)
     }
 
     fn begin(
@@ -213,7 +214,7 @@ impl Node {
             is_answered: false,
             wake_at: Time::NEVER,
         };
-        self.tasks.insert(id, Box::new(task));
+        self.tasks.insert(id, task);
         self.go_on(now, id);
     }
 
@@ -222,10 +223,10 @@ impl Node {
         now: &Now,
         key: &Key,
         (level, deadline): (Level, Time),
-    ) -> Result<(Operation, Option<Entry>, Planned), Hopeless> {
+    ) -> Result<(Box<Operation>, Option<Entry>, Planned), Hopeless> {
         let (plan, repair) = self.topology().read_and_repair_plans(key.token(), level)?;
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
-        let mut operation = Operation::get(plan, repair, key.clone(), absent, now.monotonic, deadline);
+        let mut operation = Box::new(Operation::get(plan, repair, key.clone(), absent, now.monotonic, deadline));
         operation.repair_in_background();
         Ok((operation, None, Planned::new(plan.epoch, &plan.current, plan.next.as_ref())))
     }
@@ -237,13 +238,13 @@ impl Node {
         key: &Key,
         (level, deadline): (Level, Time),
         (value, expires): (Option<Value>, Option<Time>),
-    ) -> Result<(Operation, Option<Entry>, Planned), Hopeless> {
+    ) -> Result<(Box<Operation>, Option<Entry>, Planned), Hopeless> {
         let plan = self.topology().write_plan(key.token(), level)?;
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
         let planned = Planned::new(plan.epoch, &plan.current, plan.next.as_ref());
         let entry = Entry { value, stamp: self.next_stamp(now, key), expires };
         self.tell_stamped(client, key, &entry, planned.everybody);
-        let operation = Operation::put(plan, key.clone(), entry.clone(), absent, now.monotonic, deadline);
+        let operation = Box::new(Operation::put(plan, key.clone(), entry.clone(), absent, now.monotonic, deadline));
         Ok((operation, Some(entry), planned))
     }
 
@@ -294,17 +295,19 @@ impl Node {
         if task.wake_at <= now.monotonic {
             return;
         }
-        self.timers.remove(&(task.wake_at, id));
         // One that wants to be woken in the past is woken in a moment, not at once: time must pass.
-        task.wake_at = until.max(now.monotonic.plus(Time(1)));
-        self.timers.insert((task.wake_at, id));
+        let wake_at = until.max(now.monotonic.plus(Time(1)));
+        if wake_at != task.wake_at {
+            self.timers.remove(&(task.wake_at, id));
+            self.timers.insert((wake_at, id));
+            task.wake_at = wake_at;
+        }
     }
 
     pub(super) fn wake_tasks(&mut self, now: &Now) {
-        let due = self.timers.range(..=(now.monotonic, TaskId(u64::MAX))).map(|(_, id)| *id);
-        for id in due.collect::<Vec<TaskId>>() {
+        while let Some(&(_, id)) = self.timers.first().filter(|(at, _)| *at <= now.monotonic) {
+            self.timers.pop_first();
             let Some(task) = self.tasks.get_mut(&id) else { continue };
-            self.timers.remove(&(task.wake_at, id));
             task.wake_at = Time::NEVER;
             // Whoever it waits for may be gone with a ring that was called off, and nobody left to tell it so.
             if !task.is_answered && task.planned.epoch < self.replica.topology_epoch() {

@@ -14,6 +14,7 @@
 //!   runtime brings it back at once.
 //! - [`Node::commit`] waits for the disk, nothing else does.
 
+mod admin;
 mod commit;
 mod control_plane;
 mod coordinator;
@@ -26,6 +27,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
+pub use admin::{MemberFacts, Rejection, removal};
 pub use commit::Committed;
 pub use coordinator::{Answer, ClientOp, ClientRequest, Task};
 pub use replica::{Durability, Replica, Staged};
@@ -120,8 +122,7 @@ pub struct Node {
     clock: HybridClock,
     hints: Hints,
     rng: Rng,
-    /// In boxes: a task is about a kilobyte, and a map moves its entries about.
-    tasks: BTreeMap<TaskId, Box<Task>>,
+    tasks: BTreeMap<TaskId, Task>,
     /// When each task wants to be woken.
     timers: BTreeSet<(Time, TaskId)>,
     next_task: u64,

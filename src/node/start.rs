@@ -11,6 +11,7 @@ use crate::protocol::hints::{HintOptions, Hints};
 use crate::protocol::hlc::HybridClock;
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
+use crate::storage::log::SyncPolicy;
 use crate::storage::store::{Restored, StoreOptions};
 use crate::sync::Arc;
 use crate::topology::{Decoded, Topology};
@@ -41,11 +42,11 @@ pub struct Start {
     /// The newest term that is known, and whether all nodes start at once. A node that has lost its vote votes again after that
     /// term if no vote of its can be under way: when all start at once, or it is the only voter.
     pub newest_term: (u64, bool),
-    /// The boot of the machine, and whether writes are acknowledged before they are synced: see [`Replica::begin_boot`]. `None`
-    /// if the log is told of a power loss otherwise.
-    pub boot: Option<(u128, bool)>,
-    /// Versions that it gives are above this, and above all in its log.
-    pub newest: Stamp,
+    /// The boot of the machine: see [`Replica::begin_boot`].
+    pub boot: u128,
+    /// Whether it has never run before. Others may have versions that an earlier run gave last and that the log has lost; the
+    /// next must not give them again.
+    pub is_first: bool,
     /// No other start may draw the same numbers: the first one becomes its [`RunId`].
     pub rng: Rng,
 }
@@ -54,11 +55,12 @@ impl Node {
     /// Opens the node's log and starts it. `decoded` is shared by nodes whose logs hold the same topology.
     pub fn open(start: Start, now: &Now, decoded: &mut Decoded) -> Result<(Node, Restored), StorageError> {
         let Start { disk, id, label, uid, store, topology, contact, mut rng, .. } = start;
+        let acknowledges_unsynced = store.log.sync != SyncPolicy::Always;
         let (replica, mut restored) = Replica::open_with(disk, id, &label, uid, store, topology, decoded)?;
         let (term, all_start) = start.newest_term;
         let mut note_start = || {
             // First, for a node has to know what it may have lost, whether or not its disk takes a note of that.
-            start.boot.map_or(Ok(()), |(boot, unsynced)| replica.begin_boot(boot, unsynced))?;
+            replica.begin_boot(start.boot, acknowledges_unsynced)?;
             if all_start || replica.topology().record().voters == [id] {
                 replica.spend_forgotten_vote(&mut restored, term)?;
             }
@@ -74,11 +76,13 @@ impl Node {
         let run = RunId(rng.next_u64());
         let (adopted, began) = (replica.topology(), now.monotonic);
         let mut clock = HybridClock::new(id);
-        clock.observe(start.newest);
         clock.observe(adopted.record().cleared_before);
         if !planted!(B12) {
             clock.observe(restored.newest.unwrap_or(Stamp::ZERO));
             clock.observe(Stamp { time: restored.clock, ..Stamp::ZERO });
+        }
+        if !start.is_first {
+            clock.start_again(run.0 as u16);
         }
         let mut agent = Agent::new(id, label, remembered, adopted, contact, start.agent, began, &mut || rng.next_u64());
         agent.set_condition(replica.condition());

@@ -8,7 +8,7 @@ use super::*;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
 use crate::protocol::operation::{Hopeless, Outcome};
-use crate::protocol::ring_change::{Change, Ended, RingChange};
+use crate::protocol::ring_change::{Change, Ended};
 use crate::ring::Member;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
@@ -86,6 +86,7 @@ impl Net {
     /// Starts a process on its disk.
     fn start(&mut self, id: u32, topology: Arc<Topology>, contact: Option<u32>) {
         let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes: SEGMENT, ..LogOptions::default() };
+        let is_first = !self.disks.contains_key(&NodeId(id));
         let disk = FaultyDisk::new(Arc::new(self.disks.entry(NodeId(id)).or_default().clone()));
         disk.set_room(self.full.contains(&NodeId(id)).then_some(0));
         let start = Start {
@@ -99,8 +100,8 @@ impl Net {
             agent: AgentOptions::default(),
             hints: HintOptions::default(),
             newest_term: (0, false),
-            boot: Some((self.boot, true)),
-            newest: Stamp::ZERO,
+            boot: self.boot,
+            is_first,
             rng: Rng::from_seed(self.rng.next_u64()),
         };
         let (node, _) = Node::open(start, &self.now(), &mut Decoded::default()).unwrap();
@@ -248,6 +249,37 @@ impl Net {
         let held = self.nodes[&NodeId(id)].replica().store().peek(&Key::new(key).unwrap()).unwrap();
         held.and_then(|entry| entry.value).map(|value| String::from_utf8(value.to_vec()).unwrap())
     }
+}
+
+/// The second write is with the others, and its coordinator has lost it. Were the third one's version the same, the replicas
+/// would differ and nobody would see it.
+#[test]
+fn a_node_that_starts_again_gives_no_version_twice() {
+    let mut net = Net::of(3, 1);
+    let (topology, now) = (net.node(1).topology(), net.now());
+    let mut versions = BTreeSet::new();
+    for value in ["1", "2", "3"] {
+        net.begin_put(1, "apple", value, Level::Quorum);
+        let mut outputs = Vec::new();
+        net.node(1).swap_outputs(&mut outputs);
+        for output in outputs {
+            let Output::Send(envelope) = output else { continue };
+            if let Body::Request(Request::Put { entry, .. }) = &envelope.body {
+                versions.insert(entry.stamp);
+            }
+            if value == "1" && envelope.to == NodeId(1) {
+                net.node(1).receive(&now, envelope);
+            }
+        }
+        if value == "1" {
+            assert!(net.node(1).begin_commit().is_some());
+            net.node(1).commit(&now);
+        } else {
+            net.kill(1);
+            net.start(1, Arc::clone(&topology), None);
+        }
+    }
+    assert_eq!(versions.len(), 3, "{versions:?}");
 }
 
 #[test]
@@ -402,13 +434,11 @@ fn a_node_joins_and_one_leaves_while_others_are_asked() {
     for key in 0..50 {
         assert!(net.put(1 + key % 3, &format!("key{key}"), "old", Level::Quorum));
     }
-    let settled = net.node(1).topology();
     net.start(4, Arc::new(Topology::empty(3, 16)), Some(1));
-    net.change(Change::Add(member(4)), settled);
+    net.change(Change::Add(member(4)));
     assert_eq!(net.node(4).topology().record().members.len(), 4);
-    let settled = net.node(1).topology();
     let leaver = NodeId(if net.leader() == 2 { 3 } else { 2 });
-    net.change(Change::Remove(leaver), settled);
+    net.change(Change::Remove(leaver));
     net.kill(leaver.0);
     for key in 0..50 {
         let value = net.get(4, &format!("key{key}"), Level::All);
@@ -418,9 +448,9 @@ fn a_node_joins_and_one_leaves_while_others_are_asked() {
 
 impl Net {
     /// Has the leader carry it out; meanwhile every put succeeds.
-    fn change(&mut self, change: Change, settled: Arc<Topology>) {
+    fn change(&mut self, change: Change) {
         let (now, leader) = (self.now(), self.leader());
-        self.node(leader).lead(&now, RingChange::new(settled, change, now.monotonic));
+        self.node(leader).change_ring(&now, change).unwrap();
         let mut puts = 0;
         while self.ended.is_empty() {
             assert!(self.put(1, &format!("key{}", puts % 50), "new", Level::Quorum));

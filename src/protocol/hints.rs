@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::topology::Topology;
-use crate::types::{Entry, Key, NodeId, Stamp, Time};
+use crate::types::{Entry, Key, NodeId, Stamp, Time, named_enum};
 
 /// How hints are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,48 +36,24 @@ impl Default for HintOptions {
     }
 }
 
-/// What became of a hint.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum HintEnd {
-    /// Its replica has the version, or a newer one.
-    Delivered,
-    /// It was kept for as long as hints are.
-    Expired,
-    /// A hint with a newer version of the key, for the same replica, is kept in its place.
-    Superseded,
-    /// There was no room.
-    NoRoom,
-    /// Repair has settled what is as old as this version: its replica takes it no more.
-    TooOld,
-    /// Its node is no replica of the key any more: hints for the current ones were created.
-    Redirected,
-    /// Whoever kept it died or left.
-    Lost,
-}
-
-impl HintEnd {
-    /// All of them, in the order in which people are told.
-    pub const ALL: [HintEnd; 7] = [
-        HintEnd::Delivered,
-        HintEnd::Expired,
-        HintEnd::Superseded,
-        HintEnd::NoRoom,
-        HintEnd::TooOld,
-        HintEnd::Redirected,
-        HintEnd::Lost,
-    ];
-
-    /// In a word or two.
-    pub fn name(self) -> &'static str {
-        match self {
-            HintEnd::Delivered => "delivered",
-            HintEnd::Expired => "expired",
-            HintEnd::Superseded => "superseded",
-            HintEnd::NoRoom => "no room",
-            HintEnd::TooOld => "too old",
-            HintEnd::Redirected => "redirected",
-            HintEnd::Lost => "lost",
-        }
+named_enum! {
+    /// What became of a hint.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum HintEnd {
+        /// Its replica has the version, or a newer one.
+        Delivered = "delivered",
+        /// It was kept for as long as hints are.
+        Expired = "expired",
+        /// A hint with a newer version of the key, for the same replica, is kept in its place.
+        Superseded = "superseded",
+        /// There was no room.
+        NoRoom = "no room",
+        /// Repair has settled what is as old as this version: its replica takes it no more.
+        TooOld = "too old",
+        /// Its node is no replica of the key any more: hints for the current ones were created.
+        Redirected = "redirected",
+        /// Whoever kept it died or left.
+        Lost = "lost",
     }
 }
 

@@ -21,13 +21,29 @@ pub const MAX_AHEAD: Time = Time(500_000);
 #[derive(Clone, Debug)]
 pub struct HybridClock {
     coordinator: NodeId,
+    /// What the stamps of a microsecond are counted from.
+    first: u32,
     last: Stamp,
 }
 
 impl HybridClock {
     /// A clock that has seen nothing.
     pub fn new(coordinator: NodeId) -> HybridClock {
-        HybridClock { coordinator, last: Stamp::ZERO }
+        HybridClock { coordinator, first: 0, last: Stamp::ZERO }
+    }
+
+    /// The coordinator has started again and does not know the last stamps that it gave: its log has lost them, and others may
+    /// have them. It must not give them to other writes, though its physical clock may be behind them. So it counts from
+    /// elsewhere, at a place that `salt`, a random number, decides, and above the stamps that it knows.
+    pub fn start_again(&mut self, salt: u16) {
+        self.first = u32::from(salt);
+        if self.last.coordinator == self.coordinator {
+            let next = (self.last.counter | u32::from(u16::MAX)).checked_add(1 + self.first);
+            self.last = match next {
+                Some(counter) => Stamp { counter, ..self.last },
+                None => self.first_at(self.last.time.plus(Time(1))),
+            };
+        }
     }
 
     /// A stamp above every stamp given or seen.
@@ -66,6 +82,6 @@ impl HybridClock {
     }
 
     fn first_at(&self, time: Time) -> Stamp {
-        Stamp { time, coordinator: self.coordinator, counter: 0 }
+        Stamp { time, coordinator: self.coordinator, counter: self.first }
     }
 }

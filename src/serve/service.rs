@@ -15,17 +15,14 @@ pub trait Service: Clone + Send + Sync + 'static {
     /// The newest version of `key`; `None` where there is no value.
     fn get(&self, key: Key, terms: Terms) -> impl Future<Output = Result<(Option<Read>, Votes), Error>> + Send;
 
-    /// Stores a value, for `ttl` if that is given.
-    fn put(
+    /// Stores a value, for `ttl` if that is given; `None` deletes the key, whether it is there or not.
+    fn write(
         &self,
         key: Key,
-        value: Value,
+        value: Option<Value>,
         ttl: Option<Time>,
         terms: Terms,
-    ) -> impl Future<Output = Result<(Stamp, Votes), Error>> + Send;
-
-    /// Deletes `key`, whether it is there or not.
-    fn delete(&self, key: Key, terms: Terms) -> impl Future<Output = Result<(Stamp, Votes), Error>> + Send;
+    ) -> impl Future<Output = Result<(WriteResult, Votes), Error>> + Send;
 
     /// What there is to see of the node and the cluster.
     fn page(&self, page: Page) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
@@ -74,6 +71,15 @@ pub struct Read {
     pub version: Stamp,
     /// Until when it is visible.
     pub expires: Option<Time>,
+}
+
+/// What a write has come to.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WriteResult {
+    /// The version of what was written, or of the tombstone.
+    pub version: Stamp,
+    /// Of a delete: whether there was a value.
+    pub existed: bool,
 }
 
 /// Who answered for an operation.

@@ -135,7 +135,7 @@ impl Place<'_> {
             (_, Some(Kind::Node | Kind::Sides)) => names.nodes.clone(),
             (_, Some(Kind::NewNode)) => free_id(&names.nodes).into_iter().collect(),
             (_, Some(Kind::Key)) => names.keys.iter().cloned().collect(),
-            (_, Some(Kind::Level)) => Level::NAMES.iter().map(|(name, _)| (*name).to_owned()).collect(),
+            (_, Some(Kind::Level)) => Level::ALL.iter().map(|level| level.name().to_owned()).collect(),
             (_, Some(Kind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
             (_, Some(Kind::Scope)) => ["network", "disk", "clock", "all"].map(str::to_owned).into(),
             (_, Some(Kind::EventKind)) => EVENT_KINDS.map(|(kind, _)| kind.to_owned()).into(),

@@ -145,7 +145,7 @@ fn only_looks(command: &Command) -> bool {
         command,
         C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Where { .. } | C::Keys { .. } | C::Count | C::Nodes
         | C::Show | C::Stats | C::Status { .. } | C::Members { .. } | C::Leader | C::Ring { .. } | C::Metrics
-        | C::Events { .. } | C::Check | C::Clock | C::Consistency { level: None } | C::ClearScreen | C::Timing { .. }
+        | C::Events { .. } | C::Check { .. } | C::Clock | C::Consistency { read: None, write: None } | C::ClearScreen | C::Timing { .. }
         | C::History { .. } | C::Help { .. } | C::Exit
     );
     only_looks

@@ -29,7 +29,7 @@ use std::sync::mpsc::SyncSender;
 pub use error::ShellError;
 pub use live::{LiveOptions, run_live};
 pub use output::{Format, Output, standard_look as look};
-pub use scratch::walkthrough;
+pub use scratch::{DemoOptions, walkthrough};
 pub use session::{Flow, Session};
 
 use crate::cluster::ClusterConfig;

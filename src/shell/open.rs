@@ -7,6 +7,7 @@ use super::{Options, ShellError};
 use crate::cluster::{Backing, Cluster, ClusterConfig, Opened};
 use crate::command::escape;
 use crate::command::render::grouped;
+use crate::types::Levels;
 
 /// Nodes of a new cluster unless told otherwise.
 const DEFAULT_NODES: usize = 3;
@@ -29,12 +30,19 @@ pub(super) fn open(options: &Options) -> Result<(Cluster, Opened), ShellError> {
     }
 }
 
-/// `3 nodes, 3 copies, quorum 2, virtual time, seed 1, ./kvsim-data (new)`.
+/// `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, ./kvsim-data (new)`.
 pub(super) fn opening(cluster: &Cluster, opened: &Opened, directory: Option<&Path>) -> String {
     let config = cluster.config();
     let nodes = cluster.nodes().len();
     let copies = usize::from(config.copies);
-    let need = config.level.need(if nodes == 0 { copies } else { copies.min(nodes) });
+    let replicas = if nodes == 0 { copies } else { copies.min(nodes) };
+    let Levels { read, write } = config.levels;
+    let needs = match read == write {
+        true => format!("{} {}", read.name(), read.need(replicas)),
+        false => {
+            format!("read {} {}, write {} {}", read.name(), read.need(replicas), write.name(), write.need(replicas))
+        }
+    };
     let place = match directory {
         None => "in memory".to_owned(),
         Some(path) if opened.is_new => format!("{} (new)", shown(path)),
@@ -47,10 +55,9 @@ pub(super) fn opening(cluster: &Cluster, opened: &Opened, directory: Option<&Pat
         }
     };
     format!(
-        "{}, {}, {} {need}, virtual time, seed {}, {place}",
+        "{}, {}, {needs}, virtual time, seed {}, {place}",
         counted(nodes, "node"),
-        if copies == 1 { "1 copy".to_owned() } else { format!("{copies} copies") },
-        config.level.name(),
+        counted(copies, "replica"),
         config.seed,
     )
 }

@@ -1,12 +1,14 @@
 //! The prompt: a line editor with history, completion and hints, on a terminal.
 //!
 //! Enter inside quotes goes on to another line. A paste of several lines arrives as one text and is run line by line;
-//! the splitter knows which line ends are inside quotes. Lines that arrive together without being a paste, or while a
-//! command runs, are run one after the other. Ctrl-C clears the line, Ctrl-D leaves.
+//! the splitter knows which line ends are inside quotes. Of a pasted session only the commands are run. Lines that
+//! arrive together without being a paste, or while a command runs, are run one after the other. Ctrl-C clears the line,
+//! Ctrl-D leaves.
 //!
 //! Ctrl-C while a command runs also discards what waits behind it, wherever it waits: the rest of a paste, what the editor
 //! has read ahead, and (the terminal does that by itself) what nobody has read.
 
+use std::borrow::Cow;
 use std::fs;
 use std::io;
 use std::mem;
@@ -27,11 +29,13 @@ use super::interrupt::Interrupt;
 use super::session::{Flow, Session, Terminal};
 use crate::command::grammar::Kind;
 use crate::command::split;
+use crate::demo::NextChapter;
 
+const PROMPT: &str = "kvsim> ";
 /// Shown on every further line of a quote.
 const OPEN_QUOTE: &str = "  (a quote is open: close it, or give up with Ctrl-C)";
 /// Between two chapters of the walkthrough.
-const MORE: &str = "[Enter goes on, q ends] ";
+const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
 /// Lines of history that are kept.
 const HISTORY_LINES: usize = 1_000;
 
@@ -54,7 +58,7 @@ pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), Sh
     loop {
         let files = FilenameCompleter::new();
         typing.editor.set_helper(Some(Helper { names: session.names(), files, has_hints: has_color }));
-        let line = match typing.editor.readline("kvsim> ") {
+        let line = match typing.editor.readline(PROMPT) {
             Ok(line) => line,
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => return Ok(()),
@@ -63,7 +67,7 @@ pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), Sh
         if typing.editor.add_history_entry(line.as_str())? {
             let _ = history.as_ref().map(|path| typing.editor.append_history(path));
         }
-        if session.run_typed(line.as_bytes(), &mut typing)? == Flow::Exit {
+        if session.run_typed(typed_in(&line).as_bytes(), &mut typing)? == Flow::Exit {
             return Ok(());
         }
         if interrupt.is_set() {
@@ -72,6 +76,13 @@ pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), Sh
             typing.editor = Editor::with_history(config.clone(), history)?;
         }
     }
+}
+
+/// The commands in a text from the clipboard. If it is a piece of a session, with prompts and answers, they are what stands
+/// behind the prompts.
+fn typed_in(text: &str) -> Cow<'_, str> {
+    let typed: Vec<&str> = text.lines().filter_map(|line| line.trim_start().strip_prefix(PROMPT)).collect();
+    if typed.is_empty() { text.into() } else { typed.join("\n").into() }
 }
 
 /// The line editor.
@@ -98,8 +109,8 @@ impl Terminal for Typing {
         self.ask(question).is_ok_and(|answer| is_yes(&answer))
     }
 
-    fn goes_on(&mut self) -> bool {
-        wants_more(self.ask(MORE))
+    fn next_chapter(&mut self) -> NextChapter {
+        next(self.ask(MORE))
     }
 
     fn history(&self, limit: usize) -> Vec<(usize, String)> {
@@ -110,16 +121,22 @@ impl Terminal for Typing {
     }
 }
 
-/// Asks, where no prompt is, whether there is to be more.
-pub(super) fn asker_for_more() -> impl FnMut() -> bool {
+/// Asks, where no prompt is, what is next.
+pub(super) fn asker_for_next() -> impl FnMut() -> NextChapter {
     // One for all questions: it may have read the next answer already.
     let mut editor = DefaultEditor::new();
-    move || editor.as_mut().is_ok_and(|editor| wants_more(editor.readline(MORE)))
+    move || editor.as_mut().map_or(NextChapter::End, |editor| next(editor.readline(MORE)))
 }
 
-/// Enter does; `q`, Ctrl-C and Ctrl-D do not.
-fn wants_more(answer: Result<String, ReadlineError>) -> bool {
-    answer.is_ok_and(|answer| !answer.trim().to_ascii_lowercase().starts_with('q'))
+/// Ctrl-C and Ctrl-D end the walkthrough, as `q` does.
+fn next(answer: Result<String, ReadlineError>) -> NextChapter {
+    let Ok(answer) = answer else { return NextChapter::End };
+    match answer.trim().to_ascii_lowercase().as_str() {
+        answer if answer.starts_with('q') => NextChapter::End,
+        answer if answer.starts_with('b') => NextChapter::Back,
+        answer if answer.starts_with('l') => NextChapter::List,
+        answer => answer.parse().map_or(NextChapter::Forward, NextChapter::Chapter),
+    }
 }
 
 fn is_yes(answer: &str) -> bool {
@@ -160,7 +177,7 @@ struct Helper {
 /// Goes on reading while a quote is open.
 impl Validator for Helper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
-        let open = split::is_open(context.input().as_bytes());
+        let open = split::is_open(typed_in(context.input()).as_bytes());
         Ok(if open { ValidationResult::Incomplete } else { ValidationResult::Valid(None) })
     }
 }
@@ -208,10 +225,13 @@ impl Hinter for Helper {
 }
 
 impl Highlighter for Helper {
-    fn highlight_hint<'h>(&self, hint: &'h str) -> std::borrow::Cow<'h, str> {
+    fn highlight_hint<'h>(&self, hint: &'h str) -> Cow<'h, str> {
         let dim = Style::new().dimmed();
         format!("{dim}{hint}{dim:#}").into()
     }
 }
 
 impl rustyline::Helper for Helper {}
+
+#[cfg(test)]
+mod tests;

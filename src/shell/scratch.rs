@@ -1,30 +1,71 @@
 //! What runs beside the session's cluster, on scratch ones: the walkthrough and the benchmark. The data is not touched.
 
+use std::fs;
 use std::io::{self, IsTerminal, Write};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use super::interrupt::Interrupt;
+use super::script::unreadable;
 use super::session::Terminal;
 use super::{Ending, Format, Output, ShellError, look, prompt};
 use crate::bench::{self, BenchError, Workload};
 use crate::cluster::Cluster;
-use crate::command::{CommandError, Response};
-use crate::demo::{self, CHAPTERS, DemoError, MAX_WIDTH};
+use crate::command::{CommandError, Response, escape};
+use crate::demo::{self, Chapter, DemoError, MAX_WIDTH, NextChapter};
 use crate::error::Error;
 
-/// `kvsim --demo`: on a terminal it waits after each chapter if `pauses`, elsewhere it runs through.
-pub fn walkthrough(seed: u64, pauses: bool) -> Result<Ending, ShellError> {
-    let waits = pauses && io::stdout().is_terminal() && io::stdin().is_terminal();
+/// What `kvsim demo` is to show.
+#[derive(Clone, Debug)]
+pub struct DemoOptions {
+    /// The script; the tour without one.
+    pub script: Option<PathBuf>,
+    /// One chapter alone.
+    pub chapter: Option<usize>,
+    /// Where its randomness comes from.
+    pub seed: u64,
+    /// Whether it waits after each chapter, on a terminal.
+    pub pauses: bool,
+}
+
+/// Shows the tour, or a script in its way. On a terminal it asks after each chapter what is next, elsewhere it runs through.
+pub fn walkthrough(options: &DemoOptions) -> Result<Ending, ShellError> {
+    let chapters = match &options.script {
+        Some(path) => read(path)?,
+        None => demo::tour(),
+    };
+    if let Some(chapter) = options.chapter {
+        check(chapter, &chapters)?;
+    }
+    let waits = options.pauses && io::stdout().is_terminal() && io::stdin().is_terminal();
     let interrupt = Interrupt::listen(None);
-    let settings = demo::Settings { only: None, seed, width: look().width };
-    let mut asker = waits.then(prompt::asker_for_more);
-    let mut goes_on = || asker.as_mut().is_none_or(|wants_more| wants_more());
-    match demo::run(settings, &interrupt.flag(), &mut goes_on, &mut io::stdout()) {
+    let settings = demo::Settings { only: options.chapter, seed: options.seed, width: look().width };
+    let mut asker = waits.then(prompt::asker_for_next);
+    let mut next = || asker.as_mut().map_or(NextChapter::Forward, |ask| ask());
+    match demo::run(&chapters, settings, &interrupt.flag(), &mut next, &mut io::stdout()) {
         Ok(demo::Ending::Shown) => Ok(Ending::Done),
         Ok(demo::Ending::Stopped) => Ok(Ending::Interrupted),
         Err(DemoError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Ending::Done),
         Err(error) => Err(error.into()),
     }
+}
+
+fn read(path: &Path) -> Result<Vec<Chapter>, CommandError> {
+    let name = escape::shown(path.as_os_str().as_encoded_bytes());
+    let text = fs::read_to_string(path).map_err(|error| unreadable(&name, &error, 0))?;
+    demo::read(&text, &name).map_err(|problem| CommandError::File {
+        path: name.clone(),
+        problem,
+        changed: "nothing is shown".to_owned(),
+        remedy: "kvsim guide demo says how a chapter is written",
+    })
+}
+
+fn check(chapter: usize, chapters: &[Chapter]) -> Result<(), Error> {
+    if (1..=chapters.len()).contains(&chapter) {
+        return Ok(());
+    }
+    Err(Error::Setting { setting: "the number of a chapter", given: chapter, least: 1, most: chapters.len() })
 }
 
 /// `demo [N]`, of the session's seed. In JSON its lines are the answer; in text they have been shown when this returns.
@@ -36,19 +77,21 @@ pub(super) fn demo(
     mut terminal: Option<&mut dyn Terminal>,
 ) -> Result<Option<Response>, CommandError> {
     let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
-    if let Some(given) = only.filter(|number| !(1..=CHAPTERS).contains(number)) {
-        return Err(Error::Setting { setting: "the number of a chapter", given, least: 1, most: CHAPTERS }.into());
+    let chapters = demo::tour();
+    if let Some(chapter) = only {
+        check(chapter, &chapters)?;
     }
     let settings = |width| demo::Settings { only, seed: cluster.config().seed, width };
-    let mut goes_on = || terminal.as_mut().is_none_or(|terminal| terminal.goes_on());
+    let mut next = || terminal.as_mut().map_or(NextChapter::Forward, |terminal| terminal.next_chapter());
     let (ran, response) = match output.format() {
         Format::Text => {
             let (results, width) = output.results();
-            (demo::run(settings(width), &interrupt.flag(), &mut goes_on, results), None)
+            (demo::run(&chapters, settings(width), &interrupt.flag(), &mut next, results), None)
         }
         Format::Json => {
             let mut text = Vec::new();
-            let ran = demo::run(settings(MAX_WIDTH), &interrupt.flag(), &mut || true, &mut text);
+            let ran =
+                demo::run(&chapters, settings(MAX_WIDTH), &interrupt.flag(), &mut || NextChapter::Forward, &mut text);
             let lines = String::from_utf8_lossy(&text).lines().map(str::to_owned).collect();
             (ran, Some(Response::Demonstrated(lines)))
         }
@@ -116,7 +159,7 @@ fn settings(ops: u64, cluster: &Cluster, format: Format) -> bench::Settings {
         copies: config.copies,
         vnodes: config.vnodes,
         sync: config.sync,
-        level: config.level,
+        level: config.levels.write,
         seed: config.seed,
         format: if format == Format::Json { bench::Format::Json } else { bench::Format::Text },
         ..defaults

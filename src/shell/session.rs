@@ -9,7 +9,8 @@ use super::subject::{Asked, Desk, Subject};
 use super::{Output, ShellError};
 use crate::command::render::lasted;
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Command, CommandError, Parsed, Response, escape, parse};
+use crate::command::{Command, CommandError, Parsed, Response, UsageError, escape, parse};
+use crate::demo::NextChapter;
 use crate::types::Time;
 
 /// Whether more lines are wanted.
@@ -28,8 +29,8 @@ pub(super) trait Terminal {
     /// Asks a question; true for yes.
     fn confirm(&mut self, question: &str) -> bool;
 
-    /// Waits until the person has seen what is there; false when that is enough.
-    fn goes_on(&mut self) -> bool;
+    /// Asks, after a chapter of the walkthrough, what is next.
+    fn next_chapter(&mut self) -> NextChapter;
 
     /// The last `limit` lines that were typed, numbered, oldest first.
     fn history(&self, limit: usize) -> Vec<(usize, String)>;
@@ -165,6 +166,13 @@ impl Session {
             }
         };
         let Parsed { spec, command, .. } = parsed;
+        if let Command::Delete { key, .. } = &command
+            && text.first().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
+            && let Some(name) = self.subject.nodes().into_iter().find(|node| node.as_bytes() == key)
+        {
+            self.fail(Some(spec.name), &UsageError::NodeOrKey { name }.into(), line);
+            return Ok(Flow::Continue);
+        }
         command.keys().into_iter().for_each(|key| self.names.use_key(key));
         let started = self.is_timing.then(now);
         match self.perform(Asked { name: spec.name, text: text.join(" "), command }, terminal) {

@@ -121,7 +121,7 @@ impl Trace {
         let wanted = |event: &&TraceEvent| {
             (node.is_none() || event.node == node) && kind.is_none_or(|kind| kind.eq_ignore_ascii_case(event.kind))
         };
-        if kind.is_some_and(is_landmark) {
+        if kind.is_some_and(|kind| is_landmark(&kind.to_ascii_lowercase())) {
             let mut events: Vec<_> = self.landmarks.iter().rev().filter(wanted).take(limit).collect();
             events.reverse();
             return events;
@@ -136,7 +136,7 @@ impl Trace {
 
 /// Whether an event is none of those that every operation makes a dozen of.
 fn is_landmark(kind: &str) -> bool {
-    !DAILY.iter().any(|daily| daily.eq_ignore_ascii_case(kind))
+    !DAILY.contains(&kind)
 }
 
 /// The kinds of an operation's events.

@@ -6,6 +6,7 @@
 //! | `FORMAT` | how the directory was created: see [`Format`]; whether it has nodes |
 //! | `FORMAT.tmp` | the FORMAT of a directory that is being founded, or the next FORMAT |
 //! | `PEERS`, `PEERS.tmp` | of a node that is a process of its own: where it last heard that the others are |
+//! | `_BOOTS`, `_BOOTS.tmp` | of simulated nodes: how often the power of each has failed |
 //! | `<label>/` | the log of that node |
 //!
 //! Anything else is refused: it is not ours to touch. A directory is founded in three steps: FORMAT.tmp is written,
@@ -40,31 +41,16 @@ use super::disk::{Disk, RealDisk};
 use super::log::files::FileName;
 use crate::sync::process::Process;
 use crate::sync::{Arc, Mutex, PoisonError};
-use crate::types::{NodeId, check_label};
+use crate::types::{NodeId, check_label, named_enum};
 
-/// Where a session's time comes from. Stamps of the two kinds cannot be compared, so a directory keeps to one.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ClockKind {
-    /// A simulated clock that moves only through commands.
-    Virtual,
-    /// The machine's clock.
-    Wall,
-}
-
-impl ClockKind {
-    fn name(self) -> &'static str {
-        match self {
-            ClockKind::Virtual => "virtual",
-            ClockKind::Wall => "wall",
-        }
-    }
-
-    /// As error texts call the time it gives.
-    fn time_name(self) -> &'static str {
-        match self {
-            ClockKind::Virtual => "virtual",
-            ClockKind::Wall => "wall-clock",
-        }
+named_enum! {
+    /// Where a session's time comes from. Stamps of the two kinds cannot be compared, so a directory keeps to one.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum ClockKind {
+        /// A simulated clock that moves only through commands.
+        Virtual = "virtual",
+        /// The machine's clock.
+        Wall = "wall",
     }
 }
 
@@ -79,6 +65,17 @@ pub struct Format {
     pub vnodes: u16,
     /// Tells the nodes of one cluster from those of another: see [`node_uid`].
     pub cluster_uid: u64,
+}
+
+named_enum! {
+    /// A small file that is not a log.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Note {
+        /// Where the other nodes are.
+        Peers = "PEERS",
+        /// How often the power of each simulated node has failed. No node can be called that.
+        Boots = "_BOOTS",
+    }
 }
 
 /// An open data directory. The lock is held as long as this lives.
@@ -136,7 +133,8 @@ impl Directory {
         let (format, has_nodes) = read_format(&*disk, FORMAT)?;
         settle(&*disk, &listing).map_err(making)?;
         if format.clock != fresh.clock {
-            let (found, asked) = (format.clock.time_name(), fresh.clock.time_name());
+            let time = |clock| if clock == ClockKind::Wall { "wall-clock" } else { "virtual" };
+            let (found, asked) = (time(format.clock), time(fresh.clock));
             return Err(StorageError::OtherClock { directory: path.display().to_string(), found, asked });
         }
         let (path, has_nodes) = (path.to_owned(), Mutex::new(has_nodes));
@@ -177,30 +175,31 @@ impl Directory {
         *self.has_nodes.lock().unwrap_or_else(PoisonError::into_inner) == Some(true)
     }
 
-    /// What was last kept of the other nodes; nothing before the first.
-    pub fn peers(&self) -> Result<String, StorageError> {
-        let names = self.disk.list("").map_err(|error| StorageError::reading(PEERS, 0, &error))?;
-        if !names.iter().any(|name| name == PEERS) {
+    /// The text of a note, as it was kept last; empty before the first.
+    pub fn note(&self, note: Note) -> Result<String, StorageError> {
+        let name = note.name();
+        let reading = |error: io::Error| StorageError::reading(name, 0, &error);
+        if !self.disk.list("").map_err(reading)?.iter().any(|found| found == name) {
             return Ok(String::new());
         }
-        let bytes = read_small(&*self.disk, PEERS, MAX_PEERS_BYTES);
-        let bytes = bytes.map_err(|error| StorageError::reading(PEERS, 0, &error))?;
+        let bytes = read_small(&*self.disk, name, MAX_NOTE_BYTES).map_err(reading)?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Keeps this of the other nodes, durably, in one step.
-    pub fn note_peers(&self, text: &str) -> Result<(), StorageError> {
+    /// Replaces the text of a note, durably, in one step.
+    pub fn keep_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
+        let (name, temporary) = (note.name(), &format!("{}{TEMPORARY}", note.name()));
         let keep = || {
-            if self.disk.list("")?.iter().any(|name| name == PEERS_TMP) {
-                self.disk.remove(PEERS_TMP)?;
+            if self.disk.list("")?.iter().any(|found| found == temporary) {
+                self.disk.remove(temporary)?;
             }
-            let file = self.disk.create(PEERS_TMP)?;
+            let file = self.disk.create(temporary)?;
             file.append(text.as_bytes())?;
             file.sync()?;
-            self.disk.rename(PEERS_TMP, PEERS)?;
+            self.disk.rename(temporary, name)?;
             self.disk.sync_dir("")
         };
-        keep().map_err(|error| StorageError::making(&self.path.join(PEERS).display().to_string(), &error))
+        keep().map_err(|error| StorageError::making(&self.path.join(name).display().to_string(), &error))
     }
 
     /// Whether others are kept out, as they are of real files.
@@ -313,7 +312,8 @@ impl Listing {
         let mut listing = Listing::default();
         for name in names {
             match (name.as_str(), name.strip_suffix('/')) {
-                (LOCK | PEERS | PEERS_TMP, _) => {}
+                (LOCK, _) => {}
+                (file, _) if Note::ALL.iter().any(|note| note.name() == file.trim_end_matches(TEMPORARY)) => {}
                 (FORMAT, _) => listing.has_format = true,
                 (FORMAT_TMP, _) => listing.has_temporary = true,
                 (_, Some(label)) if check_label(label).is_ok() => listing.labels.push(label.to_owned()),
@@ -452,10 +452,10 @@ const FORMAT_TMP: &str = "FORMAT.tmp";
 const TITLE: &str = "kvsim data directory";
 /// The version of FORMAT, and with it of the directory's layout, that this code writes.
 const FORMAT_VERSION: u32 = 2;
-const PEERS: &str = "PEERS";
-const PEERS_TMP: &str = "PEERS.tmp";
-/// No PEERS is this long: a line for each of the most nodes there can be.
-const MAX_PEERS_BYTES: usize = 1 << 20;
+/// The end of the name of a note that is being written.
+const TEMPORARY: &str = ".tmp";
+/// No note is this long: a line for each of the most nodes there can be.
+const MAX_NOTE_BYTES: usize = 1 << 20;
 /// No FORMAT is this long: what is longer is not read further.
 const MAX_FORMAT_BYTES: usize = 4_096;
 

@@ -58,7 +58,7 @@ pub enum StorageError {
     },
     /// E103: a file that is not the log's, where only the log's may be. Nothing was changed.
     #[error(
-        "KV-E103 '{}' is not a file of a kvsim log: nothing was changed; move it elsewhere, or choose another --data-dir", .file.escape_debug()
+        "KV-E103 '{}' is not a file of a kvsim log; move it elsewhere, or choose another --data-dir", .file.escape_debug()
     )]
     Foreign {
         /// The file.
@@ -67,16 +67,14 @@ pub enum StorageError {
     /// E103: directories with logs in them and no FORMAT beside them: nothing tells what they belong to. Nothing was
     /// changed.
     #[error(
-        "KV-E103 {directory} holds node directories but no FORMAT file: nothing was changed; restore FORMAT from a backup, or choose another --data-dir"
+        "KV-E103 {directory} holds node directories but no FORMAT file; restore FORMAT from a backup, or choose another --data-dir"
     )]
     NoFormat {
         /// The data directory.
         directory: String,
     },
     /// E104: written by a newer kvsim. Nothing was changed.
-    #[error(
-        "KV-E104 {file} has format {found}, this kvsim knows up to {known}: nothing was changed; use a newer kvsim"
-    )]
+    #[error("KV-E104 {file} has format {found}, this kvsim knows up to {known}; use a newer kvsim")]
     Newer {
         /// The file.
         file: String,
@@ -87,7 +85,7 @@ pub enum StorageError {
     },
     /// E105: a file of another node's log. Nothing was changed.
     #[error(
-        "KV-E105 {file} is of another node's log (uid {found:016x}, here {expected:016x}): nothing was changed; put it back where it was"
+        "KV-E105 {file} is of another node's log (uid {found:016x}, here {expected:016x}); put it back where it was"
     )]
     OtherNode {
         /// The file.
@@ -98,9 +96,7 @@ pub enum StorageError {
         expected: u64,
     },
     /// E106: the directory's time is of the other kind. Nothing was changed.
-    #[error(
-        "KV-E106 {directory} holds data in {found} time, not in {asked} time: nothing was changed; choose another --data-dir"
-    )]
+    #[error("KV-E106 {directory} holds data in {found} time, not in {asked} time; choose another --data-dir")]
     OtherClock {
         /// The data directory.
         directory: String,
@@ -123,7 +119,7 @@ pub enum StorageError {
     },
     /// E110: another process has the data directory. Nothing was changed; it can be tried again later.
     #[error(
-        "KV-E110 {directory} is in use by another kvsim{}: nothing was changed; end that one, or choose another --data-dir", .pid.map_or(String::new(), |pid| format!(" (pid {pid})"))
+        "KV-E110 {directory} is in use by another kvsim{}; end that one, or choose another --data-dir", .pid.map_or(String::new(), |pid| format!(" (pid {pid})"))
     )]
     InUse {
         /// The data directory.
@@ -161,7 +157,7 @@ pub enum StorageError {
     },
     /// E122: the operating system forbids it. Nothing was changed.
     #[error(
-        "KV-E122 no permission for {path} ({why}): nothing was changed; allow this user to read and write there, or choose another --data-dir"
+        "KV-E122 no permission for {path} ({why}); allow this user to read and write there, or choose another --data-dir"
     )]
     Permission {
         /// The file or directory.
@@ -170,7 +166,7 @@ pub enum StorageError {
         why: String,
     },
     /// E122: the directory, or a file in it, cannot be made for another reason than permission. Nothing was changed.
-    #[error("KV-E122 {path} cannot be made ({why}): nothing was changed; check the path, or choose another --data-dir")]
+    #[error("KV-E122 {path} cannot be made ({why}); check the path, or choose another --data-dir")]
     NotMade {
         /// The file or directory.
         path: String,
@@ -178,7 +174,7 @@ pub enum StorageError {
         why: String,
     },
     /// E131: a record beyond the limit of the format. Values are checked long before; this is the log's own guard.
-    #[error("KV-E131 a record has at most {max} bytes, this one {len}: nothing was changed; write less at once")]
+    #[error("KV-E131 a record has at most {max} bytes, this one {len}; write less at once")]
     RecordTooLarge {
         /// Bytes of the refused record.
         len: usize,
@@ -187,7 +183,7 @@ pub enum StorageError {
     },
     /// E140: a flag says other than the directory was created with. Nothing was changed.
     #[error(
-        "KV-E140 {flag} {given} contradicts {directory}, which was created with {kept}: nothing was changed; leave the flag out, or choose another --data-dir"
+        "KV-E140 {flag} {given} contradicts {directory}, which was created with {kept}; leave the flag out, or choose another --data-dir"
     )]
     Contradiction {
         /// The flag.

@@ -23,7 +23,7 @@ use std::fmt;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::types::{Entry, Epoch, Key, MAX_VALUE_CAP, NodeId, Stamp, Time, Token, TokenRange};
+use crate::types::{Entry, Epoch, Key, MAX_VALUE_CAP, NodeId, Stamp, Time, Token, TokenRange, named_enum};
 
 pub use header::{FORMAT_VERSION, HEADER_BYTES, HeaderFlaw, SegmentHeader};
 
@@ -180,30 +180,26 @@ fn framed(bytes: &[u8], seed: u64) -> Result<(Frame, &[u8]), Flaw> {
     if frame.matches(whole, seed) { Ok((frame, whole)) } else { Err(Flaw::Checksum) }
 }
 
-/// Why bytes are no record.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Flaw {
-    /// They end before the record does.
-    CutOff,
-    /// A length that no record has.
-    Length,
-    /// They are not what was written.
-    Checksum,
-    /// The checksum is right, the body makes no sense.
-    Body,
-    /// A record, but of another sequence number than must come here.
-    Sequence,
+named_enum! {
+    /// Why bytes are no record.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Flaw {
+        /// They end before the record does.
+        CutOff = "the record is cut off",
+        /// A length that no record has.
+        Length = "the record has an impossible length",
+        /// They are not what was written.
+        Checksum = "the record's checksum does not match",
+        /// The checksum is right, the body makes no sense.
+        Body = "the record's body makes no sense",
+        /// A record, but of another sequence number than must come here.
+        Sequence = "the record is out of sequence",
+    }
 }
 
 impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Flaw::CutOff => "the record is cut off",
-            Flaw::Length => "the record has an impossible length",
-            Flaw::Checksum => "the record's checksum does not match",
-            Flaw::Body => "the record's body makes no sense",
-            Flaw::Sequence => "the record is out of sequence",
-        })
+        f.write_str(self.name())
     }
 }
 

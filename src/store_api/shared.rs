@@ -29,7 +29,7 @@ pub(super) struct Shared {
     pub(super) owner: Process,
     /// What recovery has to tell.
     pub(super) notes: Vec<String>,
-    levels: Levels,
+    levels: AtomicLevels,
     pub(super) ring_lock: RingLock,
     /// The epoch in which all copies of all keys were found in place.
     pub(super) complete_at: AtomicU64,
@@ -87,7 +87,7 @@ impl Shared {
             home,
             owner: Process::current(),
             notes: Vec::new(),
-            levels: Levels::of(&options),
+            levels: AtomicLevels::of(&options),
             options,
             ring_lock: RingLock::default(),
             complete_at: AtomicU64::new(u64::MAX),
@@ -108,11 +108,11 @@ impl Shared {
         level(&self.levels.write)
     }
 
-    /// See [`KeyValueStore::set_level`](super::KeyValueStore::set_level).
+    /// Sets the levels of requests that name none.
     #[cfg(feature = "cli")]
-    pub(super) fn set_level(&self, level: Level) {
-        self.levels.read.store(place(level), Ordering::Relaxed);
-        self.levels.write.store(place(level), Ordering::Relaxed);
+    pub(super) fn set_levels(&self, levels: crate::types::Levels) {
+        self.levels.read.store(place(levels.read), Ordering::Relaxed);
+        self.levels.write.store(place(levels.write), Ordering::Relaxed);
     }
 
     /// Whether a read sees every write that was acknowledged before it (R + W > N).
@@ -254,26 +254,29 @@ impl Drop for Shared {
     }
 }
 
-/// The levels in force, by their places among [`Level::NAMES`].
+/// The levels in force, by their places in [`Level::ALL`].
 #[derive(Debug)]
-struct Levels {
+struct AtomicLevels {
     read: AtomicU8,
     write: AtomicU8,
 }
 
-impl Levels {
-    fn of(options: &Options) -> Levels {
-        Levels { read: AtomicU8::new(place(options.read_level)), write: AtomicU8::new(place(options.write_level)) }
+impl AtomicLevels {
+    fn of(options: &Options) -> AtomicLevels {
+        AtomicLevels {
+            read: AtomicU8::new(place(options.read_level)),
+            write: AtomicU8::new(place(options.write_level)),
+        }
     }
 }
 
 #[inline]
 fn level(place: &AtomicU8) -> Level {
-    Level::NAMES.get(usize::from(place.load(Ordering::Relaxed))).map_or(Level::Quorum, |(_, level)| *level)
+    Level::ALL.get(usize::from(place.load(Ordering::Relaxed))).copied().unwrap_or_default()
 }
 
 fn place(level: Level) -> u8 {
-    let place = Level::NAMES.iter().position(|(_, known)| *known == level);
+    let place = Level::ALL.iter().position(|known| *known == level);
     place.and_then(|place| u8::try_from(place).ok()).unwrap_or(u8::MAX)
 }
 

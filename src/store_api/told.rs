@@ -12,7 +12,7 @@ use crate::node::Replica;
 use crate::protocol::operation::{Hopeless, NodeList, Outcome};
 use crate::sync::Arc;
 use crate::topology::{Need, Topology};
-use crate::types::{Entry, Key, Level, NodeId, Stamp, Time};
+use crate::types::{Entry, Key, Level, Levels, NodeId, Stamp, Time};
 
 /// How an operation is to be done.
 #[derive(Clone, Copy, Debug)]
@@ -106,14 +106,14 @@ impl KeyValueStore {
         walk.filter(|walked| walked.newest.visible).map(|walked| (walked.newest.key, walked.holders))
     }
 
-    /// The level of reads that name none.
-    pub(crate) fn level(&self) -> Level {
-        self.shared().read_level()
+    /// The levels of requests that name none.
+    pub(crate) fn levels(&self) -> Levels {
+        Levels { read: self.shared().read_level(), write: self.shared().write_level() }
     }
 
-    /// From here on reads and writes that name no level have this one.
-    pub(crate) fn set_level(&self, level: Level) {
-        self.shared().set_level(level);
+    /// Sets them.
+    pub(crate) fn set_levels(&self, levels: Levels) {
+        self.shared().set_levels(levels);
     }
 
     /// The number in every header of the log of the server called `label`.

@@ -2,7 +2,7 @@
 
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, MAX_IN_FLIGHT, RequestOptions};
 use kvsim::error::Error;
-use kvsim::types::{Level, Time};
+use kvsim::types::{Level, Levels, Time};
 
 use crate::workload::assert_sound;
 use crate::{at, cluster_of, fill, small};
@@ -63,7 +63,7 @@ fn a_level_asks_for_as_many_answers_as_it_says() {
         let read = cluster.get(b"key", &at(level)).unwrap();
         assert_eq!((read.needed, read.acks.len()), (needed, needed));
     }
-    cluster.set_level(Level::All);
+    cluster.set_levels(Levels::both(Level::All));
     assert_eq!(cluster.put(b"key", b"x", &PLAIN).unwrap().needed, 3);
 }
 

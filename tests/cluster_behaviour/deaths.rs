@@ -397,7 +397,7 @@ fn a_node_that_returns_behind_a_blocked_change_says_for_whom_it_waits() {
         assert!(error.to_string().contains("(node1: down, node2: down, node3: down)"), "{stage}: {error}");
         let percent = cluster.ring_change().unwrap().1;
         let waits = format!(
-            "node3 serves; the rest waits behind a ring change ({percent} %) that needs node1 and node2: restart node1; \
+            "node3 serves; the rest waits behind a ring change ({percent} %) that needs node1 and node2: restart node1, \
              restart node2"
         );
         assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage}");

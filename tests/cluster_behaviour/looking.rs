@@ -1,6 +1,7 @@
 //! Looking at a cluster: plans, shares, figures and stories. None of it changes anything.
 
-use kvsim::cluster::{Answer, Message, MessageEnd, RequestOptions, Vitality};
+use kvsim::cluster::{Answer, Cluster, Explanation, Message, MessageEnd, RequestOptions, Vitality};
+use kvsim::command::{Response, execute, parse, split};
 use kvsim::types::{Level, Time};
 
 use crate::{at, cluster_of, fill, small};
@@ -15,7 +16,7 @@ fn a_plan_says_what_the_change_then_does_and_changes_nothing() {
     let joining = cluster.plan_add_node("node5", 2.0).unwrap();
     assert_eq!((cluster.event_hash(), cluster.now()), (hash, now));
     let added = cluster.add_node("node5", 2.0).unwrap();
-    let leaving = cluster.plan_remove_node("node2").unwrap();
+    let leaving = cluster.plan_remove_nodes(&["node2"]).unwrap();
     let removed = cluster.remove_node("node2", false).unwrap();
     for (plan, done) in [(&joining, &added), (&leaving, &removed)] {
         let planned = &plan.change;
@@ -96,7 +97,7 @@ fn a_plan_names_every_member_and_its_share_before_and_after() {
         assert!((all - 1.0).abs() < 1e-9, "{all}");
     }
     assert!(plan.members[0].ring == 0.0 && plan.members[0].pending > 0.0);
-    let plan = cluster.plan_remove_node("node3").unwrap();
+    let plan = cluster.plan_remove_nodes(&["node3"]).unwrap();
     assert_eq!((plan.members[2].status, plan.members[2].pending), ("leaving", 0.0));
 }
 
@@ -106,11 +107,11 @@ fn a_plan_is_refused_as_the_change_would_be() {
     cluster.put(b"apple", b"1", &PLAIN).unwrap();
     assert_eq!(cluster.plan_add_node("NODE1", 1.0).unwrap_err().code(), "KV-E134");
     assert_eq!(cluster.plan_add_node("../x", 1.0).unwrap_err().code(), "KV-E132");
-    assert_eq!(cluster.plan_remove_node("node9").unwrap_err().code(), "KV-E133");
-    assert_eq!(cluster.plan_remove_node("node1").unwrap_err().code(), "KV-E302");
+    assert_eq!(cluster.plan_remove_nodes(&["node9"]).unwrap_err().code(), "KV-E133");
+    assert_eq!(cluster.plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E302");
     cluster.start_add_node("node2", 1.0).unwrap();
     assert_eq!(cluster.plan_add_node("node3", 1.0).unwrap_err().code(), "KV-E301");
-    assert_eq!(cluster.plan_remove_node("node1").unwrap_err().code(), "KV-E301");
+    assert_eq!(cluster.plan_remove_nodes(&["node1"]).unwrap_err().code(), "KV-E301");
 }
 
 #[test]
@@ -190,10 +191,18 @@ fn metrics_by_coordinator_add_up_to_those_of_the_cluster() {
     assert!(cluster.check().violations.is_empty());
 }
 
+fn explain(cluster: &mut Cluster, line: &str) -> Explanation {
+    let statement = split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
+    match execute(cluster, parse(statement).unwrap().command, &mut |_| Ok(())).unwrap() {
+        Response::Explained { explanation, .. } => explanation,
+        other => panic!("{other:?}"),
+    }
+}
+
 #[test]
 fn a_story_has_every_message_of_its_operation() {
     let mut cluster = cluster_of(3, small(1));
-    let story = cluster.explain_put(b"apple", b"1", &PLAIN).unwrap();
+    let story = explain(&mut cluster, "explain put apple 1");
     let Ok(Answer::Written(report)) = &story.answer else { panic!("{:?}", story.answer) };
     assert_eq!(story.coordinator, report.replicas[0]);
     assert_eq!((story.took, &story.placement.replicas), (report.took, &report.replicas));
@@ -221,7 +230,7 @@ fn a_story_tells_what_was_lost_and_what_is_still_on_its_way() {
     cluster.advance(Time::SECOND);
     let dead = cluster.locate(b"apple").unwrap().replicas[1].clone();
     cluster.kill(&dead).unwrap();
-    let story = cluster.explain_get(b"apple", &PLAIN).unwrap();
+    let story = explain(&mut cluster, "explain get apple");
     assert!(matches!(&story.answer, Ok(Answer::Read(report)) if report.value.as_deref() == Some(b"1")));
     assert!(
         story
@@ -231,7 +240,7 @@ fn a_story_tells_what_was_lost_and_what_is_still_on_its_way() {
             .all(|message| !matches!(message.end, MessageEnd::Arrived(_)))
     );
     assert!(story.messages.iter().any(|message| message.to == dead));
-    let story = cluster.explain_get(b"apple", &at(Level::All)).unwrap();
+    let story = explain(&mut cluster, "explain get apple --consistency all");
     assert_eq!(story.answer.as_ref().unwrap_err().code(), "KV-E202");
     assert!(story.messages.iter().any(|message| matches!(message.end, MessageEnd::Lost(_))));
 }

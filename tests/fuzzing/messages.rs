@@ -188,7 +188,7 @@ fn is_planned(topology: &Topology, token: Token) {
         assert!((1..=replicas.len()).contains(&usize::from(need.need)) && replicas.len() <= copies);
         assert!(replicas.iter().all(|replica| nodes.contains(replica) && topology.is_replica(*replica, token)));
     };
-    for (_, level) in Level::NAMES {
+    for level in Level::ALL {
         if let Ok(plan) = topology.write_plan(token, level) {
             assert_eq!(plan.epoch, topology.epoch());
             is_met(&plan.current);

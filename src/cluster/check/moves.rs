@@ -6,27 +6,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::copies::{Holders, shown};
-use super::{Cluster, Findings, NodeId};
+use super::{Checkers, Findings, NodeId, Simulation};
 use crate::cluster::ledger::Acknowledged;
 use crate::ring::Ring;
 use crate::sim::checkers::moves::needed;
 use crate::topology::Stage;
 use crate::types::{Key, Level, Replicas};
 
-impl Cluster {
+impl Checkers {
     pub(super) fn check_moves(
         &self,
+        sim: &Simulation,
         held: &BTreeMap<Key, Holders>,
         unreadable: &BTreeSet<NodeId>,
         findings: &mut Findings,
     ) {
-        let record = self.topology.record();
+        let record = sim.topology.record();
         let Some((stage, members)) = record.change.as_ref().filter(|_| record.dead.is_empty()) else { return };
         let next = Ring::new(members, record.copies);
         let (mut keys, mut violations) = (0, Vec::new());
         for (key, account) in self.ledger.keys() {
             let Some(told) = &account.acknowledged else { continue };
-            if account.may_be_gone(self.now) || self.ledger.is_destroyed(key, told) {
+            if account.may_be_gone(sim.now) || self.ledger.is_destroyed(key, told) {
                 continue;
             }
             keys += 1;
@@ -35,15 +36,17 @@ impl Cluster {
                 let holds = holders.iter().any(|(holder, stamp)| *holder == node && *stamp >= told.stamp);
                 holds || unreadable.contains(&node) || self.ledger.has_lost(node, key, told.stamp)
             };
-            let (old, new) = (self.topology.ring().owners(key.token()), next.owners(key.token()));
-            let wrong = self.is_short_of_both(told, old, new);
-            let in_change = told.promised.is_some_and(|(epoch, _)| epoch >= self.topology.first_epoch());
+            let (old, new) = (sim.topology.ring().owners(key.token()), next.owners(key.token()));
+            let wrong = sim.is_short_of_both(told, old, new);
+            let in_change = told.promised.is_some_and(|(epoch, _)| epoch >= sim.topology.first_epoch());
             let wrong = wrong.or_else(|| is_misplaced(*stage, told, in_change, old, new, has));
             violations.extend(wrong.map(|(invariant, why)| format!("{invariant} {}: {why}", shown(key))));
         }
         findings.add("MOVE-1 to MOVE-3", keys, violations);
     }
+}
 
+impl Simulation {
     /// MOVE-1: what was acknowledged in this change, while both rings were written to, enough of both confirmed.
     fn is_short_of_both(&self, told: &Acknowledged, old: &Replicas, new: &Replicas) -> Option<(&'static str, String)> {
         let (epoch, level) = told.promised?;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::super::watch::{believed, is_removed, promised, promises};
-use super::{Cluster, Findings, NodeId};
+use super::{Checkers, Cluster, Findings, NodeId, Simulation};
 use crate::protocol::agent::Agent;
 use crate::sim::checkers::Finding;
 use crate::sim::checkers::election::{self, Promised};
@@ -19,9 +19,75 @@ impl Cluster {
         self.check_elections(findings);
         self.check_views(findings);
         self.check_chain(findings);
-        self.tell_watched(findings);
+        self.checkers.tell_watched(findings);
     }
 
+    /// MEM-1 to MEM-5: what each node believes.
+    fn check_views(&self, findings: &mut Findings) {
+        let mut judge = Memberships::default();
+        for (id, node) in self.simulation.nodes.iter() {
+            // A node that is down is not judged: its log may know of an incarnation that nobody has read.
+            let noted = match node.full_disk() {
+                Some(_) => self.incarnation_on_disk(*id),
+                None => node.process.as_ref().map(|process| process.replica().store().noted_incarnation()),
+            };
+            let had = self.simulation.had_incarnations.get(id).copied().unwrap_or_default();
+            judge.on_disk(*id, noted.unwrap_or(u64::MAX).max(had));
+        }
+        let (mut found, mut damaged, mut processes) = (Vec::new(), Vec::new(), 0);
+        let is_calm = self.simulation.faults.upheaval.plus(self.belief_bound()) <= self.simulation.now
+            && self.ring_change().is_none();
+        let mut calm = Vec::new();
+        for (id, agent) in self.agents() {
+            let adopted = agent.adopted();
+            let mut view = believed(agent, self.monotonic());
+            // Of who joins, or is about to go, there may be no log any more.
+            view.retain(|believed| {
+                self.simulation.nodes.contains_key(&believed.node) || is_removed(adopted, believed.node)
+            });
+            let is_removed = |node| is_removed(adopted, node);
+            let facts =
+                Facts { is_removed, is_well: |node| self.is_well(id, node), is_gone: |node| self.is_gone(id, node) };
+            found.extend(judge.on_view(id, &view, &facts));
+            if is_calm && self.is_well(id, id) {
+                calm.push((id, view));
+            }
+            processes += 1;
+            let heard =
+                self.simulation.nodes.get(&id).and_then(|node| node.process.as_ref()).map_or(0, |up| up.damaged_heard);
+            let dropped = agent.membership().dropped();
+            if heard != dropped {
+                damaged.push(format!("MEM-5 {}: heard {heard} damaged messages, dropped {dropped}", self.label(id)));
+            }
+        }
+        found.extend(judge.on_calm(&calm));
+        // A removed node whose number is not given any more was never in a log of those that are left.
+        found.retain(|finding| {
+            finding.invariant != "MEM-3" || finding.nodes.iter().all(|id| self.simulation.nodes.contains_key(id))
+        });
+        findings.add("MEM-1 to MEM-4", judge.beliefs, self.sentences(found));
+        findings.add("MEM-5", processes, damaged);
+    }
+}
+
+impl Checkers {
+    /// What an observer has judged since it was turned on.
+    fn tell_watched(&self, findings: &mut Findings) {
+        let Some(watch) = &self.watch else { return };
+        findings.add("watched", watch.memberships.beliefs, Vec::new());
+        findings.add("watched ELECT-1", watch.elections.promises, Vec::new());
+        findings.add("watched ELECT-2", watch.elections.stale, Vec::new());
+        findings.add("watched MEM-5", watch.memberships.damaged, Vec::new());
+        findings.add("watched KV-2", self.values.writes, Vec::new());
+        findings.add("watched KV-6, KV-9, REP-1", self.values.merges, Vec::new());
+        findings.add("watched MOVE-1", watch.moves.writes, Vec::new());
+        findings.add("watched MOVE-2", watch.moves.copied, Vec::new());
+        findings.add("watched MOVE-3", watch.moves.dropped, Vec::new());
+        findings.add("watched MOVE-4, MOVE-5", watch.moves.agreed, Vec::new());
+    }
+}
+
+impl Simulation {
     /// ELECT-1 and ELECT-2: leaders, and what the logs of the voters say.
     fn check_elections(&self, findings: &mut Findings) {
         let voters = &self.topology.record().voters;
@@ -34,7 +100,8 @@ impl Cluster {
             }
             if let Some(on_disk) = self.written_ballot(id) {
                 both.insert(id, (promised(agent.election().ballot()), on_disk));
-                if voters.contains(&id) {
+                // One that has lost its votes unnoticed is not to blame.
+                if voters.contains(&id) && !self.nodes.get(&id).is_some_and(|host| host.has_lost_unnoticed) {
                     on_disks.insert(id, on_disk);
                 }
             }
@@ -54,49 +121,6 @@ impl Cluster {
         promises(&encoded)
     }
 
-    /// MEM-1 to MEM-5: what each node believes.
-    fn check_views(&self, findings: &mut Findings) {
-        let mut judge = Memberships::default();
-        for (id, node) in self.nodes.iter() {
-            // A node that is down is not judged: its log may know of an incarnation that nobody has read.
-            let noted = match node.full_disk() {
-                Some(_) => self.incarnation_on_disk(*id),
-                None => node.process.as_ref().map(|process| process.replica().store().noted_incarnation()),
-            };
-            let had = self.had_incarnations.get(id).copied().unwrap_or_default();
-            judge.on_disk(*id, noted.unwrap_or(u64::MAX).max(had));
-        }
-        let (mut found, mut damaged, mut processes) = (Vec::new(), Vec::new(), 0);
-        let is_calm = self.faults.upheaval.plus(self.belief_bound()) <= self.now && self.ring_change().is_none();
-        let mut calm = Vec::new();
-        for (id, agent) in self.agents() {
-            let adopted = agent.adopted();
-            let mut view = believed(agent, self.monotonic());
-            // Of who joins, or is about to go, there may be no log any more.
-            view.retain(|believed| self.nodes.contains_key(&believed.node) || is_removed(adopted, believed.node));
-            let is_removed = |node| is_removed(adopted, node);
-            let facts =
-                Facts { is_removed, is_well: |node| self.is_well(id, node), is_gone: |node| self.is_gone(id, node) };
-            found.extend(judge.on_view(id, &view, &facts));
-            if is_calm && self.is_well(id, id) {
-                calm.push((id, view));
-            }
-            processes += 1;
-            let heard = self.nodes.get(&id).and_then(|node| node.process.as_ref()).map_or(0, |up| up.damaged_heard);
-            let dropped = agent.membership().dropped();
-            if heard != dropped {
-                damaged.push(format!("MEM-5 {}: heard {heard} damaged messages, dropped {dropped}", self.label(id)));
-            }
-        }
-        found.extend(judge.on_calm(&calm));
-        // A removed node whose number is not given any more was never in a log of those that are left.
-        found.retain(|finding| {
-            finding.invariant != "MEM-3" || finding.nodes.iter().all(|id| self.nodes.contains_key(id))
-        });
-        findings.add("MEM-1 to MEM-4", judge.beliefs, self.sentences(found));
-        findings.add("MEM-5", processes, damaged);
-    }
-
     /// MOVE-4 and MOVE-5: the topologies that nodes have, and the newest, follow from each other.
     fn check_chain(&self, findings: &mut Findings) {
         let mut chain: BTreeMap<Epoch, TopologyRecord> = BTreeMap::new();
@@ -110,21 +134,6 @@ impl Cluster {
             Some(format!("{invariant} epoch {} after {}: {why}", next.epoch.0, one.epoch.0))
         });
         findings.add("MOVE-4, MOVE-5", chain.len() as u64, wrong.collect());
-    }
-
-    /// What an observer has judged since it was turned on.
-    fn tell_watched(&self, findings: &mut Findings) {
-        let Some(watch) = &self.watch else { return };
-        findings.add("watched", watch.memberships.beliefs, Vec::new());
-        findings.add("watched ELECT-1", watch.elections.promises, Vec::new());
-        findings.add("watched ELECT-2", watch.elections.stale, Vec::new());
-        findings.add("watched MEM-5", watch.memberships.damaged, Vec::new());
-        findings.add("watched KV-2", self.values.writes, Vec::new());
-        findings.add("watched KV-6, KV-9, REP-1", self.values.merges, Vec::new());
-        findings.add("watched MOVE-1", watch.moves.writes, Vec::new());
-        findings.add("watched MOVE-2", watch.moves.copied, Vec::new());
-        findings.add("watched MOVE-3", watch.moves.dropped, Vec::new());
-        findings.add("watched MOVE-4, MOVE-5", watch.moves.agreed, Vec::new());
     }
 
     pub(in crate::cluster) fn agents(&self) -> impl Iterator<Item = (NodeId, &Agent)> {

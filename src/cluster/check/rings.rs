@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Cluster, Findings};
+use super::{Cluster, Findings, Simulation};
 use crate::ring::Member;
 use crate::ring::Ring;
 use crate::ring::naive::NaiveRing;
@@ -11,16 +11,47 @@ use crate::types::{Token, TokenRange};
 impl Cluster {
     /// A topology never changes, so what was found of it is kept until there is another.
     pub(super) fn check_rings(&mut self, findings: &mut Findings) {
-        if self.judged_ring.as_ref().is_none_or(|(judged, _)| !Arc::ptr_eq(judged, &self.topology)) {
-            self.judged_ring = Some((Arc::clone(&self.topology), self.judge_ring()));
+        if self.checkers.judged_ring.as_ref().is_none_or(|(judged, _)| !Arc::ptr_eq(judged, &self.simulation.topology))
+        {
+            self.checkers.judged_ring = Some((Arc::clone(&self.simulation.topology), self.judge_ring()));
         }
-        if let Some((_, found)) = &self.judged_ring {
+        if let Some((_, found)) = &self.checkers.judged_ring {
             findings.checked.extend(&found.checked);
             findings.violations.extend(found.violations.iter().cloned());
         }
         self.check_epochs(findings);
     }
 
+    /// RING-7: nodes of one epoch have one ring, and none is ahead of what was agreed on. Who has not heard of the
+    /// newest is noted.
+    fn check_epochs(&self, findings: &mut Findings) {
+        let (epoch, ring) = (self.simulation.topology.epoch(), self.simulation.topology.ring().fingerprint());
+        let mut violations = Vec::new();
+        let mut nodes = 0;
+        for node in self.simulation.nodes.values() {
+            let Some(process) = &node.process else { continue };
+            nodes += 1;
+            let topology = process.replica().topology();
+            if topology.epoch() == epoch {
+                if topology.ring().fingerprint() != ring {
+                    violations.push(format!("RING-7 {} has another ring at epoch {}", node.label, epoch.0));
+                }
+            } else if topology.epoch() > epoch {
+                let own = topology.epoch().0;
+                violations.push(format!("RING-7 {} is at epoch {own}, and {} is the newest", node.label, epoch.0));
+            } else if self.ring_change().is_none() {
+                let own = topology.epoch().0;
+                let label = &node.label;
+                findings
+                    .notes
+                    .push(format!("{label} is at epoch {own}, the cluster at {}: it has yet to hear", epoch.0));
+            }
+        }
+        findings.add("RING-7", nodes, violations);
+    }
+}
+
+impl Simulation {
     fn judge_ring(&self) -> Findings {
         let mut findings = Findings::default();
         let record = self.topology.record();
@@ -52,34 +83,6 @@ impl Cluster {
             }
         }
         violations
-    }
-
-    /// RING-7: nodes of one epoch have one ring, and none is ahead of what was agreed on. Who has not heard of the
-    /// newest is noted.
-    fn check_epochs(&self, findings: &mut Findings) {
-        let (epoch, ring) = (self.topology.epoch(), self.topology.ring().fingerprint());
-        let mut violations = Vec::new();
-        let mut nodes = 0;
-        for node in self.nodes.values() {
-            let Some(process) = &node.process else { continue };
-            nodes += 1;
-            let topology = process.replica().topology();
-            if topology.epoch() == epoch {
-                if topology.ring().fingerprint() != ring {
-                    violations.push(format!("RING-7 {} has another ring at epoch {}", node.label, epoch.0));
-                }
-            } else if topology.epoch() > epoch {
-                let own = topology.epoch().0;
-                violations.push(format!("RING-7 {} is at epoch {own}, and {} is the newest", node.label, epoch.0));
-            } else if self.ring_change().is_none() {
-                let own = topology.epoch().0;
-                let label = &node.label;
-                findings
-                    .notes
-                    .push(format!("{label} is at epoch {own}, the cluster at {}: it has yet to hear", epoch.0));
-            }
-        }
-        findings.add("RING-7", nodes, violations);
     }
 }
 

@@ -83,7 +83,7 @@ fn found(cluster: &mut Cluster) -> Vec<String> {
 fn a_copy_where_it_does_not_belong() {
     let mut cluster = cluster();
     let (at, entry) = (stranger(&cluster), entry(&cluster, "value"));
-    cluster.ledger.wrote(&key(), &entry);
+    cluster.checkers.ledger.wrote(&key(), &entry);
     store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
 }
@@ -131,7 +131,7 @@ fn a_deleted_key_that_is_back() {
     }
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a tombstone may go when nothing older is left");
     let entry = Entry { stamp: old, ..entry(&cluster, "value") };
-    cluster.ledger.wrote(&key(), &entry);
+    cluster.checkers.ledger.wrote(&key(), &entry);
     let at = owners(&cluster)[0];
     store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["KV-1", "KV-7"]);
@@ -153,7 +153,7 @@ fn a_node_with_another_ring() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.members.pop();
-    cluster.topology = Arc::new(Topology::new(record));
+    cluster.simulation.topology = Arc::new(Topology::new(record));
     let found = found(&mut cluster);
     assert!(found.contains(&"RING-7".to_owned()) && found.contains(&"MOVE-6".to_owned()), "{found:?}");
 }
@@ -161,13 +161,13 @@ fn a_node_with_another_ring() {
 #[test]
 fn accounts_that_do_not_add_up() {
     let mut cluster = cluster();
-    cluster.network.send(NodeId(1), NodeId(2), Traffic::Data);
+    cluster.simulation.network.send(NodeId(1), NodeId(2), Traffic::Data);
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that is nowhere");
     let mut cluster = self::cluster();
-    cluster.network.arrived(true);
+    cluster.simulation.network.arrived(true);
     assert_eq!(found(&mut cluster), ["STAT-1"], "a message that was never sent");
     let mut cluster = self::cluster();
-    cluster.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().values_read += 1;
+    cluster.simulation.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().values_read += 1;
     assert_eq!(found(&mut cluster), ["STAT-1"], "a read that no store has seen");
     let mut cluster = self::cluster();
     cluster.clients.metrics.ended(Some(NodeId(1)), OperationKind::Get, Ending::Ok, Time(1));
@@ -275,21 +275,29 @@ fn a_promise_that_the_machine_has_forgotten() {
         store(&cluster, id).sync().unwrap();
     }
     assert_eq!(found(&mut cluster), ["ELECT-1"], "nobody's disk knows of the leader's term");
+    for id in [NodeId(1), NodeId(2), NodeId(3)] {
+        cluster.simulation.nodes.get_mut(&id).unwrap().has_lost_unnoticed = true;
+    }
+    assert_eq!(
+        found(&mut cluster),
+        Vec::<String>::new(),
+        "damaged disks have lost it, and no program could have noticed"
+    );
 }
 
 #[test]
 fn a_node_that_is_up_and_taken_for_dead() {
     let mut cluster = cluster();
-    let process = cluster.nodes.get_mut(&NodeId(3)).unwrap().process.take();
+    let process = cluster.simulation.nodes.get_mut(&NodeId(3)).unwrap().process.take();
     cluster.advance(Time(60_000_000));
-    cluster.nodes.get_mut(&NodeId(3)).unwrap().process = process;
+    cluster.simulation.nodes.get_mut(&NodeId(3)).unwrap().process = process;
     assert!(found(&mut cluster).contains(&"MEM-2".to_owned()));
 }
 
 #[test]
 fn damaged_gossip_that_was_not_dropped() {
     let mut cluster = cluster();
-    cluster.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().damaged_heard += 1;
+    cluster.simulation.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().damaged_heard += 1;
     assert_eq!(found(&mut cluster), ["MEM-5"]);
 }
 
@@ -299,7 +307,7 @@ fn a_ring_that_came_without_stages() {
     let mut record = cluster.topology.record().clone();
     record.epoch = record.epoch.next();
     record.members.pop();
-    cluster.topology = Arc::new(Topology::new(record));
+    cluster.simulation.topology = Arc::new(Topology::new(record));
     assert!(found(&mut cluster).contains(&"MOVE-4".to_owned()));
 }
 
@@ -331,16 +339,16 @@ fn a_write_that_only_the_old_ring_confirmed() {
     let (mut cluster, key, old, _) = joining(Stage::Fencing);
     let entry = entry(&cluster, "value");
     let old: NodeList = old.into_iter().collect();
-    cluster.ledger.wrote(&key, &entry);
+    cluster.checkers.ledger.wrote(&key, &entry);
     for node in old.as_slice() {
         store(&cluster, *node).put(store(&cluster, *node).epoch(), &key, &entry).unwrap();
     }
     let mut told = Acknowledged::new(&entry, old, old);
-    cluster.ledger.acknowledged(&key, told.clone());
+    cluster.checkers.ledger.acknowledged(&key, told.clone());
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "of what recovery found nothing is known");
     told.promised = Some((cluster.topology.epoch(), Level::Quorum));
     told.stamp.counter += 1;
-    cluster.ledger.acknowledged(&key, told);
+    cluster.checkers.ledger.acknowledged(&key, told);
     assert!(found(&mut cluster).contains(&"MOVE-1".to_owned()));
 }
 
@@ -361,7 +369,7 @@ fn old_owners_that_dropped_too_early() {
 /// A write of `value` to one replica alone, which the account knows of but no client was told.
 fn write_behind(cluster: &mut Cluster, value: &str) -> Entry {
     let (entry, node) = (entry(cluster, value), owners(cluster)[0]);
-    cluster.ledger.wrote(&key(), &entry);
+    cluster.checkers.ledger.wrote(&key(), &entry);
     store(cluster, node).absorb(cluster.topology.epoch(), &key(), &entry).unwrap();
     entry
 }
@@ -384,7 +392,7 @@ fn replicas_that_differ_after_a_repair() {
 fn a_version_whose_put_has_failed() {
     let mut cluster = cluster();
     let entry = write_behind(&mut cluster, "failed");
-    cluster.values.on_failed(NodeId(1), entry.stamp, &[]);
+    cluster.checkers.values.on_failed(NodeId(1), entry.stamp, &[]);
     assert_eq!(found(&mut cluster), ["KV-6"]);
 }
 
@@ -399,9 +407,9 @@ fn a_write_below_an_older_one_though_no_clock_was_wrong() {
     for label in &others {
         cluster.put(b"7", b"late", &via(label)).unwrap();
     }
-    assert!(cluster.ledger.lost_to_skew.count > 0);
+    assert!(cluster.checkers.ledger.lost_to_skew.count > 0);
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a clock was");
-    cluster.faults.were_clocks_wrong = false;
+    cluster.simulation.faults.were_clocks_wrong = false;
     assert_eq!(found(&mut cluster), ["KV-10"]);
 }
 
@@ -411,7 +419,7 @@ fn a_hint_for_a_stranger_and_one_that_is_not_accounted_for() {
     let (entry, stranger) = (entry(&cluster, "kept"), stranger(&cluster));
     let keeper = owners(&cluster)[0];
     let now = cluster.now;
-    cluster.process_mut(keeper).unwrap().node.hints_mut().keep(stranger, key(), entry, now);
+    cluster.simulation.process_mut(keeper).unwrap().node.hints_mut().keep(stranger, key(), entry, now);
     assert_eq!(found(&mut cluster), ["HINT-2"]);
     cluster.clients.hints_of_gone.created += 1;
     assert_eq!(found(&mut cluster), ["HINT-1", "HINT-2"]);

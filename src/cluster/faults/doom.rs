@@ -24,7 +24,7 @@ impl Cluster {
     pub fn kill_at(&mut self, label: &str, at: DoomedAt, power_loss: bool) -> Result<FaultReport, Error> {
         let id = self.find(label)?;
         self.check_process(id, true)?;
-        self.faults.doomed.insert(id, Doom { at, power_loss });
+        self.simulation.faults.doomed.insert(id, Doom { at, power_loss });
         self.note_fault(Some(id), at.told(), 0, true);
         Ok(self.fault_report(Fault::Doom { node: label.to_owned(), at, power_loss }, true))
     }
@@ -34,15 +34,15 @@ impl Cluster {
         if from == to {
             return;
         }
-        let due = self.faults.doomed.iter().filter(|(_, doom)| doom.at.stage() == to);
+        let due = self.simulation.faults.doomed.iter().filter(|(_, doom)| doom.at.stage() == to);
         let due: Vec<NodeId> = due.map(|(id, _)| *id).collect();
         for node in due {
-            self.queue.schedule(self.now, Event::Doomed { node });
+            self.queue.schedule(self.simulation.now, Event::Doomed { node });
         }
     }
 
     pub(in crate::cluster) fn on_doomed(&mut self, node: NodeId) {
-        let Some(doom) = self.faults.doomed.remove(&node) else { return };
+        let Some(doom) = self.simulation.faults.doomed.remove(&node) else { return };
         let label = self.label(node);
         // Who has died meanwhile is what it was to be; a disk that could not be cut leaves its node down all the same.
         let _ = if doom.power_loss { self.power_loss(&label).map(drop) } else { self.kill(&label) };

@@ -9,7 +9,7 @@ use std::mem;
 
 use super::super::event::Event;
 use super::super::report::{Fault, FaultReport};
-use super::super::{Cluster, NodeId};
+use super::super::{Cluster, NodeId, Simulation};
 use super::Faults;
 use crate::error::Error;
 
@@ -38,10 +38,10 @@ impl Cluster {
     pub fn pause(&mut self, label: &str) -> Result<FaultReport, Error> {
         let id = self.find(label)?;
         self.check_process(id, true)?;
-        if self.faults.is_paused(id) {
+        if self.simulation.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
-        self.faults.paused.insert(id, Waiting::default());
+        self.simulation.faults.paused.insert(id, Waiting::default());
         self.note_fault(Some(id), "pause", 0, true);
         self.orphan_clients_of(id);
         Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
@@ -53,7 +53,7 @@ impl Cluster {
     pub fn resume(&mut self, label: &str) -> Result<FaultReport, Error> {
         let id = self.find(label)?;
         self.check_process(id, true)?;
-        if !self.faults.is_paused(id) {
+        if !self.simulation.faults.is_paused(id) {
             return Err(Error::NotPaused { label: label.to_owned() });
         }
         let waited = self.wake(id);
@@ -62,20 +62,15 @@ impl Cluster {
 
     /// A paused process goes on, and finds what has waited. Returns how many messages did.
     pub(super) fn wake(&mut self, id: NodeId) -> u64 {
-        let Some(waiting) = self.faults.paused.remove(&id) else { return 0 };
+        let Some(waiting) = self.simulation.faults.paused.remove(&id) else { return 0 };
         self.note_fault(Some(id), "pause", waiting.messages as u64, false);
         waiting.events.into_iter().for_each(|event| self.play_now(event));
         waiting.messages as u64
     }
 
-    /// Whether an event is for a paused process.
-    pub(in crate::cluster) fn has_to_wait(&self, event: &Event) -> bool {
-        !self.faults.paused.is_empty() && event.node().is_some_and(|node| self.faults.paused.contains_key(&node))
-    }
-
     /// Puts an event aside that is for a paused process.
     pub(in crate::cluster) fn keep_waiting(&mut self, event: Event) {
-        let Some(waiting) = event.node().and_then(|node| self.faults.paused.get_mut(&node)) else { return };
+        let Some(waiting) = event.node().and_then(|node| self.simulation.faults.paused.get_mut(&node)) else { return };
         if !event.is_in_flight() {
             waiting.events.push(event);
         } else if waiting.messages < MAX_WAITING {
@@ -88,7 +83,7 @@ impl Cluster {
 
     /// The paused process is gone, and what waited for it with it.
     pub(in crate::cluster) fn end_pause(&mut self, id: NodeId) {
-        let waiting = self.faults.paused.remove(&id).map(|mut waiting| mem::take(&mut waiting.events));
+        let waiting = self.simulation.faults.paused.remove(&id).map(|mut waiting| mem::take(&mut waiting.events));
         waiting.unwrap_or_default().into_iter().for_each(|event| self.lose(event));
     }
 
@@ -96,9 +91,16 @@ impl Cluster {
         if let Event::Arrive { envelope, .. } = event
             && envelope.travels()
         {
-            self.network.arrived(false);
+            self.simulation.network.arrived(false);
             self.note(self.told(envelope.to, envelope.from, "drop", &envelope));
         }
+    }
+}
+
+impl Simulation {
+    /// Whether an event is for a paused process.
+    pub(in crate::cluster) fn has_to_wait(&self, event: &Event) -> bool {
+        !self.faults.paused.is_empty() && event.node().is_some_and(|node| self.faults.paused.contains_key(&node))
     }
 }
 

@@ -52,6 +52,8 @@ pub(in crate::cluster) struct Hidden {
     pub(in crate::cluster) key: Key,
     pub(in crate::cluster) lost: Told,
     pub(in crate::cluster) winner: Told,
+    /// Whether the user has been told.
+    is_told: bool,
 }
 
 /// The losses of one kind.
@@ -107,6 +109,35 @@ impl Losses {
 }
 
 impl Ledger {
+    /// The newest write of a key, if a read that began `then` and found `version`, with a value or without, should have
+    /// found it.
+    pub(in crate::cluster) fn missed(
+        &self,
+        key: &Key,
+        (version, has_value): (Option<Stamp>, bool),
+        then: Time,
+    ) -> Option<&Told> {
+        let newest = self.keys.get(key)?.acknowledged.as_ref()?;
+        if version >= Some(newest.stamp) || newest.told.acknowledged > then {
+            return None;
+        }
+        let is_gone = newest.is_tombstone || newest.is_expired(then);
+        ((has_value || !is_gone) && !self.is_destroyed(key, newest)).then_some(&newest.told)
+    }
+
+    /// The writes lost to conflicts that the user has not been told of: all of them, or those of a key that a version
+    /// `hides`. From now on they are told.
+    pub(in crate::cluster) fn tell_conflicts(&mut self, hides: Option<(&Key, Stamp)>) -> Vec<Hidden> {
+        let is_meant = |loss: &Hidden| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.stamp <= by);
+        let untold = self.lost_to_conflict.newest.iter_mut().filter(|loss| !loss.is_told && is_meant(loss));
+        untold
+            .map(|loss| {
+                loss.is_told = true;
+                loss.clone()
+            })
+            .collect()
+    }
+
     /// A write of `key` begins, for `replicas`; `holds` says whether one of them has that version or a newer one.
     pub(in crate::cluster) fn begins(
         &self,
@@ -155,12 +186,12 @@ impl Ledger {
         let (mine, key) = (&write.told, key.clone());
         let known_before = beginning.newest.as_ref().map(|(told, _)| told.stamp);
         if let Some((winner, _)) = beginning.newest.as_ref().filter(|(newest, _)| newest.stamp > mine.stamp) {
-            self.lost_to_skew.push(Hidden { key, lost: mine.clone(), winner: winner.clone() });
+            self.lost_to_skew.push(Hidden { key, lost: mine.clone(), winner: winner.clone(), is_told: false });
             return;
         }
         let is_hiding = |told: &&Told| told.stamp > mine.stamp && newer >= Some(told.stamp);
         if let Some(winner) = beginning.doubtful.as_ref().filter(is_hiding) {
-            self.lost_to_skew.push(Hidden { key, lost: mine.clone(), winner: winner.clone() });
+            self.lost_to_skew.push(Hidden { key, lost: mine.clone(), winner: winner.clone(), is_told: false });
             return;
         }
         let Some(other) = self.keys.get(&key).and_then(|account| account.acknowledged.as_ref()) else { return };
@@ -172,7 +203,7 @@ impl Ledger {
             return;
         }
         let (lost, winner) = if mine.stamp < other.stamp { (mine, &other.told) } else { (&other.told, mine) };
-        let loss = Hidden { key, lost: lost.clone(), winner: winner.clone() };
+        let loss = Hidden { key, lost: lost.clone(), winner: winner.clone(), is_told: false };
         self.lost_to_conflict.push(loss);
     }
 }

@@ -1,6 +1,8 @@
 //! What nodes believe of each other, as data.
 
-use crate::types::Epoch;
+use serde::Serialize;
+
+use crate::types::{Epoch, named_enum};
 
 /// Who leads.
 #[derive(Clone, Debug)]
@@ -26,7 +28,7 @@ pub struct LeaderReport {
 }
 
 /// A node that votes.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct VoterReport {
     /// Its label.
     pub id: String,
@@ -84,13 +86,15 @@ pub struct BeliefReport {
     pub as_seen_by: String,
 }
 
-/// Whether a node is up, in the first column of `nodetool status`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Vitality {
-    /// `U`
-    Up,
-    /// `D`
-    Down,
-    /// `?`: suspected, or never heard of.
-    Unknown,
+named_enum! {
+    /// Whether a node is up, in the first column of `nodetool status`.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Vitality {
+        /// `U`
+        Up = "up",
+        /// `D`
+        Down = "down",
+        /// `?`: suspected, or never heard of.
+        Unknown = "unknown",
+    }
 }

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use super::LostWrite;
 use crate::sim::latency::Latency;
 use crate::topology::Stage;
-use crate::types::Time;
+use crate::types::{Time, named_enum};
 
 /// A fault. Displayed as what is typed to turn it on.
 #[derive(Clone, PartialEq, Debug)]
@@ -65,62 +66,60 @@ pub enum Fault {
     },
 }
 
-/// The stage of a ring change at which a node dies.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DoomedAt {
-    /// Both rings take writes; old coordinators are being shut out.
-    Fencing,
-    /// The new owners copy.
-    Copying,
-    /// Reads ask a quorum of both rings.
-    Reading,
-    /// The old owners hand over what is left.
-    Retiring,
-    /// The ring is the new one, or the old one again.
-    Settled,
-}
-
-/// What is wrong with a disk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DiskFault {
-    /// It takes nothing more.
-    Full,
-    /// It takes a hundred times as long.
-    Slow,
-    /// Its syncs fail.
-    Failing,
-}
-
-/// What happens to a disk at rest.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Damage {
-    /// A bit of a log flips.
-    Rot,
-    /// All files are gone.
-    Wiped,
-}
-
-impl Damage {
-    /// A few words.
-    pub fn name(self) -> &'static str {
-        match self {
-            Damage::Rot => "bit rot",
-            Damage::Wiped => "disk wiped",
-        }
+named_enum! {
+    /// The stage of a ring change at which a node dies.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum DoomedAt {
+        /// Both rings take writes; old coordinators are being shut out.
+        Fencing = "fencing",
+        /// The new owners copy.
+        Copying = "copying",
+        /// Reads ask a quorum of both rings.
+        Reading = "reading",
+        /// The old owners hand over what is left.
+        Retiring = "retiring",
+        /// The ring is the new one, or the old one again.
+        Settled = "settled",
     }
 }
 
-/// What `heal` ends.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HealScope {
-    /// Partitions, losses, duplicates, latencies.
-    Network,
-    /// What is wrong with disks.
-    Disk,
-    /// Wrong clocks.
-    Clock,
-    /// All that and slow and paused nodes.
-    All,
+named_enum! {
+    /// What is wrong with a disk.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum DiskFault {
+        /// It takes nothing more.
+        Full = "full",
+        /// It takes a hundred times as long.
+        Slow = "slow",
+        /// Its syncs fail.
+        Failing = "failing",
+    }
+}
+
+named_enum! {
+    /// What happens to a disk at rest.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Damage {
+        /// A bit of a log flips.
+        Rot = "bit rot",
+        /// All files are gone.
+        Wiped = "disk wiped",
+    }
+}
+
+named_enum! {
+    /// What `heal` ends.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum HealScope {
+        /// Partitions, losses, duplicates, latencies.
+        Network = "network",
+        /// What is wrong with disks.
+        Disk = "disk",
+        /// Wrong clocks.
+        Clock = "clock",
+        /// All that and slow and paused nodes.
+        All = "all",
+    }
 }
 
 /// A fault that was turned on, changed or ended just now.
@@ -145,6 +144,8 @@ pub struct FaultReport {
 pub struct HealReport {
     /// The faults that it ended.
     pub ended: Vec<Fault>,
+    /// Acknowledged writes that were lost because both sides of a partition wrote the same key.
+    pub lost: Vec<LostWrite>,
     /// What has not ended with them, as complete sentences.
     pub notes: Vec<String>,
 }
@@ -209,37 +210,7 @@ impl fmt::Display for Fault {
     }
 }
 
-impl HealScope {
-    /// All of them.
-    pub const ALL: [HealScope; 4] = [HealScope::Network, HealScope::Disk, HealScope::Clock, HealScope::All];
-
-    /// Its name at the prompt.
-    pub fn name(self) -> &'static str {
-        match self {
-            HealScope::Network => "network",
-            HealScope::Disk => "disk",
-            HealScope::Clock => "clock",
-            HealScope::All => "all",
-        }
-    }
-}
-
 impl DoomedAt {
-    /// All of them, in the order of a ring change.
-    pub const ALL: [DoomedAt; 5] =
-        [DoomedAt::Fencing, DoomedAt::Copying, DoomedAt::Reading, DoomedAt::Retiring, DoomedAt::Settled];
-
-    /// Its name at the prompt.
-    pub fn name(self) -> &'static str {
-        match self {
-            DoomedAt::Fencing => "fencing",
-            DoomedAt::Copying => "copying",
-            DoomedAt::Reading => "reading",
-            DoomedAt::Retiring => "retiring",
-            DoomedAt::Settled => "settled",
-        }
-    }
-
     pub(in crate::cluster) fn told(self) -> &'static str {
         match self {
             DoomedAt::Fencing => "dies at fencing",
@@ -250,25 +221,9 @@ impl DoomedAt {
         }
     }
 
+    /// The stages have the same order; after the last the ring is settled.
     pub(in crate::cluster) fn stage(self) -> Option<Stage> {
-        match self {
-            DoomedAt::Fencing => Some(Stage::Fencing),
-            DoomedAt::Copying => Some(Stage::Copying),
-            DoomedAt::Reading => Some(Stage::ReadBoth),
-            DoomedAt::Retiring => Some(Stage::Retiring),
-            DoomedAt::Settled => None,
-        }
-    }
-}
-
-impl DiskFault {
-    /// Its name at the prompt.
-    pub fn name(self) -> &'static str {
-        match self {
-            DiskFault::Full => "full",
-            DiskFault::Slow => "slow",
-            DiskFault::Failing => "failing",
-        }
+        Stage::ALL.get(self as usize).copied()
     }
 }
 

@@ -1,5 +1,7 @@
 //! Operations in figures: the cluster's, those of simulated clients, and writes that were lost.
 
+use serde::Serialize;
+
 use super::RepairCounts;
 use crate::protocol::hints::HintCounts;
 use crate::sim::network::MessageCounts;
@@ -100,7 +102,7 @@ pub struct ToldWrite {
 }
 
 /// The operations that one node has coordinated, in figures.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct NodeMetrics {
     /// Its label; none for operations that were refused before any node took them.
     pub id: Option<String>,
@@ -109,7 +111,7 @@ pub struct NodeMetrics {
 }
 
 /// One kind of operation in figures. Times are virtual, of operations that were answered.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize)]
 pub struct OperationMetrics {
     /// Its name at the prompt.
     pub name: &'static str,
@@ -120,13 +122,18 @@ pub struct OperationMetrics {
     /// E202.
     pub indeterminate: u64,
     /// The mean.
+    #[serde(rename = "mean_us")]
     pub mean: Time,
     /// The median, within 0.1 %, as all quantiles.
+    #[serde(rename = "p50_us")]
     pub p50: Time,
     /// 95 of 100 took at most this.
+    #[serde(rename = "p95_us")]
     pub p95: Time,
     /// 99 of 100 took at most this.
+    #[serde(rename = "p99_us")]
     pub p99: Time,
     /// The longest.
+    #[serde(rename = "max_us")]
     pub max: Time,
 }

@@ -1,7 +1,9 @@
 //! Each thing the observer looks at with a fault planted that its judge must find.
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
+use super::disks::OnDisks;
 use super::*;
 use crate::cluster::ledger::Loss;
 use crate::cluster::{Backing, ClusterConfig, RequestOptions};
@@ -36,18 +38,18 @@ fn cluster() -> Cluster {
 
 /// The invariants that the observer, and nobody else, has found violated.
 fn caught(cluster: &Cluster) -> Vec<&str> {
-    cluster.violations.iter().filter_map(|violation| violation.split(' ').next()).collect()
+    cluster.checkers.violations.iter().filter_map(|violation| violation.split(' ').next()).collect()
 }
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: Message) {
     let body = Body::Agent(agent::Message::Election(message));
-    cluster.watch_sent(&Envelope { from, to: B, about: About::Agent, body });
+    cluster.checkers.watch_sent(&cluster.simulation, &Envelope { from, to: B, about: About::Agent, body });
 }
 
 #[test]
 fn a_quiet_cluster_is_judged_and_sound() {
     let cluster = cluster();
-    let watch = cluster.watch.as_ref().unwrap();
+    let watch = cluster.checkers.watch.as_ref().unwrap();
     assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
     assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !cluster.electing().is_empty());
 }
@@ -76,7 +78,7 @@ fn two_leaders_and_one_of_a_minority() {
         sent(&mut cluster, leader, Message::Heartbeat { term: 99, committed: None });
     }
     assert_eq!(caught(&cluster), ["ELECT-1"]);
-    cluster.watch_elected(A, 100);
+    cluster.checkers.watch_elected(&cluster.simulation, A, 100);
     assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1"]);
 }
 
@@ -84,12 +86,12 @@ fn two_leaders_and_one_of_a_minority() {
 fn a_stale_message_that_changes_something() {
     let mut cluster = cluster();
     let stale = Message::Heartbeat { term: 0, committed: None };
-    let before = cluster.watch_before(B, &agent::Message::Election(stale), false);
+    let before = cluster.checkers.watch_before(&cluster.simulation, B, &agent::Message::Election(stale), false);
     let newer = Message::Heartbeat { term: 99, committed: None };
     let body = Body::Agent(agent::Message::Election(newer));
     let envelope = Envelope { from: A, to: B, about: About::Agent, body };
     cluster.with_node(B, |node, now| node.receive(now, envelope));
-    cluster.watch_after(B, before);
+    cluster.checkers.watch_after(&cluster.simulation, B, before);
     assert!(caught(&cluster).contains(&"ELECT-2"), "{:?}", caught(&cluster));
     assert_eq!(cluster.probes()[&Probe::StaleLeader], 1);
 }
@@ -98,8 +100,8 @@ fn a_stale_message_that_changes_something() {
 fn damaged_gossip_that_is_not_dropped() {
     let mut cluster = cluster();
     let gossip = agent::Message::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
-    let before = cluster.watch_before(B, &gossip, true);
-    cluster.watch_after(B, before);
+    let before = cluster.checkers.watch_before(&cluster.simulation, B, &gossip, true);
+    cluster.checkers.watch_after(&cluster.simulation, B, before);
     assert_eq!(caught(&cluster), ["MEM-5"]);
     cluster.arrive(Envelope { from: A, to: B, about: About::Agent, body: Body::Agent(gossip) }, true);
     assert_eq!(caught(&cluster), ["MEM-5"], "what is dropped is as it should be");
@@ -109,12 +111,12 @@ fn damaged_gossip_that_is_not_dropped() {
 fn beliefs_that_nothing_bears_out() {
     let mut cluster = cluster();
     let believed = |incarnation, is_dead| Believed { node: B, incarnation, is_dead, is_up: !is_dead };
-    cluster.watch_beliefs(A, &[believed(99, false)]);
+    cluster.checkers.watch_beliefs(&cluster.simulation, A, &[believed(99, false)]);
     assert_eq!(caught(&cluster), ["MEM-3"]);
-    cluster.watch_beliefs(A, &[believed(1, true)]);
+    cluster.checkers.watch_beliefs(&cluster.simulation, A, &[believed(1, true)]);
     assert_eq!(caught(&cluster), ["MEM-3", "MEM-2"]);
     cluster.remove_node("b", false).unwrap();
-    cluster.watch_beliefs(A, &[believed(1, false)]);
+    cluster.checkers.watch_beliefs(&cluster.simulation, A, &[believed(1, false)]);
     assert_eq!(caught(&cluster), ["MEM-3", "MEM-2", "MEM-4"]);
 }
 
@@ -124,10 +126,10 @@ fn a_death_that_is_not_seen_and_a_leader_that_is_not_elected() {
     assert!(!cluster.electing().is_empty(), "it is calm");
     let alive = [Believed { node: B, incarnation: 1, is_dead: false, is_up: true }];
     cluster.kill("b").unwrap();
-    cluster.watch_beliefs(A, &alive);
+    cluster.checkers.watch_beliefs(&cluster.simulation, A, &alive);
     assert!(cluster.electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
     cluster.advance(Time(30_000_000));
-    cluster.watch_beliefs(A, &alive);
+    cluster.checkers.watch_beliefs(&cluster.simulation, A, &alive);
     assert_eq!(caught(&cluster), ["MEM-1"]);
 }
 
@@ -139,7 +141,7 @@ fn who_is_out_of_the_ring_is_told_of_no_deaths() {
     assert!(cluster.is_gone(A, B));
     let mut record = cluster.topology.record().clone();
     record.members.retain(|member| member.id != A);
-    cluster.topology = Arc::new(Topology::new(record));
+    cluster.simulation.topology = Arc::new(Topology::new(record));
     assert!(!cluster.is_gone(A, B));
 }
 
@@ -147,21 +149,28 @@ fn who_is_out_of_the_ring_is_told_of_no_deaths() {
 fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
     let mut cluster = cluster();
     let owned_by_founders = |key: &Key| cluster.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
-    let keys = cluster.ledger.keys().map(|(key, account)| (key.clone(), account.acknowledged.as_ref().unwrap().stamp));
+    let keys = cluster
+        .checkers
+        .ledger
+        .keys()
+        .map(|(key, account)| (key.clone(), account.acknowledged.as_ref().unwrap().stamp));
     let (key, stamp) = keys.into_iter().find(|(key, _)| owned_by_founders(key)).unwrap();
     let dropped = Dropped { donor: NodeId(9), epoch: cluster.topology.epoch(), token: key.token(), stamp };
     let judge = |cluster: &Cluster| {
         let mut moves = Moves::default();
         moves.begin(cluster.topology.record());
         let empty = cluster.nodes.keys().map(|node| (*node, BTreeMap::new())).collect();
-        let on_disks = OnDisks { cluster, read: RefCell::new(empty) };
-        cluster.judge_dropped(&mut moves, &key, dropped, &on_disks).map(|finding| finding.invariant)
+        let on_disks = OnDisks { simulation: &cluster.simulation, read: RefCell::new(empty) };
+        cluster
+            .checkers
+            .judge_dropped(&cluster.simulation, &mut moves, &key, dropped, &on_disks)
+            .map(|finding| finding.invariant)
     };
     assert_eq!(judge(&cluster), None, "confirmed, though on no disk yet");
     let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
     assert_eq!(judge(&cluster), Some("MOVE-3"), "confirmed, and not there");
-    cluster.ledger.lost_power(key.clone(), Loss { node: B, had: stamp, kept: Stamp::ZERO, quorum: 2 });
+    cluster.checkers.ledger.lost_power(key.clone(), Loss { node: B, had: stamp, kept: Stamp::ZERO, quorum: 2 });
     assert_eq!(judge(&cluster), None, "what a power loss took it had had");
 }
 
@@ -176,7 +185,7 @@ fn a_copying_that_left_something_behind() {
     let mut record = cluster.topology.record().clone();
     record.epoch = record.epoch.next();
     record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
-    cluster.watch_agreed(A, &Topology::new(record));
+    cluster.checkers.watch_agreed(&cluster.simulation, A, &Topology::new(record));
     assert!(!caught(&cluster).is_empty() && caught(&cluster).iter().all(|found| *found == "MOVE-2"));
 }
 
@@ -186,18 +195,18 @@ fn who_dies_with_its_copies_on_its_disk_has_them() {
     cluster.start_add_node("d", 1.0).unwrap();
     let mut to_copy = Vec::new();
     while cluster.ring_change().is_none_or(|(stage, _)| stage != "reading both") {
-        to_copy.clone_from(&cluster.watch.as_ref().unwrap().to_copy);
+        to_copy.clone_from(&cluster.checkers.watch.as_ref().unwrap().to_copy);
         assert!(cluster.step());
     }
     let topology = Arc::clone(&cluster.topology);
     let again = |cluster: &mut Cluster| {
-        cluster.watch.as_mut().unwrap().to_copy.clone_from(&to_copy);
-        cluster.watch_copying(&topology);
+        cluster.checkers.watch.as_mut().unwrap().to_copy.clone_from(&to_copy);
+        cluster.checkers.watch_copying(&cluster.simulation, &topology);
         caught(cluster).len()
     };
     cluster.power_loss("d").unwrap();
     assert_eq!(again(&mut cluster), 0);
-    cluster.home.disk_of("d").remove_dir_all("d").unwrap();
+    cluster.simulation.home.disk_of("d").remove_dir_all("d").unwrap();
     assert!(again(&mut cluster) > 0);
 }
 
@@ -206,14 +215,14 @@ fn topologies_that_do_not_follow() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.members.pop();
-    cluster.watch_agreed(A, &Topology::new(record.clone()));
+    cluster.checkers.watch_agreed(&cluster.simulation, A, &Topology::new(record.clone()));
     record.epoch = record.epoch.next();
-    cluster.watch_agreed(A, &Topology::new(record.clone()));
+    cluster.checkers.watch_agreed(&cluster.simulation, A, &Topology::new(record.clone()));
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4"]);
     record.epoch = record.epoch.next();
     let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
     cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica().stage(cluster.now, &fence).unwrap();
-    cluster.watch_played(B, false);
+    cluster.checkers.watch_played(&cluster.simulation, B, false);
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4", "RING-7"]);
 }
 
@@ -239,12 +248,12 @@ fn a_write_that_is_acknowledged_and_nowhere() {
 fn a_copy_that_is_dropped_before_its_receivers_have_it() {
     let mut cluster = cluster();
     let discard = Request::Discard { epoch: cluster.topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
-    cluster.watch_served(A, &discard);
+    cluster.checkers.watch_served(&cluster.simulation, A, &discard);
     assert_eq!(caught(&cluster), Vec::<&str>::new(), "all have what is theirs");
     let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
     replica.commit(Durability::Synced).unwrap();
-    cluster.watch_served(A, &discard);
+    cluster.checkers.watch_served(&cluster.simulation, A, &discard);
     assert!(caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty());
 }
 
@@ -253,10 +262,10 @@ fn a_read_that_finds_less_than_a_majority_has_is_found() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {
-        cluster.watch_asked(crate::cluster::OperationId(9_999), &key, Level::Quorum);
-        cluster.watch_found(crate::cluster::OperationId(9_999), A, &key, found);
+        cluster.checkers.watch_asked(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+        cluster.checkers.watch_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, found);
     };
-    let held = cluster.ledger.account(&key).and_then(|account| account.acknowledged.as_ref()).unwrap().stamp;
+    let held = cluster.checkers.ledger.account(&key).and_then(|account| account.acknowledged.as_ref()).unwrap().stamp;
     ask(&mut cluster, Some(held));
     assert_eq!(caught(&cluster), Vec::<&str>::new());
     ask(&mut cluster, Some(Stamp { time: Time(held.time.0 - 1), ..held }));
@@ -266,9 +275,9 @@ fn a_read_that_finds_less_than_a_majority_has_is_found() {
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster).len(), 2, "what is deleted need not be found");
     // A read that begins after a deletion and ends after the next put may have come between them.
-    cluster.watch_asked(crate::cluster::OperationId(9_999), &key, Level::Quorum);
+    cluster.checkers.watch_asked(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
     cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();
-    cluster.watch_found(crate::cluster::OperationId(9_999), A, &key, None);
+    cluster.checkers.watch_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, None);
     assert_eq!(caught(&cluster).len(), 2);
 }
 
@@ -277,15 +286,15 @@ fn a_version_that_falls_is_found() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let epoch = cluster.topology.epoch();
-    let held = cluster.ledger.account(&key).and_then(|account| account.acknowledged.as_ref()).unwrap().stamp;
+    let held = cluster.checkers.ledger.account(&key).and_then(|account| account.acknowledged.as_ref()).unwrap().stamp;
     let entry = crate::types::Entry { value: None, stamp: held, expires: None };
     let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
     let node = *cluster.topology.replicas(key.token()).as_slice().first().unwrap();
-    let before = cluster.watch_merging(node, &request);
+    let before = cluster.checkers.watch_merging(&cluster.simulation, node, &request);
     assert_eq!(before, [(key.clone(), Some(held))]);
-    cluster.watch_merged(node, before);
+    cluster.checkers.watch_merged(&cluster.simulation, node, before);
     assert_eq!(caught(&cluster), Vec::<&str>::new());
-    cluster.watch_merged(node, vec![(key, Some(Stamp::MAX))]);
+    cluster.checkers.watch_merged(&cluster.simulation, node, vec![(key, Some(Stamp::MAX))]);
     assert_eq!(caught(&cluster), ["KV-9"]);
 }
 
@@ -296,6 +305,7 @@ fn a_delete_whose_tombstone_is_collected_before_its_answer_is_durable() {
     let key = Key::new(&b"3"[..]).unwrap();
     // Every replica has it, and a floor above it, when the coordinator hears of the second.
     while cluster
+        .checkers
         .ledger
         .account(&key)
         .is_some_and(|account| account.acknowledged.as_ref().is_some_and(|told| !told.is_tombstone))
@@ -351,7 +361,7 @@ fn what_was_deleted_for_good_is_not_asked_of_a_disk() {
     cluster.repair().unwrap();
     cluster.advance(Time(5_000_000));
     let key = |name: &[u8]| Key::new(name).unwrap();
-    let deleted = cluster.ledger.account(&key(b"a")).unwrap().acknowledged.clone().unwrap();
+    let deleted = cluster.checkers.ledger.account(&key(b"a")).unwrap().acknowledged.clone().unwrap();
     assert!(
         cluster
             .nodes
@@ -365,9 +375,9 @@ fn what_was_deleted_for_good_is_not_asked_of_a_disk() {
             .is_some()
     );
     let later = Stamp { time: deleted.stamp.time.plus(Time(9)), ..deleted.stamp };
-    cluster.watch_kept(A, &key(b"a"), later, Stamp::ZERO);
+    cluster.checkers.watch_kept(&cluster.simulation, A, &key(b"a"), later, Stamp::ZERO);
     assert_eq!(caught(&cluster), [""; 0]);
     let put = cluster.put(b"b", b"1", &all).unwrap();
-    cluster.watch_kept(A, &key(b"b"), put.version, Stamp::ZERO);
+    cluster.checkers.watch_kept(&cluster.simulation, A, &key(b"b"), put.version, Stamp::ZERO);
     assert_eq!(caught(&cluster), ["KV-2"]);
 }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use super::{Kind, Spec};
 use crate::cluster::{DoomedAt, EVENT_KINDS, RequestOptions};
 use crate::command::error::UsageError;
+use crate::command::help::About;
 use crate::command::{escape, units};
 use crate::types::{Level, Time};
 
@@ -19,7 +20,7 @@ pub(in crate::command) enum Datum {
     /// The part that is reads.
     Mix(f64),
     Level(Level),
-    Command(&'static Spec),
+    About(About),
     Switch(bool),
     /// A percentage, or a factor.
     Number(f64),
@@ -60,7 +61,7 @@ impl Datum {
                 "off" => Some(Datum::Switch(false)),
                 _ => None,
             },
-            Kind::Command => super::find(&text).map(Datum::Command),
+            Kind::Command => About::find(&text).map(Datum::About),
             _ => Some(Datum::Text(text)),
         }
     }
@@ -177,10 +178,10 @@ impl Given {
         }
     }
 
-    pub(super) fn optional_command(&mut self) -> Option<&'static Spec> {
-        match self.arguments.pop_front()? {
-            Datum::Command(spec) => Some(spec),
-            _ => None,
+    pub(super) fn about(&mut self) -> About {
+        match self.arguments.pop_front() {
+            Some(Datum::About(about)) => about,
+            _ => About::Everything,
         }
     }
 
@@ -216,12 +217,16 @@ impl Given {
         }
     }
 
+    pub(super) fn flag_level(&self, flag: &str) -> Option<Level> {
+        match self.flag(flag)? {
+            Datum::Level(level) => Some(*level),
+            _ => None,
+        }
+    }
+
     /// `--consistency`, `--via` and `--ttl`, where the command has them.
     pub(super) fn request(&self) -> RequestOptions {
-        let level = match self.flag("--consistency") {
-            Some(Datum::Level(level)) => Some(*level),
-            _ => None,
-        };
+        let level = self.flag_level("--consistency");
         RequestOptions { level, via: self.flag_text("--via"), ttl: self.flag_duration("--ttl") }
     }
 

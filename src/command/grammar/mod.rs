@@ -11,7 +11,7 @@ pub use table::SPECS;
 use super::error::UsageError;
 use super::parse::Command;
 use super::{latency, suggest, units};
-use crate::types::Level;
+use crate::types::{Level, named_enum};
 
 /// One command.
 #[derive(Debug)]
@@ -58,89 +58,62 @@ pub struct Flag {
     pub summary: &'static str,
 }
 
-/// What an argument has to be.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
-    /// The id of a node that is a member.
-    Node,
-    /// An id for a new node.
-    NewNode,
-    /// A key: any bytes.
-    Key,
-    /// A value: any bytes.
-    Value,
-    /// A duration of virtual time.
-    Duration,
-    /// A duration above zero.
-    Lifetime,
-    /// A whole number.
-    Count,
-    /// A number above zero.
-    Weight,
-    /// A consistency level.
-    Level,
-    /// A file.
-    Path,
-    /// Parts of reads and writes: `90/10`.
-    Mix,
-    /// `addnode` or `removenode`.
-    RingChange,
-    /// `put` or `get`.
-    Operation,
-    /// The name of a command.
-    Command,
-    /// `on` or `off`.
-    Switch,
-    /// Sides of a partition: `node1,node2 | node3`, in any number of words.
-    Sides,
-    /// What is healed.
-    Scope,
-    /// A percentage: `5%`.
-    Percent,
-    /// A description of latencies.
-    Latency,
-    /// How many times slower: `10x`.
-    Factor,
-    /// How far a clock is off: `+400ms`.
-    Offset,
-    /// What is wrong with a disk.
-    DiskState,
-    /// A stage of a ring change.
-    Stage,
-    /// A kind of event.
-    EventKind,
+named_enum! {
+    /// What an argument has to be.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum Kind {
+        /// The id of a node that is a member.
+        Node = "a node id",
+        /// An id for a new node.
+        NewNode = "a node id",
+        /// A key: any bytes.
+        Key = "a key",
+        /// A value: any bytes.
+        Value = "a value",
+        /// A duration of virtual time.
+        Duration = units::DURATION_FORM,
+        /// A duration above zero.
+        Lifetime = "a duration above zero, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)",
+        /// A whole number.
+        Count = "a whole number below 2^64 (1, 20, 500)",
+        /// A number above zero.
+        Weight = "a weight: a number above 0 and at most 4096 (1, 0.5, 2)",
+        /// A consistency level.
+        Level = "a level (one, two, three or 1, 2, 3, quorum, all)",
+        /// A file.
+        Path = "a file name",
+        /// Parts of reads and writes: `90/10`.
+        Mix = "a mix of reads and writes (50/50, 95/5, 100/0)",
+        /// `addnode` or `removenode`.
+        RingChange = "a change of the ring (addnode, removenode)",
+        /// `put` or `get`.
+        Operation = "an operation (put, get)",
+        /// The name of a command or a topic.
+        Command = "a command or a topic",
+        /// `on` or `off`.
+        Switch = "on or off",
+        /// Sides of a partition: `node1,node2 | node3`, in any number of words.
+        Sides = "sides with nodes on each (node1,node2 | node3; one way: node1 -> node2)",
+        /// What is healed.
+        Scope = "one of network, disk, clock, all",
+        /// A percentage: `5%`.
+        Percent = "a percentage from 0% to 100% (5%, 0.1%)",
+        /// A description of latencies.
+        Latency = "a latency (const:1, uniform:1,3, exp:2)",
+        /// How many times slower: `10x`.
+        Factor = "how many times slower, from 1x to 10000x (10x, 1.5x)",
+        /// How far a clock is off: `+400ms`.
+        Offset = "an offset up to 1000 days (+400ms, -2s, 0s)",
+        /// What is wrong with a disk.
+        DiskState = "one of full, slow, failing, ok",
+        /// A stage of a ring change.
+        Stage = "one of fencing, copying, reading, retiring, settled",
+        /// A kind of event.
+        EventKind = "a kind of event (elect, suspect, answer; help events names them)",
+    }
 }
 
 impl Kind {
-    /// What it has to be, after "is not".
-    pub fn form(self) -> &'static str {
-        match self {
-            Kind::Node | Kind::NewNode => "a node id",
-            Kind::Key => "a key",
-            Kind::Value => "a value",
-            Kind::Duration => units::DURATION_FORM,
-            Kind::Lifetime => "a duration above zero, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)",
-            Kind::Count => "a whole number below 2^64 (1, 20, 500)",
-            Kind::Weight => "a weight: a number above 0 and at most 4096 (1, 0.5, 2)",
-            Kind::Level => "a level (one, two, three, quorum, all)",
-            Kind::Path => "a file name",
-            Kind::Mix => "a mix of reads and writes (50/50, 95/5, 100/0)",
-            Kind::RingChange => "a change of the ring (addnode, removenode)",
-            Kind::Operation => "an operation (put, get)",
-            Kind::Command => "a command",
-            Kind::Switch => "on or off",
-            Kind::Sides => "sides with nodes on each (node1,node2 | node3; one way: node1 -> node2)",
-            Kind::Scope => "one of network, disk, clock, all",
-            Kind::Percent => "a percentage from 0% to 100% (5%, 0.1%)",
-            Kind::Latency => "a latency (const:1, uniform:1,3, exp:2)",
-            Kind::Factor => "how many times slower, from 1x to 10000x (10x, 1.5x)",
-            Kind::Offset => "an offset up to 1000 days (+400ms, -2s, 0s)",
-            Kind::DiskState => "one of full, slow, failing, ok",
-            Kind::Stage => "one of fencing, copying, reading, retiring, settled",
-            Kind::EventKind => "a kind of event (elect, suspect, answer; help events names them)",
-        }
-    }
-
     /// Whether `typed` is the name of a file, which the command opens. There is no wildcard: a new kind has to decide.
     pub(super) fn names_file(self, typed: &[u8]) -> bool {
         match self {
@@ -154,34 +127,20 @@ impl Kind {
     }
 }
 
-/// The groups of `help`, in its order.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Group {
-    /// Keys and values.
-    Data,
-    /// Nodes that come and go.
-    Ring,
-    /// What there is; nothing changes.
-    Look,
-    /// What can go wrong.
-    Break,
-    /// Virtual time, and the session itself.
-    Time,
-}
-
-impl Group {
-    /// Every group, as `help` orders them, with its heading.
-    pub const ALL: [(Group, &'static str); 5] = [
-        (Group::Data, "data"),
-        (Group::Ring, "ring"),
-        (Group::Look, "look"),
-        (Group::Break, "break"),
-        (Group::Time, "time"),
-    ];
-
-    /// Its heading.
-    pub fn name(self) -> &'static str {
-        Group::ALL.iter().find(|(group, _)| *group == self).map_or("", |(_, name)| name)
+named_enum! {
+    /// The groups of `help`, in its order.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub enum Group {
+        /// Keys and values.
+        Data = "data",
+        /// Nodes that come and go.
+        Ring = "ring",
+        /// What there is; nothing changes.
+        Look = "look",
+        /// What can go wrong.
+        Break = "break",
+        /// Virtual time, and the session itself.
+        Time = "time",
     }
 }
 
@@ -240,9 +199,14 @@ pub fn nearest(typed: &str) -> Option<&'static str> {
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names))
 }
 
-/// The level of that name, in any case.
+/// The level of that name, in any case, or of so many replicas.
 pub fn level(name: &str) -> Option<Level> {
-    Level::NAMES.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, level)| *level)
+    match name {
+        "1" => Some(Level::One),
+        "2" => Some(Level::Two),
+        "3" => Some(Level::Three),
+        _ => Level::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(name)),
+    }
 }
 
 impl Spec {

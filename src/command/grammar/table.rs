@@ -71,25 +71,25 @@ const NODE: Argument = Argument { name: "ID", kind: Kind::Node, optional: false 
 const WEIGHT: Flag = Flag {
     name: "--weight",
     value: Some(Argument { name: "W", kind: Kind::Weight, optional: false }),
-    summary: "its share beside an ordinary node's: 2 gives it twice the tokens",
+    summary: "its share of the ring: 2 is twice that of an ordinary node",
 };
 const TTL: Flag = Flag {
     name: "--ttl",
     value: Some(Argument { name: "D", kind: Kind::Lifetime, optional: false }),
-    summary: "how long the value stays visible: 10ms, 5s, 2m",
+    summary: "how long the value lives: 10ms, 5s, 2m",
 };
 const CONSISTENCY: Flag = Flag {
     name: "--consistency",
     value: Some(Argument { name: "L", kind: Kind::Level, optional: false }),
-    summary: "for this command: one, two, three, quorum or all",
+    summary: "how many replicas must answer: one, two, three, quorum, all",
 };
 const AS: Flag = Flag {
     name: "--as",
     value: Some(Argument { name: "NODE", kind: Kind::Node, optional: false }),
-    summary: "as this node sees it, by what it was told; it has to be up",
+    summary: "as this node sees it; it must be up",
 };
 const VIA: Flag = Flag {
     name: "--via",
     value: Some(Argument { name: "NODE", kind: Kind::Node, optional: false }),
-    summary: "the node that coordinates it, instead of the first replica that is up",
+    summary: "the node that coordinates the request, instead of the first replica that is up",
 };

@@ -8,7 +8,7 @@ use crate::command::{help, parse};
 fn names_are_unique_and_in_lower_case() {
     let names: Vec<&str> = SPECS.iter().flat_map(Spec::names).collect();
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
-    assert!(names.iter().all(|name| name.bytes().all(|b| b.is_ascii_lowercase())));
+    assert!(names.iter().all(|name| name.bytes().all(|b| b.is_ascii_lowercase() || b == b'?')));
 }
 
 #[test]

@@ -57,8 +57,11 @@ fn optional_arguments() {
     assert!(matches!(parsed("keys"), Ok(Command::Keys { node: None })));
     assert!(matches!(parsed("keys n1"), Ok(Command::Keys { node: Some(_) })));
     assert!(matches!(parsed("events"), Ok(Command::Events { limit: 20, .. })));
-    assert!(matches!(parsed("consistency Three"), Ok(Command::Consistency { level: Some(Level::Three) })));
-    assert!(matches!(parsed("help GET"), Ok(Command::Help { about: Some(spec) }) if spec.name == "get"));
+    assert!(matches!(
+        parsed("consistency Three"),
+        Ok(Command::Consistency { read: Some(Level::Three), write: Some(Level::Three) })
+    ));
+    assert!(matches!(parsed("help GET"), Ok(Command::Help { about: About::Command(spec) }) if spec.name == "get"));
 }
 
 #[test]

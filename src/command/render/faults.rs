@@ -1,7 +1,7 @@
 //! Faults: what is now the case, what to try, how to end it.
 
 use super::figures::{clock, counted, lasted};
-use super::{Clock, Look, Page};
+use super::{Clock, Look, Page, metrics};
 use crate::cluster::{DiskFault, Fault, FaultReport, HealReport};
 use crate::types::Time;
 
@@ -22,6 +22,7 @@ pub(super) fn healed(page: &mut Page, report: &HealReport, by: Clock) {
         page.lead("nothing to heal: no such fault was on");
     }
     report.ended.iter().for_each(|fault| page.line(&format!("ended: {fault}")));
+    metrics::lost(page, &report.lost);
     if !report.ended.is_empty() {
         page.dim(if by == Clock::Wall { "next: repair" } else { "next: check" });
     }

@@ -13,14 +13,13 @@ use serde_json::Value;
 pub use object::Object;
 
 use super::Clock;
-use crate::cluster::{
-    CheckReport, EventReport, NewPrimaries, NodeReport, PairReport, ReadReport, RingChangeReport, StatsReport,
-    WriteReport,
-};
+use crate::cluster::{CheckReport, ReadReport, RingChangeReport, StatsReport, WriteReport};
 use crate::command::error::{CommandError, message, without_code};
 use crate::command::grammar::{SPECS, Spec};
+use crate::command::help::About;
 use crate::command::response::{Keyed, Response, Written};
-use crate::types::Level;
+use crate::command::topics::Topic;
+use crate::types::{Level, Levels};
 
 /// The line of an answer.
 pub fn render(command: &str, response: &Response) -> Vec<u8> {
@@ -51,7 +50,7 @@ fn fill(object: Object, response: &Response, by: Clock) -> Object {
         Response::NodeRemoved(report) => removed(object, report),
         Response::Planned(plan) => look::planned(object, plan),
         Response::Removed { nodes, pairs, took } => {
-            object.with("nodes", nodes).list("pairs", pairs, pair).time(by.field(), *took)
+            object.with("nodes", nodes).with("pairs", pairs).time(by.field(), *took)
         }
         Response::Repaired(report) => look::repaired(object, report, by),
         Response::Explained { key, put, explanation } => look::explained(object, key, put.as_deref(), explanation),
@@ -59,8 +58,7 @@ fn fill(object: Object, response: &Response, by: Clock) -> Object {
         Response::Get { read, .. } => get(object, read, by),
         Response::Deleted(report) => {
             let object = write(object.bytes("key", &report.key).with("value", Value::Null), report, by);
-            // Live nodes do not look.
-            if report.is_live { object } else { object.with("existed", report.existed) }
+            object.with("existed", report.existed)
         }
         Response::Exists(read) => object.bytes("key", &read.key).with("exists", read.value.is_some()),
         Response::PutMany(results) => object.list("results", results, |keyed| one_of(keyed, put, by)),
@@ -73,8 +71,8 @@ fn fill(object: Object, response: &Response, by: Clock) -> Object {
             .with("hash", hex(placement.hash))
             .with("token", hex(placement.token))
             .with("replicas", &placement.replicas),
-        Response::Keys(keys) => key_lists(object, ["keys", "keys_base64"], keys),
-        Response::Count(count) => object.with("count", *count),
+        Response::Keys { keys, .. } => key_lists(object, ["keys", "keys_base64"], keys),
+        Response::Count { keys, .. } => object.with("count", *keys),
         Response::ClearScreen | Response::Exit => object,
         Response::Cleared(count) => object.with("cleared", *count),
         Response::Nodes { nodes, change } => look::under_way(object, change.as_ref()).list("nodes", nodes, |node| {
@@ -100,7 +98,7 @@ fn fill(object: Object, response: &Response, by: Clock) -> Object {
         Response::Faulted(report) => faults::faulted(object, report),
         Response::Healed(report) => faults::healed(object, report),
         Response::Advanced { now, change } => look::under_way(object.time("virtual_us", *now), change.as_ref()),
-        Response::Stepped { events, now } => object.list("events", events, event).time("virtual_us", *now),
+        Response::Stepped { events, now } => object.with("events", events).time("virtual_us", *now),
         Response::WentBack { undone, now } => object.with("undone", undone).time("virtual_us", *now),
         Response::ClientsStarted { options, until } => object
             .with("done", false)
@@ -110,9 +108,9 @@ fn fill(object: Object, response: &Response, by: Clock) -> Object {
             .time("until_us", *until),
         Response::ClientsEnded(report) => look::clients(object, report),
         Response::Clock { now, event_hash } => object.time("virtual_us", *now).with("event_hash", hex(*event_hash)),
-        Response::Events(events) => object.list("events", events, event),
-        Response::Consistency { level, .. } => object.with("level", level.name()),
-        Response::Checked(report) => checked(object, report),
+        Response::Events(events) => object.with("events", events),
+        Response::Consistency { levels, .. } => consistency(object, *levels),
+        Response::Checked { report, .. } => checked(object, report),
         Response::Timing { on } => object.with("on", *on),
         Response::History(lines) => {
             object.with("lines", lines.iter().map(|(_, line)| line.as_str()).collect::<Vec<_>>())
@@ -120,9 +118,19 @@ fn fill(object: Object, response: &Response, by: Clock) -> Object {
         Response::Demonstrated(lines) => object.with("lines", lines),
         Response::Benchmarked { ops } => object.with("ops", *ops),
         Response::Dumped { keys, .. } => object.with("keys", *keys),
-        Response::Help(Some(spec)) => described(object, spec),
-        Response::Help(None) => object.list("commands", SPECS, |spec| described(Object::new(), spec)),
+        Response::Help(About::Command(spec)) => described(object, spec),
+        Response::Help(About::Topic(topic)) => explained(object, topic),
+        Response::Help(About::Everything) => object.list("commands", SPECS, |spec| described(Object::new(), spec)),
     }
+}
+
+fn consistency(object: Object, Levels { read, write }: Levels) -> Object {
+    let both = (read == write).then_some(read.name());
+    object.with("level", both).with("read", read.name()).with("write", write.name())
+}
+
+fn explained(object: Object, topic: &Topic) -> Object {
+    object.with("names", topic.names).with("text", topic.text).with("example", topic.example)
 }
 
 fn put(object: Object, written: &Written, by: Clock) -> Object {
@@ -144,7 +152,10 @@ fn get(object: Object, read: &ReadReport, by: Clock) -> Object {
     };
     let node = read.acks.first().map(String::as_str);
     let object = request(object.with("node", node), &read.replicas, &read.acks, read.needed);
-    object.with("version", read.version.map(|stamp| stamp.to_string())).time(by.field(), read.took)
+    let object = object.with("version", read.version.map(|stamp| stamp.to_string())).time(by.field(), read.took);
+    let object =
+        read.missed.iter().fold(object, |object, missed| object.with("stale", look::told_write(&missed.write)));
+    if read.lost.is_empty() { object } else { object.list("lost", &read.lost, look::lost_write) }
 }
 
 fn request(object: Object, replicas: &[String], acks: &[String], needed: usize) -> Object {
@@ -168,7 +179,7 @@ fn one_of<T>(keyed: &Keyed<T>, fill: fn(Object, &T, Clock) -> Object, by: Clock)
 }
 
 fn ring_change(object: Object, report: &RingChangeReport) -> Object {
-    let object = object
+    object
         .with("node", report.nodes.join(", "))
         .with("tokens", report.tokens)
         .with("moved_keys", report.moved_keys)
@@ -178,26 +189,16 @@ fn ring_change(object: Object, report: &RingChangeReport) -> Object {
         .with("fair_share", report.fair_share)
         .with("modulo_moved", report.modulo_moved)
         .with("between_others", report.between_others)
-        .list("pairs", &report.pairs, pair)
+        .with("pairs", &report.pairs)
         .with("epoch", report.epoch.0)
-        .time("virtual_us", report.took);
-    match report.new_primaries {
-        Some(NewPrimaries { keys, on_ring, by_modulo }) => {
-            let counts = Object::new().with("keys", keys).with("on_ring", on_ring).with("by_modulo", by_modulo);
-            object.object("new_primaries", counts)
-        }
-        None => object.with("new_primaries", ()),
-    }
+        .time("virtual_us", report.took)
+        .with("new_primaries", report.new_primaries)
 }
 
 /// As of `addnode`, with every node's name apart and what is lost.
 fn removed(object: Object, report: &RingChangeReport) -> Object {
     let object = ring_change(object, report).with("nodes", &report.nodes).with("lost_keys", report.lost_keys);
     key_lists(object, ["lost", "lost_base64"], &report.lost)
-}
-
-fn pair(pair: &PairReport) -> Object {
-    Object::new().with("from", &pair.from).with("to", &pair.to).with("keys", pair.keys).with("bytes", pair.bytes)
 }
 
 /// Keys that are UTF-8 in one list; the others, if there are any, in one of their own.
@@ -210,40 +211,13 @@ fn key_lists(object: Object, [name, other_name]: [&'static str; 2], keys: &[Vec<
 }
 
 fn stats(object: Object, stats: &StatsReport) -> Object {
-    let count = stats.operations;
-    let operations = Object::new()
-        .with("issued", count.issued)
-        .with("ok", count.ok)
-        .with("failed", count.failed)
-        .with("indeterminate", count.indeterminate)
-        .with("in_flight", count.in_flight);
     object
         .with("keys", stats.keys)
         .with("copies", stats.copies)
-        .list("nodes", &stats.nodes, node)
+        .with("nodes", &stats.nodes)
         .with("cv", stats.cv)
         .with("max_over_mean", stats.max_over_mean)
-        .object("operations", operations)
-}
-
-fn node(node: &NodeReport) -> Object {
-    Object::new()
-        .with("id", &node.id)
-        .with("state", node.state)
-        .with("keys", node.keys)
-        .with("primaries", node.primaries)
-        .with("share", node.share)
-        .with("cache_hits", node.cache_hits)
-        .with("cache_misses", node.cache_misses)
-        .with("log_bytes", node.log_bytes)
-}
-
-fn event(event: &EventReport) -> Object {
-    Object::new()
-        .time("virtual_us", event.at)
-        .with("node", event.node.as_deref())
-        .with("kind", event.kind)
-        .with("detail", &event.detail)
+        .with("operations", stats.operations)
 }
 
 fn checked(object: Object, report: &CheckReport) -> Object {

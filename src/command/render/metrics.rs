@@ -3,7 +3,9 @@
 use super::figures::{bytes, clock, counted, grouped, lasted, percent, ratio};
 use super::tables::table;
 use super::{Look, Page};
-use crate::cluster::{ClientsReport, LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, ToldWrite};
+use crate::cluster::{
+    ClientsReport, LossesReport, LostWrite, MetricsReport, MissedWrite, NodeMetrics, OperationMetrics, ToldWrite,
+};
 use crate::command::escape;
 use crate::command::response::NodeFigures;
 use crate::protocol::hints::{HintCounts, HintEnd};
@@ -113,6 +115,34 @@ fn hidden(loss: &LostWrite) -> String {
         lasted(loss.before),
         lasted(loss.ahead),
     )
+}
+
+/// `lost: apple = left, acknowledged by node1 at 5.002 s`, and what hides it.
+pub(super) fn lost(page: &mut Page, writes: &[LostWrite]) {
+    for LostWrite { key, lost, winner, .. } in writes {
+        let key = escape::word(key);
+        let told = |write: &ToldWrite| {
+            let what = match &write.value {
+                Some(value) => format!("{key} = {}", escape::shown(value)),
+                None if write.is_deletion => format!("the delete of {key}"),
+                None => format!("a long value of {key}"),
+            };
+            format!("{what}, acknowledged by {} at {}", write.through, clock(write.at))
+        };
+        page.line(&format!("lost write: {}", told(lost)));
+        page.line(&format!("hidden by:  {}", told(winner)));
+    }
+}
+
+/// `stale: new was acknowledged 3 ms earlier`.
+pub(super) fn stale(missed: &MissedWrite) -> String {
+    let what = match &missed.write.value {
+        Some(value) => escape::shown(value),
+        None if missed.write.is_deletion => "a delete".to_owned(),
+        None => "a newer value".to_owned(),
+    };
+    let before = if missed.before == Time(0) { "just before".to_owned() } else { lasted(missed.before) + " earlier" };
+    format!("stale: {what} was acknowledged {before}")
 }
 
 fn conflicting(loss: &LostWrite) -> String {

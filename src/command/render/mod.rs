@@ -14,7 +14,7 @@ mod tables;
 pub mod text;
 
 pub use figures::{bytes, clock, counted, grouped, lasted, percent};
-pub use page::{Page, flow, fold};
+pub use page::{Page, flow, fold, hint_apart};
 pub use story::diagram;
 pub use text::Look;
 

@@ -45,6 +45,13 @@ impl Page {
         self.sentence(AnsiColor::Red.on_default(), text);
     }
 
+    /// An error, and on a line of its own what to do about it.
+    pub fn failure(&mut self, error: &str) {
+        let (what, hint) = hint_apart(error);
+        self.error(what);
+        hint.into_iter().for_each(|hint| self.line(&format!("hint: {hint}")));
+    }
+
     /// A value with a line end, byte for byte. Never for a terminal.
     pub fn raw(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
@@ -73,6 +80,11 @@ impl Page {
         let line = if self.color { format!("{style}{text}{style:#}\n") } else { text + "\n" };
         self.bytes.extend_from_slice(line.as_bytes());
     }
+}
+
+/// What happened, and what to do about it: the part of an error behind its last semicolon.
+pub fn hint_apart(error: &str) -> (&str, Option<&str>) {
+    error.rsplit_once("; ").map_or((error, None), |(what, hint)| (what, Some(hint)))
 }
 
 /// Breaks a line between words where it is longer than `width` characters; the lines after the first are indented. Runs of

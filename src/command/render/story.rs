@@ -1,7 +1,7 @@
 //! `explain`: a sequence diagram. A lifeline a node, a row a message, in the order in which they came to their ends.
 
 use super::figures::lasted;
-use super::{Look, Page};
+use super::{Look, Page, metrics};
 use crate::cluster::{Answer, Explanation, Message, MessageEnd};
 use crate::command::escape;
 use crate::types::Time;
@@ -170,6 +170,7 @@ fn outcome(page: &mut Page, story: &Explanation) {
             } else if report.needed < report.replicas.len() {
                 page.dim("no majority was heard: another replica may have a newer version");
             }
+            report.missed.iter().for_each(|missed| page.line(&metrics::stale(missed)));
             match (&report.value, report.version) {
                 (Some(value), Some(version)) => {
                     page.line(&format!("the newest version wins: {version}, {}", escape::shown(value)));
@@ -186,7 +187,7 @@ fn outcome(page: &mut Page, story: &Explanation) {
                 page.line(&format!("written back before the answer to: {}", report.repaired.join(" ")));
             }
         }
-        Err(error) => page.error(&error.to_string()),
+        Err(error) => page.failure(&error.to_string()),
     }
 }
 

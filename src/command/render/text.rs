@@ -8,7 +8,7 @@ use crate::cluster::{
     WriteReport,
 };
 use crate::command::error::{CommandError, without_code};
-use crate::command::grammar::Spec;
+use crate::command::help::About;
 use crate::command::response::{Keyed, Loaded, Response, Written};
 use crate::command::{escape, help};
 use crate::types::Time;
@@ -60,11 +60,11 @@ fn fill(page: &mut Page, response: &Response, look: Look, by: Clock) {
         Response::GetMany(results) => get_many(page, results, by),
         Response::Loaded(loaded) => load(page, loaded, by),
         Response::Where { key, placement } => place(page, key, placement),
-        Response::Keys(keys) => {
+        Response::Keys { keys, .. } => {
             keys.iter().for_each(|key| page.row(&escape::word(key)));
             page.dim(&counted(len(keys), "key"));
         }
-        Response::Count(count) => page.line(&counted(*count, "key")),
+        Response::Count { keys, .. } => page.line(&counted(*keys, "key")),
         Response::ClearScreen if look.terminal => page.clear_screen(),
         Response::ClearScreen => {}
         Response::Cleared(count) => page.line(&format!("cleared {}", counted(*count, "key"))),
@@ -93,9 +93,9 @@ fn fill(page: &mut Page, response: &Response, look: Look, by: Clock) {
             page.line(&format!("virtual time {}, event hash {event_hash:016x}", clock(*now)));
         }
         Response::Events(events) => list(page, events),
-        Response::Consistency { level, set: true } => page.line(&format!("consistency is now {}", level.name())),
-        Response::Consistency { level, set: false } => page.line(&format!("consistency {}", level.name())),
-        Response::Checked(report) => checked(page, report, look),
+        Response::Consistency { levels, set: true } => page.line(&format!("consistency is now {levels}")),
+        Response::Consistency { levels, set: false } => page.line(&format!("consistency {levels}")),
+        Response::Checked { report, lists } => checked(page, report, *lists, look),
         Response::Timing { on: true } => page.line("commands are timed from here on, by the wall clock"),
         Response::Timing { on: false } => page.line("commands are no longer timed"),
         Response::History(lines) => {
@@ -117,17 +117,17 @@ fn fill(page: &mut Page, response: &Response, look: Look, by: Clock) {
     self::notes(page, notes);
 }
 
-fn helped(page: &mut Page, about: Option<&Spec>, look: Look, by: Clock) {
+fn helped(page: &mut Page, about: About, look: Look, by: Clock) {
     help::text(about, look.width).iter().for_each(|line| page.line(line));
     if by == Clock::Wall {
         help::not_live(about, look.width).iter().for_each(|line| page.line(line));
     }
 }
 
-/// The text of an error: one line, the code first.
+/// The text of an error: the code and what happened, then what to do.
 pub fn error(error: &CommandError, line: Option<u64>, look: Look) -> Vec<u8> {
     let mut page = Page::new(look);
-    page.error(&error_line(error, line));
+    page.failure(&error_line(error, line));
     page.into_bytes()
 }
 
@@ -165,6 +165,8 @@ fn get(page: &mut Page, read: &ReadReport, quiet: bool, look: Look, by: Clock) {
         None => page.line("(nil)"),
     }
     if !quiet {
+        read.missed.iter().for_each(|missed| page.line(&metrics::stale(missed)));
+        metrics::lost(page, &read.lost);
         read_details(page, read, by);
     }
 }
@@ -173,7 +175,7 @@ fn deleted(page: &mut Page, report: &WriteReport, by: Clock) {
     let absent = if report.existed { "" } else { " (it was not there)" };
     let node = report.stored_on().first().copied().unwrap_or("-");
     page.line(&match report.is_live {
-        true => live::deleted(&report.key, node),
+        true => live::deleted(&report.key, node) + absent,
         false => format!("[{node}] DEL {}{absent}", escape::word(&report.key)),
     });
     write_details(page, "deleted on ", report, by);
@@ -183,7 +185,7 @@ fn put_many(page: &mut Page, results: &[Keyed<Written>], by: Clock) {
     for keyed in results {
         match &keyed.result {
             Ok(written) => page.line(&put_line(&written.report, &written.value)),
-            Err(error) => page.error(&format!("{}: {error}", escape::word(&keyed.key))),
+            Err(error) => page.failure(&format!("{}: {error}", escape::word(&keyed.key))),
         }
     }
     let took = results.iter().filter_map(|keyed| keyed.result.as_ref().ok()).map(|written| written.report.took);
@@ -196,7 +198,7 @@ fn get_many(page: &mut Page, results: &[Keyed<ReadReport>], by: Clock) {
         match &keyed.result {
             Ok(ReadReport { value: Some(value), .. }) => page.line(&format!("{key} = {}", escape::escaped(value))),
             Ok(_) => page.line(&format!("{key} (nil)")),
-            Err(error) => page.error(&format!("{key}: {error}")),
+            Err(error) => page.failure(&format!("{key}: {error}")),
         }
     }
     let took = results.iter().filter_map(|keyed| keyed.result.as_ref().ok()).map(|read| read.took);
@@ -210,6 +212,9 @@ fn several(all: usize, done: usize, took: impl Iterator<Item = Time>, verb: &str
 
 fn load(page: &mut Page, loaded: &Loaded, by: Clock) {
     page.line(&format!("loaded {}, {}", counted(loaded.keys, "key"), bytes(loaded.bytes.0)));
+    if loaded.is_cleaned {
+        page.dim("note: written on Windows: its byte order mark and the carriage returns at line ends were left out");
+    }
     page.dim(&by.lasted(loaded.took));
 }
 
@@ -293,11 +298,14 @@ fn list(page: &mut Page, events: &[EventReport]) {
     page.dim(&counted(len(events), "event"));
 }
 
-fn checked(page: &mut Page, report: &CheckReport, look: Look) {
+fn checked(page: &mut Page, report: &CheckReport, lists: bool, look: Look) {
     if report.violations.is_empty() {
-        page.lead("every invariant holds");
+        page.lead(if lists { "every invariant holds" } else { "every invariant holds (check --all lists them)" });
     }
     report.violations.iter().for_each(|violation| page.error(violation));
+    if !lists {
+        return;
+    }
     let each: Vec<String> = report.checked.iter().map(|(name, over)| format!("{name} {}", grouped(*over))).collect();
     flow("checked ", &each, "; ", look.width.min(TEXT_WIDTH)).iter().for_each(|line| page.dim(line));
 }

@@ -7,19 +7,21 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{Epoch, NodeId};
+use crate::types::{Epoch, NodeId, named_enum};
 
-/// What is believed of a member, from best to worst.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Standing {
-    /// It answers, as far as is known.
-    Up,
-    /// Some observer convicted its silence. It still counts as a member and may refute.
-    Suspect,
-    /// It did not refute in time.
-    Down,
-    /// It said itself that it goes.
-    Left,
+named_enum! {
+    /// What is believed of a member, from best to worst.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+    pub enum Standing {
+        /// It answers, as far as is known.
+        Up = "up",
+        /// Some observer convicted its silence. It still counts as a member and may refute.
+        Suspect = "suspect",
+        /// It did not refute in time.
+        Down = "down",
+        /// It said itself that it goes.
+        Left = "left",
+    }
 }
 
 /// What a member says of its own data, and what its leader has to see to.

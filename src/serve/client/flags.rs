@@ -7,15 +7,15 @@ use super::Contact;
 /// The flags of `kvsim client` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// Nodes to begin with; the others are found through them
+    /// Nodes to ask first; they name the others
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = peer, default_value = DEFAULT_PEERS)]
     pub peers: Vec<Contact>,
 
-    /// The peers are the whole ring, one copy of each key: the nodes need not have joined each other
+    /// The peers are the whole ring, with one copy of each key; they need not know each other
     #[arg(long = "static")]
     pub is_static: bool,
 
-    /// Run these commands instead of the prompt
+    /// Run these commands and end
     #[arg(short = 'c', value_name = "COMMANDS", allow_hyphen_values = true)]
     pub commands: Option<String>,
 }
@@ -50,7 +50,7 @@ fn is_host(host: &str) -> bool {
     }
 }
 
-/// The nodes of the README.
+/// The nodes of the guide.
 const DEFAULT_PEERS: &str = "127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083";
 
 #[cfg(test)]

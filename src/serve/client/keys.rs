@@ -1,14 +1,12 @@
 //! Requests for keys: whom they go to, and what an answer says.
 
-use std::fmt::Write as _;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::http::{Answer, Question, Silence};
 use super::{Client, Contact, of_a_ring};
 use crate::cluster::{ReadReport, RequestOptions, WriteReport};
-use crate::command::Keyspace;
-use crate::command::response::Written;
 use crate::error::Error;
-use crate::types::{Key, MAX_VALUE_CAP, NodeId, Stamp, Time};
+use crate::types::{Key, NodeId, Stamp, Time};
 
 /// An answer for a key, and whose it is.
 struct Heard {
@@ -17,13 +15,8 @@ struct Heard {
     took: Time,
 }
 
-impl Keyspace for Client {
-    fn put(&mut self, key: &[u8], value: Vec<u8>, options: &RequestOptions) -> Result<Written, Error> {
-        let report = self.write("PUT", key, value.clone(), options)?;
-        Ok(Written { value, report, ttl: None })
-    }
-
-    fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
+impl Client {
+    pub(super) fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
         let key = Key::new(key)?;
         let heard = self.ask_for_key("GET", &key, Vec::new(), options)?;
         let is_absent = heard.answer.status == 404 && heard.answer.code().is_empty();
@@ -41,32 +34,14 @@ impl Keyspace for Client {
             acks,
             needed,
             repaired: Vec::new(),
+            missed: None,
+            lost: Vec::new(),
             took,
             is_live: true,
         })
     }
 
-    fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
-        self.write("DELETE", key, Vec::new(), options)
-    }
-
-    fn keys(&mut self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        let held = self.list(node)?;
-        Ok(held.visible().into_iter().collect())
-    }
-
-    /// What nodes take at most; each refuses what is too large for it.
-    fn max_value(&self) -> usize {
-        MAX_VALUE_CAP
-    }
-
-    fn is_interrupted(&self) -> bool {
-        self.http.is_interrupted()
-    }
-}
-
-impl Client {
-    fn write(
+    pub(super) fn write(
         &mut self,
         method: &'static str,
         key: &[u8],
@@ -89,7 +64,7 @@ impl Client {
             needed,
             version: version(&heard.answer).unwrap_or(Stamp::ZERO),
             newer: None,
-            existed: true,
+            existed: method == "PUT" || heard.answer.json()["existed"] != false,
             hinted: Vec::new(),
             took: heard.took,
             is_live: true,
@@ -104,7 +79,8 @@ impl Client {
         body: Vec<u8>,
         options: &RequestOptions,
     ) -> Result<Heard, Error> {
-        let level = options.level.unwrap_or(self.settings.level);
+        let levels = self.settings.levels;
+        let level = options.level.unwrap_or(if method == "GET" { levels.read } else { levels.write });
         let ttl = options.ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
         let (key_text, timeout) = (percent_encoded(key.bytes()), self.settings.timeout.0);
         let path = format!("/kv/{key_text}?consistency={}&timeout={timeout}us{ttl}", level.name());
@@ -220,13 +196,8 @@ pub(super) fn stamp(text: &str) -> Option<Stamp> {
 
 /// Bytes as they can stand in a path or a query.
 pub(super) fn percent_encoded(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for byte in bytes {
-        match char::from(*byte) {
-            plain if plain.is_ascii_alphanumeric() || matches!(plain, '-' | '_' | '~') => text.push(plain),
-            // Writing to a string does not fail.
-            _ => drop(write!(text, "%{byte:02X}")),
-        }
-    }
-    text
+    percent_encode(bytes, ESCAPED).to_string()
 }
+
+/// All but what needs no escape anywhere.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'~');

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
 use super::http::{Question, Silence};
@@ -112,30 +114,7 @@ impl Reader {
 /// A field of bytes: as text, or in base64 where they are none.
 fn bytes(object: &Json, name: &str) -> Option<Vec<u8>> {
     let text = object[name].as_str().map(|text| text.as_bytes().to_vec());
-    text.or_else(|| from_base64(object[&format!("{name}_base64")].as_str()?))
-}
-
-/// Standard base64 with padding (RFC 4648, section 4).
-fn from_base64(text: &str) -> Option<Vec<u8>> {
-    let digits = text.trim_end_matches('=');
-    let mut bytes = Vec::with_capacity(digits.len() * 3 / 4);
-    let (mut bits, mut count) = (0_u32, 0);
-    for digit in digits.bytes() {
-        let value = match digit {
-            b'A'..=b'Z' => digit - b'A',
-            b'a'..=b'z' => digit - b'a' + 26,
-            b'0'..=b'9' => digit - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            _ => return None,
-        };
-        (bits, count) = (bits << 6 | u32::from(value), count + 6);
-        if count >= 8 {
-            count -= 8;
-            bytes.push((bits >> count) as u8);
-        }
-    }
-    Some(bytes)
+    text.or_else(|| STANDARD.decode(object[&format!("{name}_base64")].as_str()?).ok())
 }
 
 /// Keys that a node is asked for at one time.
@@ -144,14 +123,6 @@ const PAGE_KEYS: usize = 2_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn base64_is_read_as_it_is_written() {
-        for (text, bytes) in [("", &b""[..]), ("/w==", b"\xff"), ("//8=", b"\xff\xff"), ("AP8Q", b"\x00\xff\x10")] {
-            assert_eq!(from_base64(text).as_deref(), Some(bytes), "{text}");
-        }
-        assert_eq!(from_base64("a b"), None);
-    }
 
     #[test]
     fn the_newest_version_of_all_nodes_says_whether_there_is_a_value() {

@@ -5,9 +5,8 @@ use serde_json::Value as Json;
 use super::{Client, Contact};
 use crate::cluster::{
     Absence, BeliefReport, LeaderBelief, LeaderReport, MembersReport, NodeReport, OperationCounts, RingReport,
-    StatsReport, StatusReport, Vitality, VoterReport, balance,
+    StatsReport, StatusReport, Vitality, VoterReport, balance, down_note,
 };
-use crate::command::Response;
 use crate::command::response::NodeFigures;
 use crate::error::Error;
 use crate::ring::Member;
@@ -61,12 +60,7 @@ impl Client {
         let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
         let (cv, max_over_mean) = balance(up.map(|node| node.keys as f64 / f64::from(node.tokens)));
         let sum = |count: fn(&OperationCounts) -> u64| figures.iter().map(|node| count(&node.operations)).sum();
-        let down: Vec<&str> = nodes.iter().filter(|node| node.state == "down").map(|node| &*node.id).collect();
-        let notes = match down.as_slice() {
-            [] => Vec::new(),
-            [node] => vec![format!("{node} is down: its copies are not counted")],
-            nodes => vec![format!("{} are down: their copies are not counted", nodes.join(", "))],
-        };
+        let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
         Ok(StatsReport {
             keys: keys.len() as u64,
             copies: nodes.iter().map(|node| node.keys).sum(),
@@ -80,7 +74,7 @@ impl Client {
                 in_flight: sum(|count| count.in_flight),
             },
             nodes,
-            notes,
+            notes: down_note(&down, "its copies are not counted", "their copies are not counted"),
         })
     }
 
@@ -121,7 +115,7 @@ impl Client {
     }
 
     /// As `nodetool status` shows the nodes: by who answers.
-    pub(super) fn status(&mut self) -> Result<Response, Error> {
+    pub(super) fn status_of_all(&mut self) -> Result<Vec<StatusReport>, Error> {
         let pages = self.all_pages("/status")?;
         let ring = self.ring();
         let cluster = pages.iter().find_map(|(_, page)| cluster(page.as_ref()?));
@@ -139,15 +133,15 @@ impl Client {
         if let Some(stage) = &self.chart.change {
             self.notes.push(format!("a ring change is under way: {stage}"));
         }
-        Ok(Response::Status { nodes, seen_by: None, change: None })
+        Ok(nodes)
     }
 
     /// The same as one node sees it, by what it was told.
-    pub(super) fn status_seen_by(&mut self, label: String) -> Result<Response, Error> {
-        let node = self.find(&label)?;
+    pub(super) fn status_seen_by(&mut self, label: &str) -> Result<Vec<StatusReport>, Error> {
+        let node = self.find(label)?;
         let [members, own] = ["/members", "/status"].map(|path| self.pages(std::slice::from_ref(&node), path).pop());
         let (Some((_, Some(members))), Some((_, Some(own)))) = (members, own) else {
-            return Err(Error::NodeDown { label });
+            return Err(Error::NodeDown { label: label.to_owned() });
         };
         let ring = self.ring();
         let status = |told: &Json| {
@@ -165,7 +159,7 @@ impl Client {
         let mut nodes: Vec<StatusReport> =
             members["members"].as_array().into_iter().flatten().filter_map(status).collect();
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
-        Ok(Response::Status { nodes, seen_by: Some(label), change: None })
+        Ok(nodes)
     }
 
     /// What the nodes believe of each other, or one of them.

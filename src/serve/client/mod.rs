@@ -17,6 +17,7 @@
 //!   every key; meanwhile others may write.
 //! - A node counts as silent after its patience, a quarter more than `--timeout`: it is told that one, and answers by then.
 
+mod backend;
 mod chart;
 mod flags;
 mod http;
@@ -38,10 +39,10 @@ pub use self::flags::Flags;
 use self::http::{Answer, Http, Question, Silence};
 use crate::command::error::lines_are;
 use crate::command::render::counted;
-use crate::command::{Command, CommandError, Progress, Response, UsageError, aside, live, on_keys};
+use crate::command::{Command, CommandError, Progress, Response, alternative, execute};
 use crate::error::Error;
 use crate::serve::http::Identity;
-use crate::types::{Key, Level, Time};
+use crate::types::{Levels, Time};
 
 /// Someone who can be asked.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -70,7 +71,7 @@ pub struct Settings {
     /// Tokens of a peer of such a ring.
     pub vnodes: u16,
     /// How many replicas have to answer.
-    pub level: Level,
+    pub levels: Levels,
     /// Time an operation has, at the nodes too.
     pub timeout: Time,
 }
@@ -137,69 +138,21 @@ impl Client {
         command: Command,
         progress: Progress<'_>,
     ) -> Result<Response, CommandError> {
-        if let Some(instead) = live::instead(name) {
+        if let Some(instead) = alternative(name) {
             return Err(CommandError::NotLive { command: name, of: "live nodes", instead });
         }
+        if self.settings.is_static && NEEDS_A_CLUSTER.contains(&name) {
+            let instead = "start them with --join, and the client without --static";
+            return Err(CommandError::NotLive { command: name, of: "peers that do not know each other", instead });
+        }
         self.refresh();
-        match self.answer(name, command, progress) {
+        match execute(self, command, progress) {
             // The session looks at these.
             Ok(answer @ (Response::Exit | Response::Timing { .. })) => Ok(answer),
             Ok(answer) => Ok(Response::Live(Box::new(answer))),
             Err(error) if self.http.is_interrupted() => Err(stopped(name, error)),
             Err(error) => Err(error),
         }
-    }
-
-    fn answer(
-        &mut self,
-        name: &'static str,
-        command: Command,
-        progress: Progress<'_>,
-    ) -> Result<Response, CommandError> {
-        let command = match on_keys(self, command, progress)? {
-            Ok(answer) => return Ok(answer),
-            Err(command) => command,
-        };
-        Ok(match command {
-            Command::Where { key } => {
-                let placement = self.chart.locate(&Key::new(&key).map_err(Error::from)?);
-                Response::Where { key, placement }
-            }
-            Command::Count => Response::Count(self.count()?),
-            Command::ClearData { confirmed: false } => return Err(UsageError::NotConfirmed.into()),
-            Command::ClearData { confirmed: true } => Response::Cleared(self.clear()?),
-            Command::Nodes => Response::Nodes { nodes: self.node_reports()?, change: None },
-            Command::Show => Response::Show(self.stats()?),
-            Command::Stats => Response::Stats(self.stats()?),
-            Command::Status { seen_by: Some(node) } => self.status_seen_by(node)?,
-            Command::Status { seen_by: None } => self.status()?,
-            Command::Ring { tokens } => Response::Ring { ring: self.ring(), tokens },
-            Command::Metrics => Response::NodeFigures(self.figures()?),
-            Command::Consistency { level } => {
-                level.into_iter().for_each(|level| self.settings.level = level);
-                Response::Consistency { level: self.settings.level, set: level.is_some() }
-            }
-            command => match aside(&command) {
-                Some(answer) => answer,
-                None if self.settings.is_static => {
-                    let instead = "start them with --join, and the client without --static";
-                    let of = "peers that do not know each other";
-                    return Err(CommandError::NotLive { command: name, of, instead });
-                }
-                None => self.answer_of_all(command)?,
-            },
-        })
-    }
-
-    /// What only nodes that know each other can answer.
-    fn answer_of_all(&mut self, command: Command) -> Result<Response, CommandError> {
-        Ok(match command {
-            Command::Members { seen_by } => Response::Members(self.members(seen_by.as_deref())?),
-            Command::Leader => Response::Leader(self.leader()?),
-            Command::RemoveNode { ids, force } => self.remove(ids, force)?,
-            Command::Repair => Response::Repaired(self.repair()?),
-            command => unreachable!("it is for simulated clusters alone: {command:?}"),
-        })
     }
 
     /// Asks all peers for the ring, takes the newest, and says whom of it can be reached.
@@ -260,7 +213,7 @@ impl Client {
             (some, _) => format!("{some} of "),
         };
         let nodes = counted(self.chart.members.len() as u64, "node");
-        let copies = counted(u64::from(self.chart.copies), "copy");
+        let copies = counted(u64::from(self.chart.copies), "replica");
         let start = format!("{of_all}{nodes} ({}), {copies}, wall clock", listed(&reached));
         if self.settings.is_static {
             return format!("{start}; a ring of the client's own");
@@ -377,6 +330,8 @@ fn listed(names: &[&str]) -> String {
     }
 }
 
+/// Commands for nodes that know each other.
+const NEEDS_A_CLUSTER: [&str; 4] = ["members", "leader", "removenode", "repair"];
 /// How often the ring is asked for, while commands come.
 const REFRESHED_EVERY: Time = Time::SECOND;
 /// How long a node is waited for that did not answer last time, or that is only to tell the ring.

@@ -9,7 +9,8 @@ use serde_json::json;
 
 use super::*;
 use crate::cluster::RequestOptions;
-use crate::command::Keyspace;
+use crate::command::Backend;
+use crate::types::{Key, Level, Levels};
 
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
 type Words = dyn Fn(&str, &[u8]) -> Option<(u16, String, String)> + Send;
@@ -98,7 +99,7 @@ fn connect(peers: &[&str], is_static: bool) -> Result<Client, Error> {
         peers: peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect(),
         is_static,
         vnodes: 64,
-        level: Level::Quorum,
+        levels: Levels::default(),
         timeout: Time(400_000),
     };
     Client::connect(settings).map(|(client, _)| client)
@@ -143,10 +144,10 @@ fn a_key_is_asked_of_its_primary_with_level_and_lifetime() {
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from b");
     let options = RequestOptions { level: Some(Level::All), ttl: Some(Time(5_000)), ..RequestOptions::default() };
-    let written = client.put(&key, b"v".to_vec(), &options).unwrap();
-    assert_eq!(written.report.stored_on(), ["a"], "not the node that was asked");
-    assert_eq!((written.report.replicas, written.report.needed), (vec!["b".to_owned(), "a".to_owned()], 1));
-    assert_eq!(written.report.version.to_string(), "7.1.2");
+    let written = client.write("PUT", &key, b"v".to_vec(), &options).unwrap();
+    assert_eq!(written.stored_on(), ["a"], "not the node that was asked");
+    assert_eq!((written.replicas, written.needed), (vec!["b".to_owned(), "a".to_owned()], 1));
+    assert_eq!(written.version.to_string(), "7.1.2");
     let path = format!("/kv/{}?consistency=", keys::percent_encoded(&key));
     assert_eq!(b.asked("PUT"), [format!("PUT {path}all&timeout=400000us&ttl=5000us")]);
     assert_eq!(b.asked("GET /kv"), [format!("GET {path}quorum&timeout=400000us")]);
@@ -177,7 +178,7 @@ fn another_node_at_the_address_is_not_the_one_that_was_asked() {
         assert_eq!(get(&mut client, &key).unwrap(), "from a");
         let note = format!("node b ({}) does not answer, for another node listens there: asked a", b.address);
         assert_eq!(client.take_notes(), [note]);
-        let written = client.put(&key, b"v".to_vec(), &RequestOptions::default());
+        let written = client.write("PUT", &key, b"v".to_vec(), &RequestOptions::default());
         assert!(written.is_ok() && a.asked("PUT").len() == 1);
     }
 }
@@ -237,7 +238,7 @@ fn only_what_may_have_arrived_is_doubtful() {
     };
     let fake = Fake::serve(listener, Box::new(words));
     let mut client = client(&[&fake.address], true);
-    let put = |client: &mut Client| client.put(b"k", b"v".to_vec(), &RequestOptions::default()).unwrap_err();
+    let put = |client: &mut Client| client.write("PUT", b"k", b"v".to_vec(), &RequestOptions::default()).unwrap_err();
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E202", "{error}");
     let error = get(&mut client, b"k").unwrap_err();
@@ -288,9 +289,9 @@ fn keys_are_listed_page_by_page_from_all_and_the_newest_version_counts() {
         Box::new(move |request, _| pages(request).or_else(|| Some((200, String::new(), newer.clone())))),
     );
     let mut client = client(&[&a.address, &b.address], false);
-    assert_eq!(client.keys(None).unwrap(), [b"kept".to_vec(), b"\xff\xff".to_vec()]);
-    assert_eq!(client.keys(Some("a")).unwrap().len(), 3);
-    assert_eq!(client.keys(Some("c")).unwrap_err().code(), "KV-E133");
+    assert_eq!(client.key_list(None).unwrap(), [b"kept".to_vec(), b"\xff\xff".to_vec()]);
+    assert_eq!(client.key_list(Some("a")).unwrap().len(), 3);
+    assert_eq!(client.key_list(Some("c")).unwrap_err().code(), "KV-E133");
 }
 
 #[test]

@@ -97,7 +97,7 @@ impl Parameters {
         let expected = match name {
             "consistency" => {
                 self.terms.level = grammar::level(text);
-                self.terms.level.is_none().then_some(Kind::Level.form())
+                self.terms.level.is_none().then_some(Kind::Level.name())
             }
             "timeout" => {
                 self.terms.timeout = units::duration(text).filter(|time| (Time(1)..=MAX_TIMEOUT).contains(time));
@@ -105,7 +105,7 @@ impl Parameters {
             }
             "ttl" => {
                 self.ttl = units::duration(text).filter(|ttl| *ttl > Time(0));
-                self.ttl.is_none().then_some(Kind::Lifetime.form())
+                self.ttl.is_none().then_some(Kind::Lifetime.name())
             }
             "after" => {
                 self.after = Some(Key::new(value).map_err(crate::error::Error::from)?);

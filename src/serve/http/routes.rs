@@ -88,14 +88,14 @@ async fn write<S: Service>(desk: State<Desk<S>>, uri: Uri, body: Body) -> Result
     let max = desk.options.max_value;
     let too_large = |len| Refusal::from(Error::Limit(LimitError::Value { len, max })).of_kind(super::Hostile::TooLarge);
     let value = request::body(body, max, desk.options.body, too_large).await?;
-    let (version, votes) = desk.service.put(key, Value::from(value), asked.ttl, asked.terms).await?;
-    Ok(written(version, &votes))
+    let (written, votes) = desk.service.write(key, Some(Value::from(value)), asked.ttl, asked.terms).await?;
+    Ok(acknowledged(Object::new(), written.version, &votes))
 }
 
 async fn erase<S: Service>(desk: State<Desk<S>>, uri: Uri) -> Result<Response, Refusal> {
     let asked = Parameters::of(&uri, &["consistency", "timeout"])?;
-    let (version, votes) = desk.service.delete(request::key(&uri)?, asked.terms).await?;
-    Ok(written(version, &votes))
+    let (deleted, votes) = desk.service.write(request::key(&uri)?, None, None, asked.terms).await?;
+    Ok(acknowledged(Object::new().with("existed", deleted.existed), deleted.version, &votes))
 }
 
 async fn page<S: Service>(desk: State<Desk<S>>, uri: Uri, page: Page) -> Result<Response, Refusal> {
@@ -192,8 +192,8 @@ fn etag(version: Stamp) -> String {
     format!("\"{version}\"")
 }
 
-fn written(version: Stamp, votes: &Votes) -> Response {
-    let body = Object::new().with("version", version.to_string()).line();
+fn acknowledged(told: Object, version: Stamp, votes: &Votes) -> Response {
+    let body = told.with("version", version.to_string()).line();
     (voted(votes), [(CONTENT_TYPE, JSON.to_owned()), (ETAG, etag(version))], body).into_response()
 }
 

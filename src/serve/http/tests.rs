@@ -34,7 +34,8 @@ fn a_value_is_stored_read_and_deleted() {
     assert_eq!(server.ask("POST", "/kv/apple", "green").status, 200);
     assert_eq!(server.ask("GET", "/kv/apple", "").body, b"green");
     let deleted = server.ask("DELETE", "/kv/apple", "");
-    assert_eq!((deleted.status, deleted.json()["version"].as_str()), (200, Some("7.7.0")));
+    assert_eq!((deleted.status, deleted.json()), (200, serde_json::json!({ "version": "7.7.0", "existed": true })));
+    assert_eq!(server.ask("DELETE", "/kv/apple", "").json()["existed"], false);
     assert_eq!(server.ask("HEAD", "/kv/apple", "").status, 404);
 }
 

@@ -1,14 +1,16 @@
 //! What nodes and operators want of the ring: a process joins, a node leaves. The leader sees to it, one change at a time.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value as Json, json};
 
 use super::super::service;
 use super::engine::{Answered, Asked, Engine, Reply, Wanted};
 use super::words::{Admission, Wish};
-use crate::error::Error;
+use crate::error::{Error, outcome};
+use crate::node::Rejection;
 use crate::protocol::agent::ChangeId;
-use crate::protocol::membership::Standing;
-use crate::protocol::ring_change::{Change, Compared, Ended, Moved, PairMoved, RingChange};
+use crate::protocol::ring_change::{Change, Compared, Ended, Moved, PairMoved};
 use crate::ring::Member;
 use crate::sync::Arc;
 use crate::topology::Topology;
@@ -135,80 +137,34 @@ impl Engine {
     }
 
     fn begin_wanted(&mut self, wish: &service::Change) -> Result<ChangeId, Error> {
-        match wish {
-            service::Change::Remove { label, force } => self.remove(label, *force),
-            service::Change::Repair => self.begin(Change::Repair),
-            service::Change::Clear => {
-                let now = self.now();
-                let before = self.node.stamp(&now);
-                self.begin(Change::Clear(before))
+        let now = self.now();
+        let change = match wish {
+            service::Change::Remove { label, force } => {
+                let leavers = BTreeSet::from([self.member(label)?]);
+                self.node.removal(&now, &leavers, *force).map_err(|rejection| self.rejected(rejection))?
             }
-        }
-    }
-
-    fn remove(&mut self, label: &str, force: bool) -> Result<ChangeId, Error> {
-        let settled = Arc::clone(self.node.agent().election().committed());
-        let members = &settled.record().members;
-        let Some(member) = members.iter().find(|member| *member.label == *label) else {
-            let known = members.iter().map(|member| member.label.to_string()).collect();
-            return Err(Error::UnknownNode { label: label.to_owned(), known });
+            service::Change::Repair => Change::Repair,
+            service::Change::Clear => Change::Clear(self.node.stamp(&now)),
         };
-        let label = member.label.to_string();
-        if members.len() == 1 {
-            return Err(Error::LastCopy { label, keys: self.node.replica().store().stats().keys });
-        }
-        self.check_somebody_votes(member.id)?;
-        let (membership, now) = (self.node.agent().membership(), self.now().monotonic);
-        if membership.standings(now).any(|(node, _, standing)| node == member.id && standing == Standing::Suspect) {
-            return Err(Error::LeaverSuspect { label });
-        }
-        match (membership.is_up(member.id), force) {
-            (true, _) => self.begin(Change::Remove(member.id)),
-            (false, true) => self
-                .check_nobody_waits_for(member.id)
-                .and_then(|()| self.begin(Change::ForceRemove([member.id].into()))),
-            (false, false) => Err(Error::LeaverDown { label }),
-        }
+        self.begin(change)
     }
 
-    /// Those that stay have to be able to elect a leader: not all of them may have forgotten what they promised.
-    fn check_somebody_votes(&self, leaver: NodeId) -> Result<(), Error> {
-        let (topology, agent) = (self.topology(), self.node.agent());
-        let mut staying = topology.record().members.iter().filter(|member| member.id != leaver);
-        if staying.any(|member| !agent.is_forgetful(member.id)) {
-            return Ok(());
-        }
-        let why = "of those that stay none votes any more".to_owned();
-        Err(Error::NoLeader { why, remedy: "add a node first".to_owned() })
+    fn member(&self, label: &str) -> Result<NodeId, Error> {
+        let members = &self.node.agent().election().committed().record().members;
+        let unknown = || {
+            let known = members.iter().map(|member| member.label.to_string()).collect();
+            Error::UnknownNode { label: label.to_owned(), known }
+        };
+        members.iter().find(|member| *member.label == *label).map(|member| member.id).ok_or_else(unknown)
     }
 
-    /// Who lost data may get the last copy of it back from one that is down: that one is not given up before.
-    fn check_nobody_waits_for(&self, leaver: NodeId) -> Result<(), Error> {
-        let (topology, agent) = (self.topology(), self.node.agent());
-        let staying = topology.record().members.iter().map(|member| member.id).filter(|node| *node != leaver);
-        for node in staying.filter(|node| agent.is_recovering(*node)) {
-            let awaited = agent.awaited_by(node);
-            if awaited.contains(&leaver) {
-                let awaited = awaited.into_iter().map(|node| self.name(node)).collect();
-                return Err(Error::HeirRecovering { label: self.name(node), awaited });
-            }
-        }
-        Ok(())
-    }
-
-    /// As the leader: begins a change of the ring.
     fn begin(&mut self, change: Change) -> Result<ChangeId, Error> {
-        let agent = self.node.agent();
-        if let Some((_, led)) = agent.change() {
-            return Err(Error::ChangeInProgress { percent: led.percent() });
-        }
-        let settled = Arc::clone(agent.election().committed());
-        if !agent.election().is_ready_to_propose() || settled.stage().is_some() {
-            return Err(Error::ChangeInProgress { percent: 0 });
-        }
-        let (id, now) = (agent.next_change(), self.now());
-        self.node.lead(&now, RingChange::new(settled, change, now.monotonic));
-        Ok(id)
+        let now = self.now();
+        self.node.change_ring(&now, change).map_err(|rejection| self.rejected(rejection))
+    }
+
+    fn rejected(&self, rejection: Rejection) -> Error {
+        outcome::rejected(rejection, &|node| self.name(node))
     }
 
     /// The change is the next leader's.

@@ -30,7 +30,7 @@ use crate::error::Error;
 use crate::node::{self, Node, Now, Output};
 use crate::protocol::agent::{self, ChangeId, Event};
 use crate::protocol::envelope::{About, Body};
-use crate::storage::directory::Directory;
+use crate::storage::directory::{Directory, Note};
 use crate::sync::Arc;
 use crate::topology::Topology;
 use crate::types::{Key, NodeId, Time, TokenRange};
@@ -331,7 +331,7 @@ impl Engine {
 
     fn keep_addresses(&self) {
         // What is not kept is told again.
-        let _ = self.directory.note_peers(&self.addresses.to_text());
+        let _ = self.directory.keep_note(Note::Peers, &self.addresses.to_text());
     }
 
     /// Tells the others where this node is, and where they are: one may be new, or have moved.

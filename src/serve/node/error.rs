@@ -10,9 +10,7 @@ pub enum NodeError {
     #[error(transparent)]
     Cluster(#[from] Error),
     /// E144. Nothing was changed.
-    #[error(
-        "KV-E144 port {port} cannot be listened on: {why}: nothing was changed; end what has it, or choose another"
-    )]
+    #[error("KV-E144 port {port} cannot be listened on: {why}; end what has it, or choose another")]
     Port {
         /// The port.
         port: u16,
@@ -36,7 +34,7 @@ pub enum NodeError {
         said: String,
     },
     /// E146. Nothing was changed.
-    #[error("KV-E146 '{label}' has left its cluster: nothing was changed; remove {directory} to use it for a new node")]
+    #[error("KV-E146 '{label}' has left its cluster; remove {directory} to use it for a new node")]
     HasLeft {
         /// The node.
         label: String,
@@ -45,7 +43,7 @@ pub enum NodeError {
     },
     /// E140. Nothing was changed.
     #[error(
-        "KV-E140 --join {address} contradicts {directory}, which belongs to another cluster: nothing was changed; name a node of its own cluster, or choose another --data-dir"
+        "KV-E140 --join {address} contradicts {directory}, which belongs to another cluster; name a node of its own cluster, or choose another --data-dir"
     )]
     OtherCluster {
         /// The flag's value.
@@ -55,7 +53,7 @@ pub enum NodeError {
     },
     /// E148. Nothing was changed.
     #[error(
-        "KV-E148 node '{label}' runs already, at {address}: nothing was changed; end that process first, or remove {directory} if it is a copy, and join as a new node"
+        "KV-E148 node '{label}' runs already, at {address}; end that process first, or remove {directory} if it is a copy, and join as a new node"
     )]
     Running {
         /// The node.
@@ -67,7 +65,7 @@ pub enum NodeError {
     },
     /// E140. Nothing was changed.
     #[error(
-        "KV-E140 --id {given} contradicts {directory}, which belongs to node '{kept}': nothing was changed; leave the flag out, or choose another --data-dir"
+        "KV-E140 --id {given} contradicts {directory}, which belongs to node '{kept}'; leave the flag out, or choose another --data-dir"
     )]
     OtherId {
         /// The flag's value.

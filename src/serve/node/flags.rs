@@ -7,7 +7,7 @@ use crate::types::check_label;
 /// The flags of `kvsim node` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// Where it listens, on 127.0.0.1
+    /// Its port, on 127.0.0.1
     #[arg(value_parser = value_parser!(u16).range(1..))]
     pub port: u16,
 
@@ -15,7 +15,7 @@ pub struct Flags {
     #[arg(long, value_name = "NAME", value_parser = label)]
     pub id: Option<String>,
 
-    /// A node of the cluster that it joins; without it, a new directory begins a new cluster
+    /// A node of the cluster to join. Without it, a new directory starts a new cluster
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub join: Option<String>,
 }

@@ -6,14 +6,14 @@ use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
 use super::super::http::Identity;
-use super::super::service::{Change, Listed, Node, Page, Read, Service, Terms, Votes};
+use super::super::service::{Change, Listed, Node, Page, Read, Service, Terms, Votes, WriteResult};
 use super::asking::{call_node, relayed};
 use super::backlog::Backlog;
 use super::engine::{Answered, Input, Reply};
 use super::operations::{Ask, Told};
 use super::words::{Call, Wish};
 use crate::error::Error;
-use crate::types::{Key, Stamp, Time, Value};
+use crate::types::{Key, Time, Value};
 use crate::wire::Frames;
 
 /// See the module's page.
@@ -61,13 +61,6 @@ impl Handle {
         told.await.unwrap_or_else(|_| Err(lost()))
     }
 
-    async fn write(&self, key: Key, ask: Ask, terms: Terms) -> Result<(Stamp, Votes), Error> {
-        match self.ask(key, ask, terms).await? {
-            (Told::Stored(stamp), votes) => Ok((stamp, votes)),
-            (Told::Read(_), _) => Err(overloaded()),
-        }
-    }
-
     /// Puts a question of nodes; where the leader is another, to that one, once.
     async fn call(&self, call: Call) -> Result<Json, Error> {
         let Call { wish, passed_on } = call.clone();
@@ -92,12 +85,17 @@ impl Service for Handle {
         }
     }
 
-    async fn put(&self, key: Key, value: Value, ttl: Option<Time>, terms: Terms) -> Result<(Stamp, Votes), Error> {
-        self.write(key, Ask::Put { value, ttl }, terms).await
-    }
-
-    async fn delete(&self, key: Key, terms: Terms) -> Result<(Stamp, Votes), Error> {
-        self.write(key, Ask::Delete, terms).await
+    async fn write(
+        &self,
+        key: Key,
+        value: Option<Value>,
+        ttl: Option<Time>,
+        terms: Terms,
+    ) -> Result<(WriteResult, Votes), Error> {
+        match self.ask(key, value.map_or(Ask::Delete, |value| Ask::Put { value, ttl }), terms).await? {
+            (Told::Stored(written), votes) => Ok((written, votes)),
+            (Told::Read(_), _) => Err(overloaded()),
+        }
     }
 
     async fn page(&self, page: Page) -> Result<Json, Error> {

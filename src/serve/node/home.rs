@@ -24,15 +24,15 @@ use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
 use crate::ring::Member;
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Format, node_uid};
+use crate::storage::directory::{ClockKind, Directory, Format, Note, node_uid};
 use crate::storage::disk::MemoryDisk;
-use crate::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy};
+use crate::storage::log::{Log, LogIdentity, LogOptions};
 use crate::storage::record::Body;
 use crate::storage::store::StoreOptions;
 use crate::sync::Arc;
 use crate::topology::{Decoded, Stage, Topology};
 use crate::types::rng::Streams;
-use crate::types::{Epoch, NodeId, Stamp, Time, check_label};
+use crate::types::{Epoch, NodeId, Time, check_label};
 
 /// A directory that is open, and whose it is.
 #[derive(Debug)]
@@ -140,7 +140,7 @@ impl Home {
 
     /// Where the others were.
     pub(super) fn addresses(&self) -> Result<Addresses, NodeError> {
-        Ok(Addresses::from_text(&self.directory.peers()?))
+        Ok(Addresses::from_text(&self.directory.note(Note::Peers)?))
     }
 
     /// Opens the node `number`, which joins through `contact`. `founds`: it is the first of a new cluster, and durably knows it
@@ -174,8 +174,8 @@ impl Home {
             hints: HintOptions::default(),
             // No term was as late as this moment.
             newest_term: (now.wall.0, false),
-            boot: Some((boot::id(), settings.sync != SyncPolicy::Always)),
-            newest: Stamp::ZERO,
+            boot: boot::id(),
+            is_first: self.directory.is_new,
             // Randomness that no other start has.
             rng: Streams::new(boot::random()).stream(&format!("node {}", number.0)),
         };

@@ -14,6 +14,7 @@ use crate::drive::clock::SteadyClock;
 use crate::error::Error;
 use crate::serve::http::Identity;
 use crate::storage::StorageError;
+use crate::storage::directory::Note;
 use crate::types::{NodeId, Time, check_label};
 use crate::wire::Listing;
 
@@ -63,7 +64,7 @@ fn found(home: Home, address: &str, say: &mut dyn FnMut(&str)) -> (Home, NodeId,
 fn joined(home: Home, admission: &Admission) -> Result<(Home, NodeId, bool), NodeError> {
     let mut addresses = Addresses::default();
     addresses.learn(&admission.book);
-    home.directory.note_peers(&addresses.to_text())?;
+    home.directory.keep_note(Note::Peers, &addresses.to_text())?;
     Ok((home, NodeId(admission.number), false))
 }
 
@@ -74,6 +75,7 @@ fn contacts(settings: &Settings, known: &Addresses, address: &str) -> Vec<String
 }
 
 /// A node that returns asks where the others are, and whether its own process still runs.
+#[expect(clippy::disallowed_methods, reason = "another process has no other way to tell that it is there")]
 fn find_others(home: &Home, settings: &Settings, number: NodeId, address: &str) -> Result<(), NodeError> {
     let mut known = home.addresses()?;
     let of_cluster = Identity { cluster: home.directory.format.cluster_uid, node: None };
@@ -98,8 +100,15 @@ fn find_others(home: &Home, settings: &Settings, number: NodeId, address: &str) 
         }
     }
     let itself = Identity { node: Some(number), ..of_cluster };
+    // One that was started with this one, from a copy of the directory, may listen in a moment only.
+    let is_running = |address: &str| {
+        (0..TWIN_TRIES).any(|nth| {
+            thread::sleep(if nth == 0 { Duration::ZERO } else { BETWEEN_TRIES });
+            post(address, Some(itself), &call).is_ok()
+        })
+    };
     if let Some(own) = known.get(number).filter(|own| own.address != address)
-        && post(&own.address, Some(itself), &call).is_ok()
+        && is_running(&own.address)
     {
         return Err(NodeError::Running {
             label: own.label.clone(),
@@ -107,7 +116,7 @@ fn find_others(home: &Home, settings: &Settings, number: NodeId, address: &str) 
             directory: settings.place(),
         });
     }
-    match home.directory.note_peers(&known.to_text()) {
+    match home.directory.keep_note(Note::Peers, &known.to_text()) {
         // What was kept before stays, and the others tell the rest.
         Err(StorageError::NoRoom { .. }) => Ok(()),
         noted => Ok(noted?),
@@ -173,3 +182,5 @@ const PATIENCE: Time = Time(120_000_000);
 /// How long a contact that does not answer is tried.
 const CONTACT_PATIENCE: Time = Time(5_000_000);
 const BETWEEN_TRIES: Duration = Duration::from_millis(250);
+/// How often the address is tried at which the node ran last.
+const TWIN_TRIES: usize = 5;

@@ -31,7 +31,7 @@ fn status(engine: &Engine) -> Json {
         "address": engine.addresses.get(engine.me()).map(|own| &own.address),
         "cluster": engine.cluster(),
         "epoch": topology.epoch().0,
-        "ring_change": topology.stage().map(stage_name),
+        "ring_change": topology.stage().map(Stage::name),
         "leader": agent.leader().map(|leader| engine.name(leader)),
         "term": agent.election().term(),
         "copies": topology.record().copies,
@@ -70,7 +70,7 @@ fn ring(engine: &Engine) -> Json {
         "cluster": engine.cluster(),
         "epoch": record.epoch.0,
         "copies": record.copies,
-        "ring_change": topology.stage().map(stage_name),
+        "ring_change": topology.stage().map(Stage::name),
         "members": members.collect::<Vec<Json>>(),
     })
 }
@@ -96,7 +96,7 @@ fn members(engine: &Engine) -> Json {
             "node": engine.name(node),
             "number": node.0,
             "address": engine.addresses.get(node).map(|known| &known.address),
-            "standing": standing_name(standing),
+            "standing": standing.name(),
             "phi": phi,
             "incarnation": incarnation,
             "epoch": epoch.0,
@@ -105,24 +105,6 @@ fn members(engine: &Engine) -> Json {
         })
     };
     json!({ "epoch": topology.epoch().0, "members": view.into_iter().map(member).collect::<Vec<Json>>() })
-}
-
-fn stage_name(stage: Stage) -> &'static str {
-    match stage {
-        Stage::Fencing => "fencing",
-        Stage::Copying => "copying",
-        Stage::ReadBoth => "reading both",
-        Stage::Retiring => "retiring",
-    }
-}
-
-fn standing_name(standing: Standing) -> &'static str {
-    match standing {
-        Standing::Up => "up",
-        Standing::Suspect => "suspect",
-        Standing::Down => "down",
-        Standing::Left => "left",
-    }
 }
 
 /// Figures in the text format of Prometheus.

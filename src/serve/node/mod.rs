@@ -52,7 +52,7 @@ use crate::drive::clock::{ProcessClock, SteadyClock};
 use crate::error::Error;
 use crate::storage::log::SyncPolicy;
 use crate::sync::Arc;
-use crate::types::{Level, NodeId, Time};
+use crate::types::{Levels, NodeId, Time};
 
 /// What a node is started with.
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ pub struct Settings {
     /// When its log is synced.
     pub sync: SyncPolicy,
     /// Level of requests that name none.
-    pub level: Level,
+    pub levels: Levels,
     /// Time an operation has.
     pub timeout: Time,
     /// The largest value, in bytes.

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use super::super::service::{Read, Terms, Votes};
+use super::super::service::{Read, Terms, Votes, WriteResult};
 use super::engine::{Engine, Reply};
 use crate::error::Error;
 use crate::error::outcome::{self, Attempt, NodeFacts};
 use crate::node::{Answer, ClientOp, ClientRequest};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::{NodeList, Outcome};
-use crate::types::{Entry, Key, NodeId, Stamp, Time, Value};
+use crate::types::{Entry, Key, NodeId, Time, Value};
 
 /// What a client wants of a key.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub(super) enum Ask {
 /// What a client is told.
 #[derive(Debug)]
 pub(super) enum Told {
-    Stored(Stamp),
+    Stored(WriteResult),
     Read(Option<Read>),
 }
 
@@ -45,7 +45,6 @@ pub(super) struct Counts {
 
 #[derive(Debug)]
 struct Pending {
-    attempt: Attempt,
     reply: Reply<Result<(Told, Votes), Error>>,
 }
 
@@ -63,22 +62,22 @@ impl Engine {
         }
         let operation = OperationId(self.operations.next);
         self.operations.next += 1;
-        let (now, level) = (self.now(), terms.level.unwrap_or(self.settings.level));
+        let (now, levels) = (self.now(), self.settings.levels);
+        let level = terms.level.unwrap_or(if matches!(ask, Ask::Get) { levels.read } else { levels.write });
         let deadline = now.monotonic.plus(terms.timeout.unwrap_or(self.settings.timeout));
         let op = match ask {
             Ask::Get => ClientOp::Get,
             Ask::Put { value, ttl } => {
                 ClientOp::Put { value: Some(value), expires: ttl.map(|ttl| now.stamping.plus(ttl)) }
             }
-            Ask::Delete => ClientOp::Put { value: None, expires: None },
+            Ask::Delete => ClientOp::Delete,
         };
-        let attempt = if matches!(op, ClientOp::Get) { Attempt::Read } else { Attempt::Write };
-        self.operations.waiting.insert(operation, Pending { attempt, reply });
+        self.operations.waiting.insert(operation, Pending { reply });
         self.node.request(&now, operation, ClientRequest { key, op, level, deadline });
     }
 
     pub(super) fn on_answer(&mut self, answer: Answer) {
-        let Some(Pending { attempt, reply }) = self.operations.waiting.remove(&answer.operation) else { return };
+        let Some(Pending { reply }) = self.operations.waiting.remove(&answer.operation) else { return };
         let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
         let votes = |acks: NodeList| Votes {
             replicas: names(answer.planned.replicas.as_slice()),
@@ -86,11 +85,16 @@ impl Engine {
             needed: answer.planned.needed,
         };
         let told = match answer.outcome {
-            Ok(Outcome::Stored { stamp, acks, .. }) => Ok((Told::Stored(stamp), votes(acks))),
+            Ok(Outcome::Stored { stamp: version, acks, .. }) => {
+                Ok((Told::Stored(WriteResult { version, existed: answer.existed }), votes(acks)))
+            }
             Ok(Outcome::Found { entry, acks, .. }) => {
                 Ok((Told::Read(entry.and_then(|entry| self.visible(entry))), votes(acks)))
             }
-            failed => Err(outcome::error(&failed, attempt, self.me(), self)),
+            failed => {
+                let attempt = if answer.written.is_some() { Attempt::Write } else { Attempt::Read };
+                Err(outcome::error(&failed, attempt, self.me(), self))
+            }
         };
         let counts = &mut self.operations.counts;
         match &told {

@@ -11,8 +11,8 @@ use super::watched_keys::Watch;
 use crate::command::render::counted;
 use crate::command::{CommandError, Parsed, Response};
 use crate::error::Error;
-use crate::serve::service::{Listed, Read, Votes};
-use crate::types::{Key, KeyCounts, Stamp, Time, Value, stored_key};
+use crate::serve::service::{Listed, Read, Votes, WriteResult};
+use crate::types::{Key, KeyCounts, Time, Value, stored_key};
 use crate::wire::resp::Reply;
 
 /// A cluster at work. The endpoint's thread calls it, and waits for nothing else: no call takes long.
@@ -126,7 +126,7 @@ pub(super) enum Question {
     /// The value of a key.
     Read { key: Key, reply: Sender<Result<(Option<Read>, Votes), Error>> },
     /// To write a value, or nothing for a delete, and how long it stays.
-    Write { key: Key, value: Option<Value>, ttl: Option<Time>, reply: Sender<Result<(Stamp, Votes), Error>> },
+    Write { key: Key, value: Option<Value>, ttl: Option<Time>, reply: Sender<Result<(WriteResult, Votes), Error>> },
     /// At most so many keys behind this one, in (token, key) order, and whether there are more.
     List { after: Option<Key>, limit: usize, reply: Sender<(Vec<Listed>, bool)> },
     /// To carry out a statement of the prompt, which is not on keys.

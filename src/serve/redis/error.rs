@@ -11,7 +11,7 @@ pub enum ServeError {
     #[error(transparent)]
     Store(#[from] Error),
     /// E144. Nothing was changed.
-    #[error("KV-E144 {address} cannot be listened on: {why}: nothing was changed; end what has it, or choose another")]
+    #[error("KV-E144 {address} cannot be listened on: {why}; end what has it, or choose another")]
     Address {
         /// The address.
         address: SocketAddr,

@@ -5,23 +5,23 @@ use std::net::{SocketAddr, ToSocketAddrs};
 /// The flags of `kvsim serve` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// Where it listens for Redis clients, on this machine; port 0 for any that is free
+    /// Address for Redis clients, on this machine; port 0 takes any that is free
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = address)]
     pub redis: SocketAddr,
 
-    /// Where it listens for HTTP besides, on this machine
+    /// Address for HTTP as well, on this machine
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     pub http: Option<SocketAddr>,
 
-    /// The simulated cluster, paced by the wall clock: injected latencies delay answers, faults bite; the default
+    /// The simulated cluster, in step with the wall clock: latencies delay answers (default)
     #[arg(long, conflicts_with = "fast")]
     pub realtime: bool,
 
-    /// The embedded store instead: no injected delays
+    /// The embedded store, without delays
     #[arg(long)]
     pub fast: bool,
 
-    /// Clients at once; one more is refused
+    /// Most clients at once
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=MOST_CLIENTS))]
     pub max_clients: u32,
 }

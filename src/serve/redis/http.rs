@@ -24,8 +24,8 @@ use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::error::Error;
 use crate::serve::http::{Endpoint, Options};
-use crate::serve::service::{Change, Listed, Page, Read, Service, Terms, Votes};
-use crate::types::{Key, Stamp, Time, Value};
+use crate::serve::service::{Change, Listed, Page, Read, Service, Terms, Votes, WriteResult};
+use crate::types::{Key, Time, Value};
 
 /// The endpoint, and where it listens.
 pub(super) struct Listening {
@@ -62,18 +62,6 @@ struct Handle {
 }
 
 impl Handle {
-    async fn write(
-        &self,
-        key: Key,
-        value: Option<Value>,
-        ttl: Option<Time>,
-        terms: Terms,
-    ) -> Result<(Stamp, Votes), Error> {
-        check(terms)?;
-        let written = self.slot.ask(|reply| Question::Write { key, value, ttl, reply }).await?;
-        written.unwrap_or_else(|| Err(unheard()))
-    }
-
     /// Carries out a statement of the prompt.
     async fn operate(&self, line: &str) -> Result<Json, Error> {
         let Some(statement) = prompt::statements(line.as_bytes()).pop_front() else { return Ok(Json::Null) };
@@ -92,12 +80,16 @@ impl Service for Handle {
         self.slot.ask(|reply| Question::Read { key, reply }).await?.ok_or(ENDED)?
     }
 
-    async fn put(&self, key: Key, value: Value, ttl: Option<Time>, terms: Terms) -> Result<(Stamp, Votes), Error> {
-        self.write(key, Some(value), ttl, terms).await
-    }
-
-    async fn delete(&self, key: Key, terms: Terms) -> Result<(Stamp, Votes), Error> {
-        self.write(key, None, None, terms).await
+    async fn write(
+        &self,
+        key: Key,
+        value: Option<Value>,
+        ttl: Option<Time>,
+        terms: Terms,
+    ) -> Result<(WriteResult, Votes), Error> {
+        check(terms)?;
+        let written = self.slot.ask(|reply| Question::Write { key, value, ttl, reply }).await?;
+        written.unwrap_or_else(|| Err(unheard()))
     }
 
     async fn page(&self, page: Page) -> Result<Json, Error> {
@@ -147,7 +139,7 @@ fn check(terms: Terms) -> Result<(), Error> {
     if terms == Terms::default() {
         return Ok(());
     }
-    let text = "KV-E401 the level and the time of an operation are the server's: nothing was changed; leave consistency and timeout out, or start it with --consistency";
+    let text = "KV-E401 the level and the time of an operation are the server's; leave consistency and timeout out, or start it with --consistency";
     Err(Error::Relayed { text: text.to_owned() })
 }
 

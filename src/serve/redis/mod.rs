@@ -59,7 +59,7 @@ use crate::error::Error;
 use crate::sim::latency::Latency;
 use crate::storage::log::SyncPolicy;
 use crate::store_api::KeyValueStore;
-use crate::types::{Level, Time};
+use crate::types::{Levels, Time};
 
 /// What a cluster behind the Redis protocol is started with.
 #[derive(Clone, Debug)]
@@ -85,7 +85,7 @@ pub struct Settings {
     /// When logs are synced.
     pub sync: SyncPolicy,
     /// Level of reads and writes.
-    pub level: Level,
+    pub levels: Levels,
     /// The largest value, in bytes.
     pub max_value: usize,
     /// Keep the good prefix of a damaged log.
@@ -141,7 +141,7 @@ pub fn run(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(), ServeEr
 fn size(nodes: usize, wanted: u8) -> String {
     let (nodes, wanted) = (nodes as u64, u64::from(wanted));
     let short = if nodes < wanted { format!(" ({wanted} wanted)") } else { String::new() };
-    format!("{}, {}{short}", counted(nodes, "node"), counted(nodes.min(wanted), "copy"))
+    format!("{}, {}{short}", counted(nodes, "node"), counted(nodes.min(wanted), "replica"))
 }
 
 /// The simulated cluster, in memory or in a directory. And how many nodes it has.
@@ -152,7 +152,7 @@ fn realtime(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(Box<dyn E
         nodes: settings.nodes,
         cache_entries: settings.cache_entries,
         sync: settings.sync,
-        level: settings.level,
+        levels: settings.levels,
         timeout: settings.timeout,
         seed: settings.seed,
         max_value: settings.max_value,
@@ -187,8 +187,8 @@ fn open(settings: &Settings) -> Result<KeyValueStore, Error> {
     let mut builder = KeyValueStore::builder()
         .cache_entries(settings.cache_entries)
         .sync(settings.sync)
-        .read_level(settings.level)
-        .write_level(settings.level)
+        .read_level(settings.levels.read)
+        .write_level(settings.levels.write)
         .max_value(settings.max_value)
         .recover_prefix(settings.recover_prefix);
     builder = settings.data_dir.iter().fold(builder, |builder, path| builder.directory(path));

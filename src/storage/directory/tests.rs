@@ -82,7 +82,7 @@ fn a_directory_in_use_names_who_has_it() {
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
     assert_eq!(error.code(), "KV-E110");
     #[cfg(unix)]
-    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E110 DIR is in use by another kvsim (pid PID): nothing was changed; end that one, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E110 DIR is in use by another kvsim (pid PID); end that one, or choose another --data-dir");
     drop(directory);
     Directory::open(root.path(), &FRESH).unwrap();
 }
@@ -102,7 +102,7 @@ fn the_other_kind_of_clock_is_refused() {
     drop(founded(root.path()));
     let error = Directory::open(root.path(), &Format { clock: ClockKind::Wall, ..FRESH }).unwrap_err();
     assert_eq!(error.code(), "KV-E106");
-    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E106 DIR holds data in virtual time, not in wall-clock time: nothing was changed; choose another --data-dir");
+    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E106 DIR holds data in virtual time, not in wall-clock time; choose another --data-dir");
     Directory::open(root.path(), &FRESH).unwrap();
 }
 
@@ -116,8 +116,8 @@ fn flags_that_contradict_it_are_refused() {
     let copies = directory.check(Some(2), Some(128)).unwrap_err();
     let vnodes = directory.check(None, Some(64)).unwrap_err();
     assert_eq!([copies.code(), vnodes.code()], ["KV-E140"; 2]);
-    insta::assert_snapshot!(shown(&copies, root.path()), @"KV-E140 --replicas 2 contradicts DIR, which was created with 3: nothing was changed; leave the flag out, or choose another --data-dir");
-    insta::assert_snapshot!(shown(&vnodes, root.path()), @"KV-E140 --vnodes 64 contradicts DIR, which was created with 128: nothing was changed; leave the flag out, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&copies, root.path()), @"KV-E140 --replicas 2 contradicts DIR, which was created with 3; leave the flag out, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&vnodes, root.path()), @"KV-E140 --vnodes 64 contradicts DIR, which was created with 128; leave the flag out, or choose another --data-dir");
 }
 
 /// A name may hold anything; the text stays one line.
@@ -127,7 +127,7 @@ fn a_strange_name_is_shown_escaped() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("a\nb"), "mine").unwrap();
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
-    insta::assert_snapshot!(shown(&error, root.path()), @r"KV-E103 'DIR/a\nb' is not a file of a kvsim log: nothing was changed; move it elsewhere, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&error, root.path()), @r"KV-E103 'DIR/a\nb' is not a file of a kvsim log; move it elsewhere, or choose another --data-dir");
 }
 
 /// FILE-1, and nothing is touched.
@@ -169,7 +169,7 @@ fn nodes_without_a_format_are_named_as_such() {
     assert!(matches!(Directory::open(root.path(), &FRESH), Err(StorageError::Foreign { .. })));
     fs::write(root.path().join("node1/00000000000000000001.wal"), "").unwrap();
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
-    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E103 DIR holds node directories but no FORMAT file: nothing was changed; restore FORMAT from a backup, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E103 DIR holds node directories but no FORMAT file; restore FORMAT from a backup, or choose another --data-dir");
     assert_eq!(names(root.path()), BTreeSet::from(["a".to_owned(), "node1".to_owned()]));
 }
 

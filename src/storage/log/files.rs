@@ -4,6 +4,7 @@ use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
 use crate::storage::record::{self, SegmentHeader};
 use crate::sync::Arc;
+use crate::types::named_enum;
 
 /// A segment of the log, as it is on disk.
 #[derive(Clone, Debug)]
@@ -40,30 +41,21 @@ pub(in crate::storage) enum FileName {
     Removed,
 }
 
-/// What a node lost.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(in crate::storage) enum Loss {
-    /// Writes that were not synced, with a power failure.
-    Writes,
-    /// The end of its log, with `--recover prefix`: what was synced too, so also what it promised.
-    Promises,
-}
-
-impl Loss {
-    pub(in crate::storage) const ALL: [Loss; 2] = [Loss::Writes, Loss::Promises];
-
-    fn marker(self) -> &'static str {
-        match self {
-            Loss::Writes => "RECOVERING",
-            Loss::Promises => "FORGETFUL",
-        }
+named_enum! {
+    /// What a node lost.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+    pub(in crate::storage) enum Loss {
+        /// Writes that were not synced, with a power failure.
+        Writes = "RECOVERING",
+        /// The end of its log, with `--recover prefix`: what was synced too, so also what it promised.
+        Promises = "FORGETFUL",
     }
 }
 
 impl FileName {
     /// `None` for a name that no file of a log has.
     pub(in crate::storage) fn parse(name: &str) -> Option<FileName> {
-        if let Some(loss) = Loss::ALL.into_iter().find(|loss| loss.marker() == name) {
+        if let Some(loss) = Loss::ALL.into_iter().find(|loss| loss.name() == name) {
             return Some(FileName::Marker(loss));
         }
         if name == REMOVED {
@@ -97,7 +89,7 @@ pub(in crate::storage) fn temporary_name(directory: &str, first: u64) -> String 
 
 /// The name that marks a directory until its log notes the loss.
 pub(in crate::storage) fn marker_name(directory: &str, loss: Loss) -> String {
-    format!("{directory}/{}", loss.marker())
+    format!("{directory}/{}", loss.name())
 }
 
 /// The name that marks a directory whose log is being removed.

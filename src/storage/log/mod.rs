@@ -19,7 +19,7 @@
 use std::fmt;
 use std::io;
 
-use self::files::{FileName, Loss};
+use self::files::FileName;
 use self::segments::Segments;
 use self::staging::Staging;
 use self::writer::Writer;
@@ -29,7 +29,7 @@ use super::record::{self, Body, Flaw, HEADER_BYTES, Record};
 use super::recovery;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
-use crate::types::{Epoch, Time};
+use crate::types::{Epoch, Time, named_enum};
 
 pub(super) mod files;
 mod merge;
@@ -42,27 +42,18 @@ mod writer;
 
 pub use merge::MergeWriter;
 
-/// When the log is synced: what OK means.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum SyncPolicy {
-    /// Before every acknowledgement.
-    Always,
-    /// Every 100 ms.
-    #[default]
-    Interval,
-    /// When a segment is full, and when the log is opened or [`Log::sync`] is called; the operating system decides
-    /// about the rest.
-    Never,
-}
-
-impl SyncPolicy {
-    /// Its name on the command line.
-    pub fn name(self) -> &'static str {
-        match self {
-            SyncPolicy::Always => "always",
-            SyncPolicy::Interval => "interval",
-            SyncPolicy::Never => "never",
-        }
+named_enum! {
+    /// When the log is synced: what OK means.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+    pub enum SyncPolicy {
+        /// Before every acknowledgement.
+        Always = "always",
+        /// Every 100 ms.
+        #[default]
+        Interval = "interval",
+        /// When a segment is full, and when the log is opened or [`Log::sync`] is called; the operating system decides
+        /// about the rest.
+        Never = "never",
     }
 }
 
@@ -369,17 +360,6 @@ impl Log {
         };
         let is_rest = |name: &String| matches!(FileName::parse(name), Some(FileName::Temporary | FileName::SetAside));
         Ok(!names.iter().all(is_rest) && !Log::is_removed(disk, directory)?)
-    }
-
-    /// Notes beside the log in `directory`, durably, that what it acknowledged may be gone: whoever opens it next finds
-    /// its node recovering. The log must not be open.
-    pub fn mark_loss(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
-        let marker = files::marker_name(directory, Loss::Writes);
-        let marked = match disk.create(&marker) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => disk.sync_dir(directory),
-            created => created.and_then(|_| disk.sync_dir(directory)),
-        };
-        marked.map_err(|error| StorageError::writing(&marker, &error))
     }
 
     /// Stops the log: the sync of its file `name` has failed where the log did not see it. Returns the error that

@@ -12,7 +12,7 @@ pub(super) const PUT: Spec = Spec {
     arguments: &[KEY, VALUE],
     repeats: 0,
     flags: &[TTL, CONSISTENCY, VIA],
-    summary: "Writes a value to the key's replicas and waits until the level's number of them has acknowledged it.",
+    summary: "Writes a value to the key's replicas. Waits until as many as the level asks for have it.",
     example: "put apple 1",
     build: |given| Ok(Command::Put { key: given.bytes()?, value: given.bytes()?, options: given.request() }),
 };
@@ -23,12 +23,8 @@ pub(super) const GET: Spec = Spec {
     group: Group::Data,
     arguments: &[KEY],
     repeats: 0,
-    flags: &[
-        Flag { name: "-q", value: None, summary: "only the value, without the line on replicas" },
-        CONSISTENCY,
-        VIA,
-    ],
-    summary: "Reads a key from the level's number of replicas; the newest version wins. (nil) if there is none.",
+    flags: &[Flag { name: "-q", value: None, summary: "prints only the value" }, CONSISTENCY, VIA],
+    summary: "Reads a key from as many replicas as the level asks for. The newest version wins. (nil) if there is none.",
     example: "get apple",
     build: |given| Ok(Command::Get { key: given.bytes()?, quiet: given.has("-q"), options: given.request() }),
 };
@@ -40,7 +36,7 @@ pub(super) const DEL: Spec = Spec {
     arguments: &[KEY],
     repeats: 0,
     flags: &[CONSISTENCY, VIA],
-    summary: "Deletes a key: writes a tombstone to its replicas.",
+    summary: "Deletes a key, by writing a tombstone to its replicas.",
     example: "del apple",
     build: |given| Ok(Command::Delete { key: given.bytes()?, options: given.request() }),
 };
@@ -64,7 +60,7 @@ pub(super) const MPUT: Spec = Spec {
     arguments: &[KEY, VALUE],
     repeats: 2,
     flags: &[TTL, CONSISTENCY, VIA],
-    summary: "Writes several keys, one after the other; each succeeds or fails by itself.",
+    summary: "Writes several keys, one after the other. Each succeeds or fails by itself.",
     example: "mput apple 1 banana 2 cherry 3",
     build: |given| {
         let mut pairs = Vec::with_capacity(given.len() / 2);
@@ -82,7 +78,7 @@ pub(super) const MGET: Spec = Spec {
     arguments: &[KEY],
     repeats: 1,
     flags: &[CONSISTENCY, VIA],
-    summary: "Reads several keys, one after the other; each succeeds or fails by itself.",
+    summary: "Reads several keys, one after the other. Each succeeds or fails by itself.",
     example: "mget apple banana cherry",
     build: |given| {
         let mut keys = Vec::with_capacity(given.len());
@@ -100,7 +96,7 @@ pub(super) const LOAD: Spec = Spec {
     arguments: &[Argument { name: "FILE", kind: Kind::Path, optional: false }],
     repeats: 0,
     flags: &[CONSISTENCY, VIA],
-    summary: "Puts every line of a file, key<TAB>value; stops at the first line that cannot be put.",
+    summary: "Puts every line of a file: key, tab, value. Stops at the first line that cannot be put.",
     example: "put apple 1; dump apples.tsv; load apples.tsv",
     build: |given| Ok(Command::Load { path: given.text()?.into(), options: given.request() }),
 };
@@ -112,7 +108,7 @@ pub(super) const DUMP: Spec = Spec {
     arguments: &[Argument { name: "FILE", kind: Kind::Path, optional: false }],
     repeats: 0,
     flags: &[CONSISTENCY, VIA],
-    summary: "Writes every key and its value to a new file, a line each, as load reads them.",
+    summary: "Writes every key and its value to a new file, in the form that load reads.",
     example: "dump fruits.tsv",
     build: |given| Ok(Command::Dump { path: given.text()?.into(), options: given.request() }),
 };
@@ -124,7 +120,7 @@ pub(super) const KEYS: Spec = Spec {
     arguments: &[Argument { name: "NODE", kind: Kind::Node, optional: true }],
     repeats: 0,
     flags: &[],
-    summary: "Lists the keys, or those that one node holds a copy of.",
+    summary: "Lists all keys, or those that one node holds.",
     example: "keys node1",
     build: |given| Ok(Command::Keys { node: given.optional_text() }),
 };
@@ -136,7 +132,7 @@ pub(super) const COUNT: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Counts the distinct keys.",
+    summary: "Counts the keys.",
     example: "count",
     build: |_| Ok(Command::Count),
 };
@@ -148,10 +144,10 @@ pub(super) const CLEAR: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[
-        Flag { name: "--data", value: None, summary: "deletes every key instead; asks first on a terminal" },
+        Flag { name: "--data", value: None, summary: "deletes every key; asks first on a terminal" },
         Flag { name: "--yes", value: None, summary: "does not ask; needed in scripts" },
     ],
-    summary: "Clears the screen; with --data, deletes every key on every node.",
+    summary: "Clears the screen. With --data, deletes every key.",
     example: "clear",
     build: |given| match (given.has("--data"), given.has("--yes")) {
         (true, confirmed) => Ok(Command::ClearData { confirmed }),

@@ -17,7 +17,7 @@ pub(super) const EXPLAIN: Spec = Spec {
     ],
     repeats: 0,
     flags: &[TTL, CONSISTENCY, VIA],
-    summary: "Runs a put or a get and tells its whole story: every message, when it arrived, which version won.",
+    summary: "Runs a put or a get and shows every message: when it was sent, when it arrived, which version won.",
     example: "explain put apple 1",
     build: |given| {
         let (operation, key, value) = (given.text()?, given.bytes()?, given.optional_bytes());
@@ -41,7 +41,7 @@ pub(super) const WHERE: Spec = Spec {
     arguments: &[KEY],
     repeats: 0,
     flags: &[],
-    summary: "Shows a key's hash, the token that owns it, and the nodes that hold it, in preference order.",
+    summary: "Shows the nodes that hold a key, and its place on the ring.",
     example: "where apple",
     build: |given| Ok(Command::Where { key: given.bytes()? }),
 };
@@ -53,7 +53,7 @@ pub(super) const NODES: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Lists the nodes with their state.",
+    summary: "Lists the nodes and their state.",
     example: "nodes",
     build: |_| Ok(Command::Nodes),
 };
@@ -65,7 +65,7 @@ pub(super) const SHOW: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Draws a bar a node: the copies it holds, and the keys whose primary it is.",
+    summary: "Draws a bar for each node: the keys it holds, and those whose primary it is.",
     example: "show",
     build: |_| Ok(Command::Show),
 };
@@ -77,7 +77,7 @@ pub(super) const STATS: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Shows balance, cache and log figures of each node, and what became of the operations.",
+    summary: "Shows each node's keys, cache and log, and how many operations succeeded.",
     example: "stats",
     build: |_| Ok(Command::Stats),
 };
@@ -89,7 +89,7 @@ pub(super) const STATUS: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[AS],
-    summary: "Shows the nodes as nodetool does: up or down, log size, tokens, the part of the ring each holds.",
+    summary: "Shows the nodes as Cassandra's nodetool does: up or down, log size, tokens, share of the ring.",
     example: "status",
     build: |given| Ok(Command::Status { seen_by: given.flag_text("--as") }),
 };
@@ -101,7 +101,7 @@ pub(super) const MEMBERS: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[AS],
-    summary: "Shows who believes what of whom: up, suspect or down, and phi, how unlikely the silence is (8 convicts).",
+    summary: "Shows which nodes are believed to be up, suspect or down. Phi says how likely it is that a node has failed; at 8 it is suspected.",
     example: "kill node2; advance 2500ms; members; members --as node3",
     build: |given| Ok(Command::Members { seen_by: given.flag_text("--as") }),
 };
@@ -113,7 +113,7 @@ pub(super) const LEADER: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Shows who leads, that is, carries out changes of the ring: its term, who votes, who knows it; or why nobody.",
+    summary: "Shows the leader, its term and the voters, or why there is no leader.",
     example: "advance 1s; leader",
     build: |_| Ok(Command::Leader),
 };
@@ -125,7 +125,7 @@ pub(super) const RING: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[Flag { name: "--tokens", value: None, summary: "lists every token with its replicas" }],
-    summary: "Draws the ring: who owns which part of all hashes.",
+    summary: "Draws the ring and the part that each node owns.",
     example: "ring",
     build: |given| Ok(Command::Ring { tokens: given.has("--tokens") }),
 };
@@ -137,7 +137,7 @@ pub(super) const METRICS: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Shows what operations took in virtual time, by kind and by coordinator, and what became of messages, hints and repairs.",
+    summary: "Shows how long operations took, and what became of messages, hints and repairs.",
     example: "metrics",
     build: |_| Ok(Command::Metrics),
 };
@@ -156,7 +156,7 @@ pub(super) const EVENTS: Spec = Spec {
             summary: EVENT_KINDS_NAMED,
         },
     ],
-    summary: "Shows the latest events of the simulation, 20 unless told otherwise.",
+    summary: "Shows the latest events, 20 unless you say how many.",
     example: "advance 1s; events --kind elect",
     build: |given| {
         let limit = given.optional_count().unwrap_or(20);
@@ -174,10 +174,10 @@ pub(super) const CHECK: Spec = Spec {
     group: Group::Look,
     arguments: &[],
     repeats: 0,
-    flags: &[],
-    summary: "Checks every invariant now: ring, logs, caches, placement, accounts, and what was acknowledged.",
+    flags: &[Flag { name: "--all", value: None, summary: "lists every invariant, with how many things were checked" }],
+    summary: "Checks every invariant now: ring, logs, caches, replicas, and every acknowledged write.",
     example: "check",
-    build: |_| Ok(Command::Check),
+    build: |given| Ok(Command::Check { lists: given.has("--all") }),
 };
 
 /// Those of the control plane, of changes of the ring, of processes and faults, of operations, of messages, of disks.

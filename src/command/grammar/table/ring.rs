@@ -16,10 +16,10 @@ pub(super) const ADDNODE: Spec = Spec {
         Flag {
             name: "--via",
             value: Some(Argument { name: "NODE", kind: Kind::Node, optional: false }),
-            summary: "the node it joins through, which must be up; the others hear of it by gossip",
+            summary: "the node that it joins through, which must be up",
         },
     ],
-    summary: "Adds a node to the ring and copies to it the keys it now owns, while reads and writes go on.",
+    summary: "Adds a node and copies to it the keys that it now owns. Reads and writes go on.",
     example: "addnode node4",
     build: |given| {
         let (weight, via) = (given.weight().unwrap_or(1.0), given.flag_text("--via"));
@@ -36,9 +36,9 @@ pub(super) const REMOVENODE: Spec = Spec {
     flags: &[Flag {
         name: "--force",
         value: None,
-        summary: "the node is down, or all of several: copies from the survivors and lists what is lost",
+        summary: "for dead nodes: copies from the survivors and lists what is lost",
     }],
-    summary: "Copies a node's keys to their new owners, then takes it out of the ring; with --force, dead nodes at once.",
+    summary: "Hands a node's keys to their new owners, then removes the node. With --force, removes dead nodes.",
     example: "removenode node3",
     build: |given| {
         let (ids, force) = (given.texts()?, given.has("--force"));
@@ -60,7 +60,7 @@ pub(super) const PLAN: Spec = Spec {
     ],
     repeats: 1,
     flags: &[WEIGHT],
-    summary: "Says what adding or removing a node would move, and changes nothing.",
+    summary: "Shows what adding or removing a node would move. Changes nothing.",
     example: "plan addnode node4",
     build: |given| {
         let (change, ids) = (given.text()?, given.texts()?);
@@ -88,7 +88,7 @@ pub(super) const REPAIR: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Compares the replicas of every range by digests and makes them equal where they differ: the newest versions win.",
+    summary: "Compares the replicas of all keys and makes them equal. The newest versions win.",
     example: "repair",
     build: |_| Ok(Command::Repair),
 };

@@ -13,18 +13,14 @@ pub(super) const KILL: Spec = Spec {
     arguments: &[NODE],
     repeats: 0,
     flags: &[
-        Flag {
-            name: "--power-loss",
-            value: None,
-            summary: "its disk loses what was not synced: the end of its log, torn as a crash tears it",
-        },
+        Flag { name: "--power-loss", value: None, summary: "its disk also loses what was not synced" },
         Flag {
             name: "--at",
             value: Some(Argument { name: "STAGE", kind: Kind::Stage, optional: false }),
-            summary: "when the next ring change gets there: fencing, copying, reading, retiring, settled",
+            summary: "not now, but at this stage of the next ring change: fencing, copying, reading, retiring, settled",
         },
     ],
-    summary: "Kills a node's process: it falls silent, its log stays.",
+    summary: "Kills a node's process. Its log stays.",
     example: "kill node2",
     build: |given| {
         let at = given.flag_text("--at").and_then(|name| DoomedAt::ALL.into_iter().find(|at| at.name() == name));
@@ -44,7 +40,7 @@ pub(super) const RESTART: Spec = Spec {
     arguments: &[NODE],
     repeats: 0,
     flags: &[],
-    summary: "Starts a killed node again: it recovers from its log and serves.",
+    summary: "Starts a killed node again. It recovers from its log.",
     example: "kill node2; restart node2",
     build: |given| Ok(Command::Restart { id: given.text()? }),
 };
@@ -56,7 +52,7 @@ pub(super) const ADVANCE: Spec = Spec {
     arguments: &[Argument { name: "D", kind: Kind::Duration, optional: false }],
     repeats: 0,
     flags: &[],
-    summary: "Moves virtual time on, and plays what falls due.",
+    summary: "Lets virtual time pass.",
     example: "advance 5s",
     build: |given| Ok(Command::Advance { duration: given.duration()? }),
 };
@@ -68,8 +64,7 @@ pub(super) const STEP: Spec = Spec {
     arguments: &[Argument { name: "N", kind: Kind::Count, optional: true }],
     repeats: 0,
     flags: &[],
-    summary: "Plays what happens next, until there are N events that people are told, one unless told otherwise; at most 10 \
-              seconds of virtual time.",
+    summary: "Goes on to the next event, or the next N, but at most 10 seconds.",
     example: "kill node2; step 3",
     build: |given| Ok(Command::Step { count: given.optional_count().unwrap_or(1).max(1) }),
 };
@@ -81,8 +76,7 @@ pub(super) const BACK: Spec = Spec {
     arguments: &[Argument { name: "N", kind: Kind::Count, optional: true }],
     repeats: 0,
     flags: &[],
-    summary: "Takes the last N commands back that changed something, one unless told otherwise, by doing again what was \
-              before. Reads do not count. In memory only.",
+    summary: "Undoes the last command that changed something, or the last N, by replaying the session up to there. In memory only.",
     example: "removenode node3; back",
     build: |given| {
         let count = given.optional_count().unwrap_or(1).max(1);
@@ -97,8 +91,7 @@ pub(super) const GOTO: Spec = Spec {
     arguments: &[Argument { name: "TIME", kind: Kind::Duration, optional: false }],
     repeats: 0,
     flags: &[],
-    summary: "Goes to a moment of virtual time: on, or back to it, where what was under way is stopped. Into the past in \
-              memory only.",
+    summary: "Goes to a moment of virtual time, forward or back. Back in memory only.",
     example: "advance 5s; goto 2s",
     build: |given| Ok(Command::GoTo { time: given.duration()? }),
 };
@@ -113,18 +106,16 @@ pub(super) const CLIENTS: Spec = Spec {
         Flag {
             name: "--mix",
             value: Some(Argument { name: "R/W", kind: Kind::Mix, optional: false }),
-            summary: "parts of reads and writes, 50/50 unless told otherwise",
+            summary: "reads and writes in percent (50/50)",
         },
         Flag {
             name: "--for",
             value: Some(Argument { name: "D", kind: Kind::Lifetime, optional: false }),
-            summary: "how long in virtual time, 1s unless told otherwise",
+            summary: "how long, in virtual time (1s)",
         },
         super::CONSISTENCY,
     ],
-    summary: "Sets N simulated clients to work at once while the next commands go on; tells at their end how it went, and how \
-              many reads were stale. p99 is the time within which 99 of 100 requests were answered, with those that a \
-              client could not send while it waited. Together they ask at most 100,000 times a virtual second.",
+    summary: "Starts N simulated clients that read and write while the next commands run. At their end it shows how long requests took and how many reads were stale. p99 is the time within which 99 of 100 requests were answered. Together they send at most 100,000 requests a virtual second.",
     example: "addnode node4; clients 50 --mix 90/10 --for 2s",
     build: |given| {
         let clients = usize::try_from(given.count()?).unwrap_or(usize::MAX);
@@ -140,10 +131,12 @@ pub(super) const CLOCK: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Shows virtual time and the hash of all events so far: the same commands and seed give the same hash.",
+    summary: "Shows virtual time, and a hash of all events: the same commands and seed give the same hash.",
     example: "clock",
     build: |_| Ok(Command::Clock),
 };
+
+const LEVEL: Argument = Argument { name: "L", kind: Kind::Level, optional: false };
 
 pub(super) const CONSISTENCY: Spec = Spec {
     name: "consistency",
@@ -151,10 +144,19 @@ pub(super) const CONSISTENCY: Spec = Spec {
     group: Group::Time,
     arguments: &[Argument { name: "L", kind: Kind::Level, optional: true }],
     repeats: 0,
-    flags: &[],
-    summary: "Shows or sets how many replicas have to answer: one, two, three, quorum, all.",
-    example: "consistency quorum",
-    build: |given| Ok(Command::Consistency { level: given.optional_level() }),
+    flags: &[
+        Flag { name: "--read", value: Some(LEVEL), summary: "for reads only" },
+        Flag { name: "--write", value: Some(LEVEL), summary: "for writes and deletes only" },
+    ],
+    summary: "Shows or sets how many replicas must answer: one, two, three (or 1, 2, 3), quorum, all.",
+    example: "consistency --read one --write quorum",
+    build: |given| {
+        let both = given.optional_level();
+        Ok(Command::Consistency {
+            read: given.flag_level("--read").or(both),
+            write: given.flag_level("--write").or(both),
+        })
+    },
 };
 
 pub(super) const TIMING: Spec = Spec {
@@ -164,7 +166,7 @@ pub(super) const TIMING: Spec = Spec {
     arguments: &[Argument { name: "on|off", kind: Kind::Switch, optional: false }],
     repeats: 0,
     flags: &[],
-    summary: "Says after each command how long it took by the wall clock, or no longer.",
+    summary: "Shows after each command how long it took by the wall clock, or no longer.",
     example: "timing on",
     build: |given| Ok(Command::Timing { on: given.switch()? }),
 };
@@ -176,7 +178,7 @@ pub(super) const HISTORY: Spec = Spec {
     arguments: &[Argument { name: "N", kind: Kind::Count, optional: true }],
     repeats: 0,
     flags: &[],
-    summary: "Shows the lines typed last at the prompt, 20 unless told otherwise.",
+    summary: "Shows the lines that were typed last, 20 unless you say how many.",
     example: "history 5",
     build: |given| {
         let limit = given.optional_count().unwrap_or(20);
@@ -191,8 +193,7 @@ pub(super) const BENCHMARK: Spec = Spec {
     arguments: &[Argument { name: "OPS", kind: Kind::Count, optional: true }],
     repeats: 0,
     flags: &[],
-    summary: "Measures this machine with OPS operations a result, 100000 unless told otherwise, on scratch clusters: the data \
-              is not touched. kvsim benchmark measures more.",
+    summary: "Measures this machine on clusters of its own, with OPS operations each (100000). kvsim benchmark measures more.",
     example: "benchmark 2000",
     build: |given| Ok(Command::Benchmark { ops: given.optional_count().unwrap_or(100_000) }),
 };
@@ -204,21 +205,21 @@ pub(super) const DEMO: Spec = Spec {
     arguments: &[Argument { name: "N", kind: Kind::Count, optional: true }],
     repeats: 0,
     flags: &[],
-    summary: "Shows the walkthrough, or its chapter N, on scratch clusters: the data is not touched.",
+    summary: "Shows what kvsim does, or one chapter of it, on clusters of its own.",
     example: "demo 1",
     build: |given| Ok(Command::Demo { chapter: given.optional_count() }),
 };
 
 pub(super) const HELP: Spec = Spec {
     name: "help",
-    aliases: &[],
+    aliases: &["?"],
     group: Group::Time,
-    arguments: &[Argument { name: "COMMAND", kind: Kind::Command, optional: true }],
+    arguments: &[Argument { name: "COMMAND|TOPIC", kind: Kind::Command, optional: true }],
     repeats: 0,
     flags: &[],
-    summary: "Lists the commands, or explains one.",
-    example: "help put",
-    build: |given| Ok(Command::Help { about: given.optional_command() }),
+    summary: "Lists the commands and topics, or explains one of them.",
+    example: "help quorum",
+    build: |given| Ok(Command::Help { about: given.about() }),
 };
 
 pub(super) const EXIT: Spec = Spec {
@@ -228,7 +229,7 @@ pub(super) const EXIT: Spec = Spec {
     arguments: &[],
     repeats: 0,
     flags: &[],
-    summary: "Syncs the logs and leaves; so does Ctrl-D.",
+    summary: "Syncs the logs and leaves. Ctrl-D does the same.",
     example: "exit",
     build: |_| Ok(Command::Exit),
 };

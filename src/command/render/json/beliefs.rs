@@ -9,7 +9,7 @@ pub(super) fn leader(object: Object, report: &LeaderReport) -> Object {
         .with("term", report.term)
         .with("epoch", report.epoch.0)
         .with("ready", report.is_ready)
-        .list("voters", &report.voters, |voter| Object::new().with("id", &voter.id).with("state", voter.state))
+        .with("voters", &report.voters)
         .with("known_to", &report.known_to);
     let object = report.absence.iter().fold(object, |object, absence| object.with("why", &absence.why));
     if report.forgetful.is_empty() { object } else { object.with("forgetful", &report.forgetful) }

@@ -1,6 +1,7 @@
 //! Faults.
 
 use super::Object;
+use super::look::lost_write;
 use crate::cluster::{DiskFault, Fault, FaultReport, HealReport};
 
 pub(super) fn faulted(object: Object, report: &FaultReport) -> Object {
@@ -23,7 +24,7 @@ pub(super) fn faulted(object: Object, report: &FaultReport) -> Object {
 }
 
 pub(super) fn healed(object: Object, report: &HealReport) -> Object {
-    object.with("ended", each(&report.ended))
+    object.with("ended", each(&report.ended)).list("lost", &report.lost, lost_write)
 }
 
 /// Each as it is typed to turn it on.

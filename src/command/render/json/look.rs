@@ -1,10 +1,9 @@
 //! Plans, repairs, stories, ownership and metrics.
 
-use super::{Clock, Object, faults, hex, pair, ring_change};
+use super::{Clock, Object, faults, hex, ring_change};
 use crate::cluster::{
-    Answer, ChangeUnderWay, ClientsReport, Explanation, LostWrite, Message, MessageEnd, MetricsReport,
-    OperationMetrics, PlannedMember, PlannedTraffic, RepairReport, RingPlan, RingReport, StatusReport, ToldWrite,
-    Vitality,
+    Answer, ChangeUnderWay, ClientsReport, Explanation, LostWrite, Message, MessageEnd, MetricsReport, PlannedTraffic,
+    RepairReport, RingPlan, RingReport, StatusReport, ToldWrite,
 };
 use crate::command::error::message;
 use crate::command::response::NodeFigures;
@@ -13,12 +12,12 @@ use crate::protocol::hints::{HintCounts, HintEnd};
 pub(super) fn planned(object: Object, plan: &RingPlan) -> Object {
     let balance = |(cv, max_over_mean): (f64, f64)| Object::new().with("cv", cv).with("max_over_mean", max_over_mean);
     ring_change(object.with("change", if plan.joins { "addnode" } else { "removenode" }), &plan.change)
-        .list("members", &plan.members, member)
+        .with("members", &plan.members)
         .with("bytes", plan.bytes())
-        .object("busiest_sender", traffic(plan.busiest_sender()))
-        .object("busiest_receiver", traffic(plan.busiest_receiver()))
-        .object("balance_before", balance(plan.balance_before))
-        .object("balance_after", balance(plan.balance_after))
+        .with("busiest_sender", traffic(plan.busiest_sender()))
+        .with("busiest_receiver", traffic(plan.busiest_receiver()))
+        .with("balance_before", balance(plan.balance_before))
+        .with("balance_after", balance(plan.balance_after))
 }
 
 /// Empty where nothing would move.
@@ -28,18 +27,9 @@ fn traffic(node: Option<PlannedTraffic>) -> Object {
     })
 }
 
-fn member(member: &PlannedMember) -> Object {
-    Object::new()
-        .with("id", &member.id)
-        .with("status", member.status)
-        .with("ring", member.ring)
-        .with("pending", member.pending)
-}
-
 pub(super) fn repaired(object: Object, report: &RepairReport, by: Clock) -> Object {
     let repaired: u64 = report.pairs.iter().map(|pair| pair.keys).sum();
-    let object =
-        object.with("repaired", repaired).list("pairs", &report.pairs, pair).with("left_out", &report.left_out);
+    let object = object.with("repaired", repaired).with("pairs", &report.pairs).with("left_out", &report.left_out);
     let object = if by == Clock::Wall { object } else { object.with("groups", report.compared.groups) };
     object
         .with("digests", report.compared.digests)
@@ -100,7 +90,7 @@ pub(super) fn status(object: Object, status: &[StatusReport], seen_by: Option<&s
     object.list("nodes", status, |node| {
         Object::new()
             .with("id", &node.id)
-            .with("status", vitality(node.vitality))
+            .with("status", node.vitality.name())
             .with("state", node.phase.to_string())
             .with("load_bytes", node.load_bytes)
             .with("tokens", node.tokens)
@@ -113,29 +103,11 @@ pub(super) fn status(object: Object, status: &[StatusReport], seen_by: Option<&s
 
 /// The ring change under way; nothing where there is none.
 pub(super) fn under_way(object: Object, change: Option<&ChangeUnderWay>) -> Object {
-    change.into_iter().fold(object, |object, change| {
-        let told = Object::new().with("stage", change.stage).with("percent", change.percent);
-        object.object("ring_change", told.with("what", &change.what))
-    })
-}
-
-fn vitality(vitality: Vitality) -> &'static str {
-    match vitality {
-        Vitality::Up => "up",
-        Vitality::Down => "down",
-        Vitality::Unknown => "unknown",
-    }
+    change.into_iter().fold(object, |object, change| object.with("ring_change", change))
 }
 
 pub(super) fn ring(object: Object, ring: &RingReport, tokens: bool) -> Object {
-    let object =
-        object.with("epoch", ring.epoch.0).with("ring_hash", hex(ring.hash)).list("owners", &ring.owners, |owner| {
-            Object::new()
-                .with("id", &owner.id)
-                .with("tokens", owner.tokens)
-                .with("primary", owner.primary)
-                .with("effective", owner.effective)
-        });
+    let object = object.with("epoch", ring.epoch.0).with("ring_hash", hex(ring.hash)).with("owners", &ring.owners);
     if !tokens {
         return object;
     }
@@ -153,12 +125,10 @@ pub(super) fn metrics(object: Object, metrics: &MetricsReport) -> Object {
         .with("in_flight", metrics.messages.in_flight)
         .with("late_answers", metrics.late_answers);
     object
-        .list("operations", &metrics.operations, operation)
-        .list("nodes", &metrics.nodes, |node| {
-            Object::new().with("id", &node.id).list("operations", &node.operations, operation)
-        })
+        .with("operations", &metrics.operations)
+        .with("nodes", &metrics.nodes)
         .with("in_flight", metrics.in_flight)
-        .object("messages", messages)
+        .with("messages", messages)
         .with("read_repairs", metrics.read_repairs)
         .with("repair_passes", metrics.repairs.passes)
         .with("digests", metrics.repairs.digests)
@@ -166,7 +136,7 @@ pub(super) fn metrics(object: Object, metrics: &MetricsReport) -> Object {
         .with("bytes_streamed", metrics.repairs.bytes_streamed)
         .with("tombstones_collectable", metrics.repairs.tombstones_collectable)
         .with("values_dropped", metrics.repairs.values_dropped)
-        .object("hints", hints(&metrics.hints))
+        .with("hints", hints(&metrics.hints))
         .with("lost_to_skew", metrics.lost_to_skew.count)
         .list("skewed", &metrics.lost_to_skew.newest, lost_write)
         .with("lost_to_conflict", metrics.lost_to_conflict.count)
@@ -184,7 +154,7 @@ pub(super) fn figures(node: &NodeFigures) -> Object {
         .with("in_flight", node.operations.in_flight);
     Object::new()
         .with("id", &node.id)
-        .object("operations", operations)
+        .with("operations", operations)
         .with("cache_hits", node.cache_hits)
         .with("cache_misses", node.cache_misses)
         .with("hints_pending", node.hints)
@@ -199,19 +169,20 @@ fn hints(counts: &HintCounts) -> Object {
     ended.with("pending", counts.pending)
 }
 
-fn lost_write(loss: &LostWrite) -> Object {
-    let told = |write: &ToldWrite| {
-        let object = Object::new().with("version", write.version.to_string());
-        let object = match &write.value {
-            Some(value) => object.bytes("value", value),
-            None => object.with("value", serde_json::Value::Null),
-        };
-        object.with("deletion", write.is_deletion).with("through", &write.through).time("virtual_us", write.at)
+pub(super) fn told_write(write: &ToldWrite) -> Object {
+    let object = Object::new().with("version", write.version.to_string());
+    let object = match &write.value {
+        Some(value) => object.bytes("value", value),
+        None => object.with("value", serde_json::Value::Null),
     };
+    object.with("deletion", write.is_deletion).with("through", &write.through).time("virtual_us", write.at)
+}
+
+pub(super) fn lost_write(loss: &LostWrite) -> Object {
     Object::new()
         .bytes("key", &loss.key)
-        .object("lost", told(&loss.lost))
-        .object("winner", told(&loss.winner))
+        .with("lost", told_write(&loss.lost))
+        .with("winner", told_write(&loss.winner))
         .time("before_us", loss.before)
         .time("ahead_us", loss.ahead)
 }
@@ -220,20 +191,7 @@ pub(super) fn clients(object: Object, report: &ClientsReport) -> Object {
     object
         .with("done", true)
         .with("clients", report.clients)
-        .list("operations", &report.operations, operation)
+        .with("operations", &report.operations)
         .with("stale", report.stale)
         .time("virtual_us", report.took)
-}
-
-fn operation(kind: &OperationMetrics) -> Object {
-    Object::new()
-        .with("name", kind.name)
-        .with("ok", kind.ok)
-        .with("failed", kind.failed)
-        .with("indeterminate", kind.indeterminate)
-        .time("mean_us", kind.mean)
-        .time("p50_us", kind.p50)
-        .time("p95_us", kind.p95)
-        .time("p99_us", kind.p99)
-        .time("max_us", kind.max)
 }

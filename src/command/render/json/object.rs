@@ -1,7 +1,9 @@
 //! An object whose fields stay in the order in which they were put in.
 
-use serde::ser::{Serialize, SerializeMap, Serializer};
-use serde_json::Value;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::ser::{Serialize, Serializer};
+use serde_json::value::{RawValue, to_raw_value};
 
 use crate::command::escape;
 use crate::types::Time;
@@ -9,15 +11,7 @@ use crate::types::Time;
 /// A JSON object.
 #[derive(Debug, Default)]
 pub struct Object {
-    fields: Vec<(String, Field)>,
-}
-
-/// What stands in a field.
-#[derive(Debug)]
-enum Field {
-    Value(Value),
-    Object(Object),
-    Objects(Vec<Object>),
+    fields: Vec<(String, Box<RawValue>)>,
 }
 
 impl Object {
@@ -26,19 +20,11 @@ impl Object {
         Object::default()
     }
 
-    /// The same with one field more: a string, a number, a list of them, or nothing.
+    /// The same with one field more.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl Serialize) -> Object {
-        // What cannot be said in JSON, a float that is not a number, is null.
-        let value = serde_json::to_value(value).unwrap_or(Value::Null);
-        self.fields.push((name.to_owned(), Field::Value(value)));
-        self
-    }
-
-    /// A field that is an object.
-    #[must_use]
-    pub fn object(mut self, name: &str, object: Object) -> Object {
-        self.fields.push((name.to_owned(), Field::Object(object)));
+        // What cannot be said in JSON is left out; there is no such thing among the answers.
+        self.fields.extend(to_raw_value(&value).ok().map(|value| (name.to_owned(), value)));
         self
     }
 
@@ -59,9 +45,8 @@ impl Object {
 
     /// A field that lists an object for each item.
     #[must_use]
-    pub fn list<T>(mut self, name: &str, items: &[T], object: impl FnMut(&T) -> Object) -> Object {
-        self.fields.push((name.to_owned(), Field::Objects(items.iter().map(object).collect())));
-        self
+    pub fn list<T>(self, name: &str, items: &[T], object: impl FnMut(&T) -> Object) -> Object {
+        self.with(name, items.iter().map(object).collect::<Vec<_>>())
     }
 
     /// One line, escaped for terminals, with its end.
@@ -74,38 +59,14 @@ impl Object {
 
 impl Serialize for Object {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(Some(self.fields.len()))?;
-        for (name, field) in &self.fields {
-            map.serialize_entry(name, field)?;
-        }
-        map.end()
-    }
-}
-
-impl Serialize for Field {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
-            Field::Value(value) => value.serialize(serializer),
-            Field::Object(object) => object.serialize(serializer),
-            Field::Objects(objects) => objects.serialize(serializer),
-        }
+        serializer.collect_map(self.fields.iter().map(|(name, value)| (name, value)))
     }
 }
 
 /// Standard base64 with padding (RFC 4648, section 4).
 pub(super) fn base64(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().fold(0_u32, |bits, byte| bits << 8 | u32::from(*byte)) << (8 * (3 - chunk.len()));
-        for place in 0..4 {
-            let digit = char::from(*ALPHABET.get((bits >> (18 - 6 * place) & 63) as usize).unwrap_or(&b'='));
-            text.push(if place <= chunk.len() { digit } else { '=' });
-        }
-    }
-    text
+    STANDARD.encode(bytes)
 }
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::super::*;
 use crate::error::Error;
-use crate::serve::service::{Change, Listed, Node, Page, Read, Terms, Votes};
+use crate::serve::service::{Change, Listed, Node, Page, Read, Terms, Votes, WriteResult};
 use crate::types::{Epoch, Key, NodeId, Stamp, Time, Value};
 
 /// A node of which everything is known.
@@ -76,15 +76,20 @@ impl Service for Fake {
         Ok((self.held.lock().unwrap().get(&key).cloned(), votes()))
     }
 
-    async fn put(&self, key: Key, value: Value, ttl: Option<Time>, terms: Terms) -> Result<(Stamp, Votes), Error> {
+    async fn write(
+        &self,
+        key: Key,
+        value: Option<Value>,
+        ttl: Option<Time>,
+        terms: Terms,
+    ) -> Result<(WriteResult, Votes), Error> {
+        let Some(value) = value else {
+            let existed = self.held.lock().unwrap().remove(&key).is_some();
+            return Ok((WriteResult { version: self.note(format!("delete {}", told(terms))), existed }, votes()));
+        };
         let version = self.note(format!("put {ttl:?} {}", told(terms)));
         self.held.lock().unwrap().insert(key, Read { value, version, expires: None });
-        Ok((version, votes()))
-    }
-
-    async fn delete(&self, key: Key, terms: Terms) -> Result<(Stamp, Votes), Error> {
-        self.held.lock().unwrap().remove(&key);
-        Ok((self.note(format!("delete {}", told(terms))), votes()))
+        Ok((WriteResult { version, existed: false }, votes()))
     }
 
     async fn page(&self, page: Page) -> Result<serde_json::Value, Error> {

@@ -14,13 +14,17 @@ mod switch;
 #[cfg(test)]
 mod tests;
 
-use crate::cluster::HealScope;
+use crate::cluster::{
+    self, ChangeUnderWay, HealScope, NodeReport, Order, Placement, RingPlan, RingReport, StatsReport, StatusReport,
+};
+use crate::command::backend::{Answer, Backend, Request};
 use crate::command::parse::FaultCommand;
-use crate::command::{Command, CommandError, Response, UsageError, aside, on_keys};
+use crate::command::{Command, CommandError, Response, execute};
 use crate::drive::clock::SteadyClock;
+use crate::error::Error;
 use crate::serve::redis::watched_keys::WatchedKeys;
 use crate::store_api::KeyValueStore;
-use crate::types::{Level, NodeId};
+use crate::types::{Key, Levels, NodeId, Time};
 
 /// Performs the command called `name`. What it changes, and where it is refused, is as the simulation has it.
 pub(super) fn perform(
@@ -29,8 +33,15 @@ pub(super) fn perform(
     name: &'static str,
     command: Command,
 ) -> Result<Response, CommandError> {
+    match instead(&command) {
+        Some(Ok(instead)) => return Err(CommandError::NeedsTime { command: refused(name, &command), instead }),
+        Some(Err(instead)) => {
+            return Err(CommandError::NotLive { command: name, of: "a cluster without delays", instead });
+        }
+        None => {}
+    }
     let mut operator = Operator { store, watched_keys, clock: SteadyClock::start() };
-    match operator.perform(name, command)? {
+    match execute(&mut operator, command, &mut |_| Ok(()))? {
         // What is said of these is not of the cluster.
         answer @ (Response::Help(_) | Response::ClearScreen) => Ok(answer),
         answer => Ok(Response::Live(Box::new(answer))),
@@ -45,95 +56,163 @@ struct Operator<'a> {
     clock: SteadyClock,
 }
 
-impl Operator<'_> {
-    fn perform(&mut self, name: &'static str, command: Command) -> Result<Response, CommandError> {
-        let refused = |instead| Err(CommandError::NeedsTime { command: name, instead });
-        let for_terminals =
-            |instead| Err(CommandError::NotLive { command: name, of: "a cluster without delays", instead });
-        let command = match on_keys(self, command, &mut |_| Ok(()))? {
-            Ok(answer) => return Ok(answer),
-            Err(command) => command,
-        };
-        Ok(match command {
-            Command::AddNode { id, weight, via } => self.add(id, weight, via.as_deref())?,
-            Command::RemoveNode { ids, force } => self.remove(&ids, force)?,
-            Command::PlanAddNode { id, weight } => self.plan_joining(id, weight)?,
-            Command::PlanRemoveNode { ids } => self.plan_leaving(&ids)?,
-            Command::Repair => self.repair()?,
-            Command::Where { key } => self.locate(key)?,
-            Command::Count => Response::Count(self.store.len() as u64),
-            Command::ClearData { confirmed: false } => return Err(UsageError::NotConfirmed.into()),
-            Command::ClearData { confirmed: true } => self.clear()?,
-            Command::Nodes => Response::Nodes { nodes: self.stats().nodes, change: self.change_under_way() },
-            Command::Show => Response::Show(self.stats()),
-            Command::Stats => Response::Stats(self.stats()),
-            Command::Status { seen_by: None } => self.status(),
-            Command::Ring { tokens } => Response::Ring { ring: self.ring(), tokens },
-            Command::Kill { id, power_loss: false } => self.kill(id)?,
-            Command::Restart { id } => self.restart(id)?,
-            Command::Fault(FaultCommand::Partition { sides, is_one_way }) => self.partition(&sides, is_one_way)?,
-            Command::Fault(FaultCommand::Heal { scope }) => self.heal(scope),
-            Command::Consistency { level } => self.consistency(level),
-            Command::Status { seen_by: Some(_) } | Command::Members { .. } | Command::Leader => {
-                return refused(
-                    "nodes do not gossip or vote here: status and nodes say how they are, kvsim serve --realtime has it",
-                );
+/// What to do instead of a command that this cluster does not have. `Err`: it belongs to terminals.
+fn instead(command: &Command) -> Option<Result<&'static str, &'static str>> {
+    Some(match command {
+        Command::Status { seen_by: Some(_) } | Command::Members { .. } | Command::Leader => {
+            Ok("nodes do not gossip or vote here: status and nodes say how they are, kvsim serve --realtime has it")
+        }
+        Command::Kill { power_loss: true, .. } => Ok("kill without it, or kvsim serve --realtime"),
+        Command::Fault(FaultCommand::KillAt { .. }) => Ok("kill without it, or kvsim serve --realtime"),
+        Command::Fault(FaultCommand::Partition { .. } | FaultCommand::Heal { .. }) => return None,
+        Command::Fault(_) => Ok("kvsim serve --realtime has it, here there are kill, restart and partition"),
+        Command::Advance { .. }
+        | Command::Step { .. }
+        | Command::Clock
+        | Command::GoTo { .. }
+        | Command::Back { .. } => Ok("kvsim has virtual time, here it is the wall clock's"),
+        Command::ExplainPut { .. } | Command::ExplainGet { .. } | Command::Events { .. } => {
+            Ok("kvsim serve --realtime shows messages, here none are sent")
+        }
+        Command::Metrics => Ok("stats has some figures, kvsim serve --realtime has all"),
+        Command::Check { .. } => Ok("repair compares the replicas, kvsim serve --realtime has check"),
+        Command::Clients(_) => Ok("connect as many as you like: redis-benchmark"),
+        Command::Benchmark { .. } => Ok("it measures clusters of its own: kvsim benchmark"),
+        Command::Demo { .. } => Ok("simulated clusters have it: kvsim --demo"),
+        Command::Exit => Ok("QUIT closes the connection, Ctrl-C ends the server"),
+        Command::History { .. } => Err("the terminal has the lines that were typed"),
+        Command::Timing { .. } => Err("redis-cli measures it: --latency"),
+        _ => return None,
+    })
+}
+
+/// The command as it is refused: with the flag that is meant.
+fn refused(name: &'static str, command: &Command) -> &'static str {
+    match command {
+        Command::Kill { .. } => "kill --power-loss",
+        Command::Fault(FaultCommand::KillAt { .. }) => "kill --at",
+        _ => name,
+    }
+}
+
+/// A request has its answer when it has been started: the store works on the caller's thread.
+impl Backend for Operator<'_> {
+    type Pending = Option<Result<Answer, Error>>;
+
+    fn start(&mut self, request: Request<'_>) -> Result<Self::Pending, Error> {
+        let read = |report| Answer::Operation(cluster::Answer::Read(report));
+        let written = |report| Answer::Operation(cluster::Answer::Written(report));
+        Ok(Some(match request {
+            Request::Get(key, options) => self.get(key, options).map(read),
+            Request::Put(key, value, options) => self.put(key, value, options).map(written),
+            Request::Delete(key, options) => self.delete(key, options).map(written),
+            Request::Admin(order) => {
+                let done = match order {
+                    Order::AddNode { label, weight, via } => self.add(label, weight, via.as_deref()),
+                    Order::RemoveNodes { labels, force } => self.remove(&labels, force),
+                    Order::Restart { label } => self.restart(label),
+                    Order::Repair => self.repair(),
+                    Order::ClearData => self.clear(),
+                };
+                done.map(Answer::Done)
             }
-            Command::Kill { power_loss: true, .. } => {
-                return Err(CommandError::NeedsTime {
-                    command: "kill --power-loss",
-                    instead: "kill without it, or kvsim serve --realtime",
-                });
-            }
-            Command::Fault(FaultCommand::KillAt { .. }) => {
-                return Err(CommandError::NeedsTime {
-                    command: "kill --at",
-                    instead: "kill without it, or kvsim serve --realtime",
-                });
-            }
-            Command::Fault(
-                FaultCommand::Pause { .. }
-                | FaultCommand::Resume { .. }
-                | FaultCommand::Drop { .. }
-                | FaultCommand::Duplicate { .. }
-                | FaultCommand::Latency { .. }
-                | FaultCommand::Slow { .. }
-                | FaultCommand::Skew { .. }
-                | FaultCommand::Disk { .. },
-            ) => return refused("kvsim serve --realtime has it; here there are kill, restart and partition"),
-            Command::Advance { .. }
-            | Command::Step { .. }
-            | Command::Clock
-            | Command::GoTo { .. }
-            | Command::Back { .. } => {
-                return refused("time is the wall clock's; kvsim has virtual time");
-            }
-            Command::ExplainPut { .. } | Command::ExplainGet { .. } | Command::Events { .. } => {
-                return refused("no messages are sent that could be told of; kvsim serve --realtime has it");
-            }
-            Command::Metrics => {
-                return refused("stats has the figures that are kept; kvsim serve --realtime has them all");
-            }
-            Command::Check => return refused("repair compares the replicas; kvsim serve --realtime has it"),
-            Command::Clients(_) => return refused("connect as many as you like: redis-benchmark"),
-            Command::Benchmark { .. } => return refused("it measures clusters of its own: kvsim benchmark"),
-            Command::Demo { .. } => return refused("simulated clusters have it: kvsim --demo"),
-            Command::History { .. } => return for_terminals("the terminal has the lines that were typed"),
-            Command::Timing { .. } => return for_terminals("redis-cli measures it: --latency"),
-            Command::Exit => return refused("QUIT closes the connection; Ctrl-C ends the server"),
-            command => aside(&command).unwrap_or_else(|| unreachable!("every other command is above: {command:?}")),
-        })
+        }))
     }
 
-    fn clear(&self) -> Result<Response, CommandError> {
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<Answer, Error>> {
+        pending.take()
+    }
+
+    /// Nobody can: the client that asked waits for the answer.
+    fn must_stop(&mut self) -> bool {
+        false
+    }
+
+    fn time(&mut self) -> Option<Time> {
+        Some(self.store.now())
+    }
+
+    fn max_value(&mut self) -> usize {
+        self.store.max_value()
+    }
+
+    fn base_vnodes(&mut self) -> u16 {
+        self.store.topology().record().vnodes
+    }
+
+    fn levels(&mut self) -> Levels {
+        self.store.levels()
+    }
+
+    fn set_levels(&mut self, levels: Levels) {
+        self.store.set_levels(levels);
+    }
+
+    fn key_list(&mut self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        self.list_keys(node)
+    }
+
+    fn key_count(&mut self) -> Result<u64, Error> {
+        Ok(self.store.len() as u64)
+    }
+
+    fn nodes_not_asked(&mut self) -> Vec<String> {
+        let (topology, switches) = (self.store.topology(), self.store.switches());
+        let down = topology.nodes().into_iter().filter(|member| switches.is_down(member.id));
+        down.map(|member| member.label.to_string()).collect()
+    }
+
+    fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
+        Placement::of(&Key::new(key)?, &self.store.topology())
+    }
+
+    fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
+        Ok(Operator::stats(self).nodes)
+    }
+
+    fn stats_report(&mut self) -> Result<StatsReport, Error> {
+        Ok(Operator::stats(self))
+    }
+
+    fn status_reports(&mut self, _seen_by: Option<&str>) -> Result<Vec<StatusReport>, Error> {
+        Ok(self.status_of_all())
+    }
+
+    fn ring_report(&mut self) -> RingReport {
+        self.ring()
+    }
+
+    fn running_change(&mut self) -> Option<ChangeUnderWay> {
+        Operator::change_under_way(self)
+    }
+
+    fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {
+        self.plan_joining(label, weight)
+    }
+
+    fn removal_plan(&mut self, labels: &[String]) -> Result<RingPlan, Error> {
+        self.plan_leaving(labels)
+    }
+
+    fn kill_node(&mut self, node: String, _power_loss: bool) -> Result<Response, Error> {
+        self.store.kill(&node)?;
+        Ok(Response::Killed { node, now: self.store.now() })
+    }
+
+    fn inject_fault(&mut self, fault: FaultCommand) -> Result<Response, CommandError> {
+        Ok(match fault {
+            FaultCommand::Partition { sides, is_one_way } => self.partition(&sides, is_one_way)?,
+            FaultCommand::Heal { scope } => self.heal(scope),
+            other => unreachable!("it takes time, and was refused: {other:?}"),
+        })
+    }
+}
+
+impl Operator<'_> {
+    fn clear(&self) -> Result<Response, Error> {
         let keys = self.store.len() as u64;
         self.store.try_clear_data()?;
         Ok(Response::Cleared(keys))
-    }
-
-    fn consistency(&self, level: Option<Level>) -> Response {
-        level.into_iter().for_each(|level| self.store.set_level(level));
-        Response::Consistency { level: self.store.level(), set: level.is_some() }
     }
 
     /// The name of a node that is, or is about to be, a member.

@@ -1,14 +1,15 @@
 //! What is asked by HTTP. All that wait at one time are done together, as commands are.
 
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::thread;
 
 use super::{Fast, operator};
 use crate::command::Parsed;
 use crate::serve::redis::engine::Question;
-use crate::serve::service::{Read, Votes};
+use crate::serve::service::{Read, Votes, WriteResult};
 use crate::store_api::{TurnWrite, Voters};
-use crate::types::{Entry, Time};
+use crate::types::{Entry, Key, Time};
 
 impl Fast {
     pub(super) fn answer_questions(&mut self) {
@@ -42,11 +43,17 @@ impl Fast {
             let read = result.map(|(entry, voters)| (entry.and_then(|entry| read(entry, now)), votes(voters)));
             let _ = reply.send(read);
         }
+        let deletes = puts.0.iter().filter(|write| write.value.is_none());
+        let deletes: Vec<Key> = deletes.map(|write| write.key.clone()).collect();
+        let found = turn.read_with_voters(&deletes).into_iter().zip(deletes);
+        let has_value = |(entry, _): (Option<Entry>, _)| entry.is_some_and(|entry| entry.visible(now).is_some());
+        let found: BTreeSet<Key> = found.filter_map(|(found, key)| found.is_ok_and(has_value).then_some(key)).collect();
+        let existed: Vec<bool> = puts.0.iter().map(|write| found.contains(&write.key)).collect();
         // To delete what may not be there is no change.
         self.watched_keys.note_writes(puts.0.iter().filter(|write| write.value.is_some()).map(|write| &write.key));
         // Persist before replying: the answers wait for the commits.
-        for (result, reply) in turn.write_with_voters(puts.0).into_iter().zip(puts.1) {
-            let _ = reply.send(result.map(|(stamp, voters)| (stamp, votes(voters))));
+        for ((result, existed), reply) in turn.write_with_voters(puts.0).into_iter().zip(existed).zip(puts.1) {
+            let _ = reply.send(result.map(|(version, voters)| (WriteResult { version, existed }, votes(voters))));
         }
     }
 }

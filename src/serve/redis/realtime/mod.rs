@@ -6,27 +6,26 @@
 //! much is told ([`Facts::behind`]). What clients want waits then: they cannot make it lag by much. Logs are synced as the
 //! policy says, by the wall clock.
 //!
-//! Jobs of all clients are [under way at once](course) and have their effects [one after the other](locks).
+//! Jobs of all clients are under way at once, each an [async function](jobs), and have their effects [one after the
+//! other](locks). One is polled when something that it waits for has come about.
 //!
 //! # Caveats
 //! - What is done by hand at a node (its clock set wrong, its disk slow) is simulated; its files are real.
 //! - While the process is not running, virtual time stands still: so do the lifetimes of keys in a data directory.
 
-mod asked;
-mod course;
-mod line;
+mod context;
+mod jobs;
 mod locks;
-mod operations;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use self::asked::Asked;
-use self::course::{Course, Hands};
-use self::locks::{Locks, Mode, Want};
-use self::operations::{Operations, Place};
-use super::commands::StoreCall;
-use super::engine::{Answer, Engine, FORGOTTEN, Facts, Job, MOST_COUNTED, Question, Ticket, Work, count_keys, synced};
+use self::context::{Context, Shared};
+use super::engine::{Answer, Engine, FORGOTTEN, Facts, Job, MOST_COUNTED, Question, Ticket, count_keys, synced};
 use super::error::ServeError;
 use super::watched_keys::WatchedKeys;
 use crate::cluster::Cluster;
@@ -65,21 +64,16 @@ impl Pace for WallClock {
 
 /// See the module's page.
 pub(super) struct Realtime<P> {
-    cluster: Cluster,
+    shared: Rc<RefCell<Shared>>,
     pace: P,
     /// Virtual time at the start.
     started: Time,
     max_value: usize,
     new: Vec<Job>,
     questions: Vec<Question>,
-    jobs: BTreeMap<u64, Task>,
-    next_job: u64,
-    locks: Locks,
+    tasks: BTreeMap<u64, Task>,
+    next_task: u64,
     watched_keys: WatchedKeys,
-    operations: Operations,
-    ended: VecDeque<operations::Ended>,
-    /// Jobs that wait for something else than operations, in the order in which they came.
-    timed: BTreeSet<u64>,
     synced: Synced,
 }
 
@@ -90,15 +84,14 @@ struct Synced {
     work: u64,
 }
 
+/// The answer to a client, and which one; nothing where a question has answered by itself.
+type Answered = Option<(Ticket, Answer)>;
+
 /// A job that was not answered yet, or a question.
-#[derive(Debug)]
 struct Task {
-    /// Of a job.
-    ticket: Option<Ticket>,
-    wants: Vec<Want>,
-    /// Of these it waits for so many.
-    missing: usize,
-    course: Course,
+    client: Option<u64>,
+    is_forgotten: Rc<Cell<bool>>,
+    future: Pin<Box<dyn Future<Output = Answered>>>,
 }
 
 impl<P: Pace> Realtime<P> {
@@ -107,20 +100,20 @@ impl<P: Pace> Realtime<P> {
         cluster.be_the_only_entrance();
         Realtime {
             started: Time(cluster.now().0.saturating_sub(pace.elapsed().0)),
-            cluster,
+            shared: Rc::new(RefCell::new(Shared::new(cluster))),
             pace,
             max_value,
             new: Vec::new(),
             questions: Vec::new(),
-            jobs: BTreeMap::new(),
-            next_job: 0,
-            locks: Locks::default(),
+            tasks: BTreeMap::new(),
+            next_task: 0,
             watched_keys: WatchedKeys::default(),
-            operations: Operations::default(),
-            ended: VecDeque::new(),
-            timed: BTreeSet::new(),
             synced: Synced { at: Time(0), work: 0 },
         }
+    }
+
+    fn shared(&self) -> RefMut<'_, Shared> {
+        self.shared.borrow_mut()
     }
 
     /// What virtual time is to be.
@@ -132,10 +125,10 @@ impl<P: Pace> Realtime<P> {
     fn play(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
         let (until, began) = (self.due(), self.pace.elapsed());
         for played in 1_u64.. {
-            if !self.cluster.play_next(until) {
+            if !self.shared().cluster.play_next(until) {
                 return self.go_on(answer);
             }
-            self.operations.take_ended(&mut self.cluster, &mut self.ended);
+            self.shared().deliver_answers();
             self.go_on(answer);
             if played.is_multiple_of(LOOKS_EVERY) && self.pace.elapsed().since(began) > LONGEST_TURN {
                 return;
@@ -143,102 +136,61 @@ impl<P: Pace> Realtime<P> {
         }
     }
 
-    fn admit(&mut self, job: Job, answer: &mut dyn FnMut(Ticket, Answer)) {
-        let (ticket, wants) = (job.ticket, wants(&job));
-        let course = Course::of(job);
-        self.add(Some(ticket), course.wants_next().unwrap_or(wants), course, answer);
-    }
-
-    fn add(
+    /// Begins a task, which goes on until it has to wait.
+    fn spawn<F: Future<Output = Answered> + 'static>(
         &mut self,
-        ticket: Option<Ticket>,
-        wants: Vec<Want>,
-        course: Course,
+        client: Option<u64>,
+        task: impl FnOnce(Context) -> F,
         answer: &mut dyn FnMut(Ticket, Answer),
     ) {
-        let id = self.next_job;
-        self.next_job += 1;
-        let missing = self.locks.take(id, &wants);
-        if course.waits_for_time() {
-            self.timed.insert(id);
-        }
-        self.jobs.insert(id, Task { ticket, wants, missing, course });
-        if missing == 0 {
-            self.go(id, answer, |course, hands| course.begin(hands));
-            self.go_on(answer);
-        }
+        let (id, is_forgotten) = (self.next_task, Rc::new(Cell::new(false)));
+        self.next_task += 1;
+        let context = Context {
+            job: id,
+            shared: Rc::clone(&self.shared),
+            max_value: self.max_value,
+            watched_keys: self.watched_keys.clone(),
+            is_forgotten: Rc::clone(&is_forgotten),
+        };
+        self.tasks.insert(id, Task { client, is_forgotten, future: Box::pin(task(context)) });
+        self.shared().ready.push_back(id);
+        self.go_on(answer);
     }
 
-    /// Has jobs go on until all of them wait for the cluster.
+    /// Has tasks go on until all of them wait.
     fn go_on(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
         loop {
-            if self.due().since(self.cluster.now()) <= MOST_BEHIND {
-                self.operations.begin(&mut self.cluster, &mut self.ended);
-            }
-            let Some(ended) = self.ended.pop_front() else { return };
-            self.go(ended.place.job, answer, |course, hands| course.on_ended(ended, hands));
+            let (due, unix) = (self.due(), self.pace.unix());
+            let next = {
+                let mut shared = self.shared();
+                shared.unix = unix;
+                if due.since(shared.cluster.now()) <= MOST_BEHIND {
+                    shared.begin_operations();
+                }
+                shared.ready.pop_front()
+            };
+            let Some(id) = next else { return };
+            self.poll(id, answer);
         }
     }
 
-    /// Has a job go on, and, where it is over, those that have waited for it.
-    fn go(
-        &mut self,
-        id: u64,
-        answer: &mut dyn FnMut(Ticket, Answer),
-        step: impl FnOnce(&mut Course, &mut Hands<'_>) -> Option<Answer>,
-    ) {
-        let mut over = VecDeque::new();
-        over.extend(self.step(id, step).map(|answer| (id, answer)));
-        while let Some((id, given)) = over.pop_front() {
-            let Some(task) = self.jobs.get_mut(&id) else { continue };
-            let mut freed = Vec::new();
-            self.locks.release(&task.wants, &mut |job| freed.push(job));
-            if let Some(wants) = task.course.wants_next() {
-                // Behind those who have waited for it. Those freed are counted down by one thing, and so is this one.
-                task.missing = self.locks.take(id, &wants) + 1;
-                task.wants = wants;
-                freed.push(id);
-            } else {
-                if let Some(ticket) = task.ticket {
-                    answer(ticket, given);
-                }
-                self.timed.remove(&id);
-                self.jobs.remove(&id);
-            }
-            for job in freed {
-                let Some(task) = self.jobs.get_mut(&job) else { continue };
-                task.missing -= 1;
-                if task.missing == 0 {
-                    over.extend(self.step(job, |course, hands| course.begin(hands)).map(|answer| (job, answer)));
-                }
-            }
+    fn poll(&mut self, id: u64, answer: &mut dyn FnMut(Ticket, Answer)) {
+        let Some(task) = self.tasks.get_mut(&id) else { return };
+        let polled = task.future.as_mut().poll(&mut std::task::Context::from_waker(Waker::noop()));
+        if let Poll::Ready(answered) = polled {
+            self.tasks.remove(&id);
+            answered.into_iter().for_each(|(ticket, given)| answer(ticket, given));
         }
-    }
-
-    fn step(&mut self, id: u64, step: impl FnOnce(&mut Course, &mut Hands<'_>) -> Option<Answer>) -> Option<Answer> {
-        let Realtime { cluster, pace, max_value, jobs, operations, watched_keys, .. } = self;
-        let course = &mut jobs.get_mut(&id)?.course;
-        let want = &mut |nth, ask| operations.want(Place { job: id, nth }, ask);
-        let (unix, max_value) = (pace.unix(), *max_value);
-        step(course, &mut Hands { cluster, unix, max_value, watched_keys, want })
     }
 
     /// The nodes sync in their own time, which may lag behind. What fails stops the log that it is of.
     fn sync(&mut self) {
-        let (now, work) = (self.pace.elapsed(), self.cluster.disk_work());
+        let (now, work) = (self.pace.elapsed(), self.shared().cluster.disk_work());
         let is_due = now.since(self.synced.at) >= SYNCED_EVERY && work != self.synced.work;
-        if is_due && self.cluster.config().sync == SyncPolicy::Interval {
+        if is_due && self.shared().cluster.config().sync == SyncPolicy::Interval {
             self.synced = Synced { at: now, work };
             // Its clients are told so.
-            let _ = self.cluster.sync_host();
-        }
-    }
-
-    /// Looks whether what jobs wait for, besides operations, has come about.
-    fn look(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
-        for id in self.timed.iter().copied().collect::<Vec<_>>() {
-            self.go(id, answer, |course, hands| course.on_time(hands));
-            self.go_on(answer);
+            let _ = self.shared().cluster.sync_host();
         }
     }
 }
@@ -253,35 +205,40 @@ impl<P: Pace> Engine for Realtime<P> {
     }
 
     fn forget(&mut self, client: u64) {
-        let is_its = |task: &&mut Task| task.ticket.is_some_and(|ticket| ticket.client == client);
-        for id in &self.timed {
-            if let Some(task) = self.jobs.get_mut(id).filter(is_its) {
-                task.course.forget(&mut self.cluster);
-            }
-        }
+        let its = self.tasks.values().filter(|task| task.client == Some(client));
+        its.for_each(|task| task.is_forgotten.set(true));
     }
 
     fn work(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
         self.play(answer);
         for question in std::mem::take(&mut self.questions) {
-            let asked = Asked::new(question);
-            self.add(None, asked.wants(), Course::Asked(asked), answer);
+            let task = async |context| {
+                jobs::answer(context, question).await;
+                None
+            };
+            self.spawn(None, task, answer);
         }
         for job in std::mem::take(&mut self.new) {
-            self.admit(job, answer);
+            let ticket = job.ticket;
+            self.spawn(Some(ticket.client), async move |context| Some((ticket, jobs::run(context, job).await)), answer);
         }
-        self.look(answer);
+        let looking: Vec<u64> = self.shared().looking.iter().copied().collect();
+        for task in looking {
+            self.poll(task, answer);
+            self.go_on(answer);
+        }
         self.sync();
     }
 
     fn idles(&mut self) -> Option<Duration> {
-        let next = self.cluster.next_event_at()?;
+        let next = self.shared().cluster.next_event_at()?;
         Some(Duration::from_micros(next.since(self.due()).0))
     }
 
     fn facts(&self) -> Facts {
-        let (glance, copies) = (self.cluster.glance(), self.cluster.config().copies);
-        let first = self.cluster.list(None, MOST_COUNTED);
+        let cluster = &self.shared().cluster;
+        let (glance, copies) = (cluster.glance(), cluster.config().copies);
+        let first = cluster.list(None, MOST_COUNTED);
         Facts {
             mode: "realtime",
             nodes: glance.nodes,
@@ -290,41 +247,20 @@ impl<P: Pace> Engine for Realtime<P> {
             databases: count_keys(first, &glance.held, copies, glance.nodes, glance.nodes_up),
             log_bytes: glance.log_bytes,
             is_on_disk: glance.is_on_disk,
-            behind: self.due().since(self.cluster.now()),
+            behind: self.due().since(cluster.now()),
         }
     }
 
-    fn end(self: Box<Self>) -> Result<String, ServeError> {
-        if !self.cluster.glance().is_on_disk {
+    fn end(mut self: Box<Self>) -> Result<String, ServeError> {
+        self.tasks.clear();
+        let Some(Shared { cluster, .. }) = Rc::into_inner(self.shared).map(RefCell::into_inner) else {
+            unreachable!("only tasks share the cluster");
+        };
+        if !cluster.glance().is_on_disk {
             return Ok(FORGOTTEN.to_owned());
         }
-        Ok(synced(self.cluster.close()?))
+        Ok(synced(cluster.close()?))
     }
-}
-
-/// What a job has to have before it begins.
-fn wants(job: &Job) -> Vec<Want> {
-    if let Work::One(call) = &job.work
-        && let Some(store) = &call.store
-    {
-        return match store {
-            StoreCall::FlushAll | StoreCall::FlushDatabase => vec![(None, Mode::Alone)],
-            StoreCall::Look(_) => vec![(None, Mode::Look)],
-            StoreCall::Prompt { .. } | StoreCall::Refused(_) => Vec::new(),
-        };
-    }
-    if job.has_store_call() {
-        return vec![(None, Mode::Alone)];
-    }
-    let mut keys: BTreeMap<_, Mode> = BTreeMap::new();
-    job.for_each_key(&mut |key, is_written| {
-        let mode = keys.entry(key).or_insert(Mode::Share);
-        *mode = (*mode).max(if is_written { Mode::Alone } else { Mode::Share });
-    });
-    let written = keys.values().filter(|mode| **mode == Mode::Alone).count();
-    let store = if written > 1 { Mode::Several } else { Mode::Share };
-    let store = (!keys.is_empty()).then_some((None, store));
-    store.into_iter().chain(keys.into_iter().map(|(key, mode)| (Some(key), mode))).collect()
 }
 
 /// How far time may lag behind before operations have to wait.

@@ -405,12 +405,12 @@ fn the_first_and_the_last_line_say_what_holds() {
     assert_eq!(
         sizes,
         [
-            "5 nodes, 3 copies",
-            "3 nodes, 3 copies",
-            "2 nodes, 2 copies (3 wanted)",
-            "1 node, 1 copy (3 wanted)",
-            "1 node, 1 copy",
-            "0 nodes, 0 copies (3 wanted)"
+            "5 nodes, 3 replicas",
+            "3 nodes, 3 replicas",
+            "2 nodes, 2 replicas (3 wanted)",
+            "1 node, 1 replica (3 wanted)",
+            "1 node, 1 replica",
+            "0 nodes, 0 replicas (3 wanted)"
         ]
     );
     let folder = tempfile::tempdir().unwrap();

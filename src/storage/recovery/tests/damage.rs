@@ -94,7 +94,7 @@ fn a_newer_format_is_refused() {
     let disk = planted(&[(FIRST, newer)]);
     is_refused("newer", &disk, "KV-E104");
     assert_eq!(error(&disk, recover_prefix()).code(), "KV-E104");
-    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format 3, this kvsim knows up to 2: nothing was changed; use a newer kvsim");
+    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format 3, this kvsim knows up to 2; use a newer kvsim");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn another_nodes_file_is_refused() {
     let opened = Log::open(Arc::new(disk.clone()), identity, recover_prefix(), &mut |_, _| {});
     let error = opened.map(|_| ()).unwrap_err();
     assert_eq!(disk.dump(), before);
-    insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is of another node's log (uid 0123456789abcdef, here 0000000000000007): nothing was changed; put it back where it was");
+    insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is of another node's log (uid 0123456789abcdef, here 0000000000000007); put it back where it was");
 }
 
 /// A record of another segment of the same node: the seed tells.

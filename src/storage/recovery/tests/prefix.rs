@@ -60,11 +60,11 @@ fn the_good_prefix_is_kept_and_the_rest_set_aside() {
     }
 }
 
-/// A power loss takes what was not synced; what was promised always is.
+/// An earlier kvsim marked so that a simulated node had lost its power: what was promised is synced always.
 #[test]
-fn a_power_loss_takes_no_promise() {
+fn a_marked_power_loss_takes_no_promise() {
     let disk = written(10, 400, &[]);
-    Log::mark_loss(&disk, "node1").unwrap();
+    disk.create("node1/RECOVERING").unwrap();
     let (_, _, replayed) = open(&disk, recover_prefix()).unwrap();
     assert_eq!(bodies(&replayed)[10..], lost()[..1]);
     assert!(!disk.dump().contains_key("node1/RECOVERING"));

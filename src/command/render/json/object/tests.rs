@@ -11,7 +11,7 @@ fn base64_of_the_standard() {
 
 #[test]
 fn fields_keep_their_order() {
-    let object = Object::new().with("z", 1).with("a", "x").bytes("key", b"\xff").object("o", Object::new()).list(
+    let object = Object::new().with("z", 1).with("a", "x").bytes("key", b"\xff").with("o", Object::new()).list(
         "l",
         &[1, 2],
         |n| Object::new().with("n", n),

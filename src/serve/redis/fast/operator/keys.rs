@@ -2,22 +2,19 @@
 
 use super::Operator;
 use crate::cluster::{ReadReport, RequestOptions, WriteReport};
-use crate::command::Keyspace;
-use crate::command::response::Written;
 use crate::error::Error;
 use crate::store_api::{Asking, ToldRead, ToldWrite};
 use crate::types::{Key, Time};
 
-impl Keyspace for Operator<'_> {
-    fn put(&mut self, key: &[u8], value: Vec<u8>, options: &RequestOptions) -> Result<Written, Error> {
+impl Operator<'_> {
+    pub(super) fn put(&self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
         let started = self.clock.now();
-        let told = self.store.told_set(key, &value, options.ttl, asking(options))?;
+        let told = self.store.told_set(key, value, options.ttl, asking(options))?;
         self.watched_keys.note_writes(&Key::new(key));
-        let report = self.write_report(key, false, told, started);
-        Ok(Written { value, report, ttl: options.ttl.map(|ttl| (ttl, self.store.now())) })
+        Ok(self.write_report(key, false, told, started))
     }
 
-    fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
+    pub(super) fn get(&self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
         let started = self.clock.now();
         let ToldRead { asked, entry, is_visible, repaired } = self.store.told_get(key, asking(options))?;
         Ok(ReadReport {
@@ -29,18 +26,20 @@ impl Keyspace for Operator<'_> {
             acks: asked.acks,
             needed: asked.needed,
             repaired,
+            missed: None,
+            lost: Vec::new(),
             took: self.clock.now().since(started),
             is_live: false,
         })
     }
 
-    fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
+    pub(super) fn delete(&self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
         let started = self.clock.now();
         let (existed, told) = self.store.told_remove(key, asking(options))?;
         Ok(self.write_report(key, existed, told, started))
     }
 
-    fn keys(&mut self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+    pub(super) fn list_keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         let Some(label) = node else {
             let mut keys: Vec<Vec<u8>> = self.store.held().map(|(key, _)| key.bytes().to_vec()).collect();
             keys.sort_unstable();
@@ -51,17 +50,6 @@ impl Keyspace for Operator<'_> {
         if is_down { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(keys) }
     }
 
-    fn max_value(&self) -> usize {
-        self.store.max_value()
-    }
-
-    /// Nobody can: the client that asked waits for the answer.
-    fn is_interrupted(&self) -> bool {
-        false
-    }
-}
-
-impl Operator<'_> {
     fn write_report(&self, key: &[u8], existed: bool, told: ToldWrite, started: Time) -> WriteReport {
         let topology = self.store.topology();
         let is_down =

@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use super::Operator;
 use crate::cluster::{
-    ChangeUnderWay, Holdings, NodeReport, OperationCounts, Placement, RingReport, StatsReport, StatusReport, Vitality,
-    balance, stage_name,
+    ChangeUnderWay, Holdings, NodeReport, OperationCounts, RingReport, StatsReport, StatusReport, Vitality, balance,
+    down_note, stage_name,
 };
-use crate::command::Response;
-use crate::error::Error;
 use crate::ring::Member;
 use crate::storage::StorageError;
-use crate::types::{Key, NodeId};
+use crate::types::NodeId;
 
 impl Operator<'_> {
     /// What the nodes that are up hold. O(keys).
@@ -41,12 +39,7 @@ impl Operator<'_> {
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
         let up = nodes.iter().filter(|node| node.state != DOWN && node.tokens > 0);
         let (cv, max_over_mean) = balance(up.map(|node| node.keys as f64 / f64::from(node.tokens)));
-        let down: Vec<&str> = nodes.iter().filter(|node| node.state == DOWN).map(|node| node.id.as_str()).collect();
-        let notes = match down.as_slice() {
-            [] => Vec::new(),
-            [node] => vec![format!("{node} is down: its copies are not counted")],
-            nodes => vec![format!("{} are down: their copies are not counted", nodes.join(", "))],
-        };
+        let down: Vec<String> = nodes.iter().filter(|node| node.state == DOWN).map(|node| node.id.clone()).collect();
         StatsReport {
             keys: all,
             copies: nodes.iter().map(|node| node.keys).sum(),
@@ -54,7 +47,7 @@ impl Operator<'_> {
             cv,
             max_over_mean,
             operations: OperationCounts::default(),
-            notes,
+            notes: down_note(&down, "its copies are not counted", "their copies are not counted"),
         }
     }
 
@@ -121,7 +114,7 @@ impl Operator<'_> {
     }
 
     /// As `nodetool status` shows the nodes.
-    pub(super) fn status(&self) -> Response {
+    pub(super) fn status_of_all(&self) -> Vec<StatusReport> {
         let ring = self.ring();
         let status = |node: NodeReport| StatusReport {
             vitality: if node.state == DOWN { Vitality::Down } else { Vitality::Up },
@@ -138,13 +131,7 @@ impl Operator<'_> {
             faults: node.faults,
             id: node.id,
         };
-        let nodes = self.stats().nodes.into_iter().map(status).collect();
-        Response::Status { nodes, seen_by: None, change: self.change_under_way() }
-    }
-
-    pub(super) fn locate(&self, key: Vec<u8>) -> Result<Response, Error> {
-        let placement = Placement::of(&Key::new(&key)?, &self.store.topology())?;
-        Ok(Response::Where { key, placement })
+        self.stats().nodes.into_iter().map(status).collect()
     }
 }
 

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use super::Operator;
 use crate::cluster::{PairReport, RepairReport, RingAccount, RingChangeReport, RingPlan};
-use crate::command::execute::check_weight;
-use crate::command::{CommandError, Response};
+use crate::command::Response;
 use crate::error::Error;
 use crate::node::Replica;
 use crate::protocol::ring_change::{Change, Moved};
@@ -15,7 +14,7 @@ use crate::topology::Topology;
 use crate::types::{Key, NodeId, TokenRange, check_label};
 
 impl Operator<'_> {
-    pub(super) fn add(&self, label: String, weight: f64, via: Option<&str>) -> Result<Response, CommandError> {
+    pub(super) fn add(&self, label: String, weight: f64, via: Option<&str>) -> Result<Response, Error> {
         let topology = self.store.topology();
         via.map_or(Ok(()), |via| self.check_up(&topology, via))?;
         let mut account = self.account(&topology, &Change::Add(self.joiner(&topology, &label, weight)?));
@@ -26,7 +25,7 @@ impl Operator<'_> {
         Ok(self.report(&topology, &account, &moved, &[], Response::NodeAdded))
     }
 
-    pub(super) fn remove(&self, labels: &[String], force: bool) -> Result<Response, CommandError> {
+    pub(super) fn remove(&self, labels: &[String], force: bool) -> Result<Response, Error> {
         let topology = self.store.topology();
         let change = self.removal(&topology, labels)?;
         let mut account = self.account(&topology, &change);
@@ -40,18 +39,18 @@ impl Operator<'_> {
         Ok(self.report(&topology, &account, &moved, &lost, Response::NodeRemoved))
     }
 
-    pub(super) fn plan_joining(&self, label: String, weight: f64) -> Result<Response, CommandError> {
+    pub(super) fn plan_joining(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
         let topology = self.store.topology();
-        self.plan(&topology, &Change::Add(self.joiner(&topology, &label, weight)?))
+        self.plan(&topology, &Change::Add(self.joiner(&topology, label, weight)?))
     }
 
-    pub(super) fn plan_leaving(&self, labels: &[String]) -> Result<Response, CommandError> {
+    pub(super) fn plan_leaving(&self, labels: &[String]) -> Result<RingPlan, Error> {
         let topology = self.store.topology();
         let change = self.removal(&topology, labels)?;
         self.plan(&topology, &change)
     }
 
-    pub(super) fn repair(&self) -> Result<Response, CommandError> {
+    pub(super) fn repair(&self) -> Result<Response, Error> {
         let topology = self.store.topology();
         let moved = self.store.repair()?;
         Ok(Response::Repaired(RepairReport {
@@ -62,25 +61,23 @@ impl Operator<'_> {
         }))
     }
 
-    fn plan(&self, topology: &Topology, change: &Change) -> Result<Response, CommandError> {
+    fn plan(&self, topology: &Topology, change: &Change) -> Result<RingPlan, Error> {
         if let Some(percent) = self.store.ring_change() {
-            return Err(Error::ChangeInProgress { percent }.into());
+            return Err(Error::ChangeInProgress { percent });
         }
         let value_of = |node: NodeId, key: &Key| {
             let Some(replica) = self.store.replica(node) else { return Ok(None) };
             Ok(replica.store().peek(key)?.and_then(|entry| entry.value))
         };
-        let plan = RingPlan::of(topology, change, &self.holdings(), &|node| !self.is_down(node), &value_of)?;
-        Ok(Response::Planned(plan))
+        RingPlan::of(topology, change, &self.holdings(), &|node| !self.is_down(node), &value_of)
     }
 
     /// The member that `label` would be.
-    fn joiner(&self, topology: &Topology, label: &str, weight: f64) -> Result<Member, CommandError> {
+    fn joiner(&self, topology: &Topology, label: &str, weight: f64) -> Result<Member, Error> {
         let record = topology.record();
-        check_weight(weight, record.vnodes)?;
-        check_label(label).map_err(Error::from)?;
+        check_label(label)?;
         if let Some(twin) = topology.find(label) {
-            return Err(Error::NodeExists { label: twin.label.to_string() }.into());
+            return Err(Error::NodeExists { label: twin.label.to_string() });
         }
         // The cast saturates, and the weight is within its limits.
         let vnodes = (f64::from(record.vnodes) * weight).round() as u16;

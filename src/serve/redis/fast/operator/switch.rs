@@ -7,11 +7,6 @@ use crate::error::Error;
 use crate::types::Partition;
 
 impl Operator<'_> {
-    pub(super) fn kill(&self, node: String) -> Result<Response, Error> {
-        self.store.kill(&node)?;
-        Ok(Response::Killed { node, now: self.store.now() })
-    }
-
     pub(super) fn restart(&self, node: String) -> Result<Response, Error> {
         let caught_up = self.store.restart(&node)?;
         let id = self.store.topology().find(&node).map(|member| member.id);
@@ -52,7 +47,11 @@ impl Operator<'_> {
     }
 
     pub(super) fn healed(&self, ended: &[Partition], notes: Vec<String>) -> Response {
-        Response::Healed(HealReport { ended: ended.iter().map(|partition| self.shown(partition)).collect(), notes })
+        Response::Healed(HealReport {
+            ended: ended.iter().map(|partition| self.shown(partition)).collect(),
+            lost: Vec::new(),
+            notes,
+        })
     }
 
     fn shown(&self, partition: &Partition) -> Fault {

@@ -169,10 +169,7 @@ fn what_went_with_dead_nodes_is_told() {
 #[test]
 fn what_is_for_terminals_is_refused() {
     for line in ["timing on", "timing off", "history"] {
-        let refusal = format!(
-            "KV-E147 {} is not for a cluster without delays: nothing was changed; ",
-            line.split(' ').next().unwrap()
-        );
+        let refusal = format!("KV-E147 {} is not for a cluster without delays; ", line.split(' ').next().unwrap());
         assert!(say(&store(), line).starts_with(&refusal), "{line}");
     }
 }
@@ -208,8 +205,7 @@ fn every_command_is_performed_or_refused() {
     // The first open files, which no client may; the last have a test of their own.
     for spec in SPECS.iter().filter(|spec| !["load", "dump", "history", "timing"].contains(&spec.name)) {
         let said = say(&store(), &spec.example.replace("node4", "node6"));
-        let refusal =
-            format!("KV-E143 {} is not for a cluster without delays (--fast): nothing was changed; ", spec.name);
+        let refusal = format!("KV-E143 {} is not for a cluster without delays (--fast); ", spec.name);
         match refused.iter().position(|name| *name == spec.name) {
             Some(place) => {
                 assert!(said.contains(&refusal), "{}: {said}", spec.example);

@@ -58,7 +58,7 @@ fn a_node_joins_under_load_and_no_request_fails() {
     let reply = world.reply(join);
     assert!(matches!(&reply, Reply::Text(text) if text.contains("node6")), "{reply:?}");
     assert!(world.tell("check").lines().all(|line| !line.contains("violation") || line.contains('0')));
-    assert!(world.engine.cluster.check().violations.is_empty());
+    assert!(world.engine.shared().cluster.check().violations.is_empty());
 }
 
 /// Clients that ask one thing after the other, while everything breaks: skewed clocks, kills, partitions, losses.
@@ -137,7 +137,7 @@ fn stamps_rise_whoever_coordinates_and_however_clocks_are_set() {
         if nth == 100 {
             world.tell("kill node3; restart node3");
         }
-        let newest = world.engine.cluster.newest_stamp();
+        let newest = world.engine.shared().cluster.newest_stamp();
         assert!(last < Some(newest), "{nth}: {last:?} {newest}");
         assert!(newest.time <= world.now(), "no clock of a node is in it");
         last = Some(newest);

@@ -6,7 +6,7 @@ use super::world::*;
 use crate::cluster::ClusterConfig;
 use crate::serve::redis::engine::{Answer, Engine, Work};
 use crate::serve::redis::keyspace::Look;
-use crate::serve::redis::realtime::operations::MOST_AT_ONCE;
+use crate::serve::redis::realtime::context::MOST_AT_ONCE;
 use crate::sim::latency::Latency;
 use crate::types::{KeyCount, Time, Token};
 use crate::wire::resp::Reply;
@@ -25,7 +25,7 @@ fn virtual_time_is_that_of_the_clock() {
     assert_eq!(world.engine.facts().behind, Time(10 * Time::SECOND.0));
     world.turn();
     assert_eq!(world.engine.facts().behind, Time(0));
-    assert!(world.engine.cluster.is_agreed());
+    assert!(world.engine.shared().cluster.is_agreed());
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn increments_of_two_clients_are_all_counted() {
     // In the order in which they came.
     assert_eq!(counted, (1..=100).map(Reply::Integer).collect::<Vec<_>>());
     assert_eq!(world.get("count"), bulk("100"));
-    assert_eq!(world.engine.locks.len(), 0);
+    assert_eq!(world.engine.shared().locks.len(), 0);
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn only_so_many_operations_are_at_the_cluster_at_once() {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let set = world.call(1, &MSET, &words);
     world.turn();
-    assert_eq!(world.engine.operations.at_once(), (MOST_AT_ONCE, 2 * MOST_AT_ONCE));
+    assert_eq!(world.engine.shared().operations(), (MOST_AT_ONCE, 2 * MOST_AT_ONCE));
     let small = world.call(2, &GET, &["another"]);
     assert_eq!(world.reply(set), Reply::Simple("OK"));
     assert_eq!(world.reply(small), Reply::Nil);
@@ -256,7 +256,7 @@ fn all_keys_are_told_in_pages_each_once() {
     for limit in [1, 2, 7, 1_000] {
         let (mut all, mut next) = (Vec::new(), Some(Token(0)));
         while let Some(from) = next {
-            let (keys, after) = world.engine.cluster.keys_from(from, limit);
+            let (keys, after) = world.engine.shared().cluster.keys_from(from, limit);
             assert!(after.is_none_or(|after| after > from));
             all.extend(keys);
             next = after;

@@ -141,7 +141,7 @@ fn memory_does_not_grow_with_operations() {
         }
         world.pass(Time(200_000));
     }
-    let (accounts, values, judged) = world.engine.cluster.remembered();
+    let (accounts, values, judged) = world.engine.shared().cluster.remembered();
     assert!(accounts <= 3 * 4_096, "{accounts} accounts of 20,005 keys");
     assert_eq!((values, judged), (0, 0));
 }

@@ -69,7 +69,7 @@ impl World {
     }
 
     pub(super) fn now(&self) -> Time {
-        self.engine.cluster.now()
+        self.engine.shared().cluster.now()
     }
 
     /// A client asks. The number of its request.
@@ -93,7 +93,7 @@ impl World {
         let answered = &mut self.answered;
         let mut told = Vec::new();
         self.engine.work(&mut |ticket, answer| told.push((ticket, answer)));
-        let at = self.engine.cluster.now();
+        let at = self.engine.shared().cluster.now();
         answered.extend(told.into_iter().map(|(Ticket { client, request, .. }, answer)| Answered {
             client,
             request,

@@ -1,4 +1,5 @@
-//! The README's tables, made of what the parsers read: the grammar of the prompt and the arguments of the program.
+//! The guide's lists, made of what the parsers read: the grammar of the prompt and the arguments of the program. They are
+//! lists and no tables, so that they can be read in a terminal too.
 
 use std::collections::BTreeMap;
 
@@ -6,22 +7,23 @@ use clap::{Arg, ArgAction};
 use kvsim::arguments;
 use kvsim::cluster::EVENT_KINDS;
 use kvsim::command::grammar::{Group, SPECS};
+use kvsim::command::render::fold;
 use kvsim::protocol::election::ELECTION_BOUND;
 use kvsim::protocol::membership::MembershipOptions;
 use kvsim::types::Time;
 
-/// What tables there are, sorted.
+/// What lists there are, sorted.
 pub(crate) const NAMES: [&str; 6] =
     ["arguments", "bounds", "commands", "flags of commands", "kinds of events", "shared flags"];
 
-/// The table of that name, in Markdown.
+/// The list of that name, in Markdown.
 pub(crate) fn named(name: &str) -> Option<String> {
     match name {
         "arguments" => Some(program()),
         "bounds" => Some(bounds()),
         "commands" => Some(commands()),
         "flags of commands" => Some(flags_of_commands()),
-        "kinds of events" => Some(kinds_of_events()),
+        "kinds of events" => Some(EVENT_KINDS.iter().map(|(kind, meaning)| item(0, kind, meaning)).collect()),
         "shared flags" => Some(shared_flags()),
         _ => None,
     }
@@ -29,19 +31,16 @@ pub(crate) fn named(name: &str) -> Option<String> {
 
 /// Every command of the prompt, in the groups of `help`.
 fn commands() -> String {
-    let mut table = String::new();
-    for (group, name) in Group::ALL {
-        table.push_str(&format!("| {name} | |\n|---|---|\n"));
-        for spec in SPECS.iter().filter(|spec| spec.group == group) {
-            let also = match spec.aliases {
-                [] => String::new(),
-                aliases => format!(" Also: {}.", aliases.iter().map(code).collect::<Vec<_>>().join(", ")),
-            };
-            table.push_str(&row(&[&code(spec.short_usage()), &format!("{}{also}", spec.summary)]));
-        }
-        table.push('\n');
-    }
-    table.trim_end().to_owned() + "\n"
+    let group = |group: Group| {
+        let specs = SPECS.iter().filter(|spec| spec.group == group);
+        let items = specs.map(|spec| {
+            let aliases: Vec<String> = spec.aliases.iter().map(|alias| format!("`{alias}`")).collect();
+            let also = if aliases.is_empty() { String::new() } else { format!(" Also: {}.", aliases.join(", ")) };
+            item(0, &spec.short_usage(), &format!("{}{also}", spec.summary))
+        });
+        format!("**{}**\n\n{}", group.name(), items.collect::<String>())
+    };
+    Group::ALL.map(group).join("\n")
 }
 
 /// Every flag of those commands, with the commands that take it.
@@ -52,11 +51,8 @@ fn flags_of_commands() -> String {
             takers.entry((flag.usage(), flag.summary)).or_default().push(spec.name);
         }
     }
-    let mut table = "| flag | | of |\n|---|---|---|\n".to_owned();
-    for ((usage, summary), commands) in takers {
-        table.push_str(&row(&[&code(usage), summary, &commands.join(", ")]));
-    }
-    table
+    let each = takers.into_iter();
+    each.map(|((usage, summary), commands)| item(0, &usage, &format!("{summary} ({})", commands.join(", ")))).collect()
 }
 
 /// In what time the nodes notice and agree, by the bounds that the machines promise.
@@ -64,53 +60,36 @@ fn bounds() -> String {
     let options = MembershipOptions::default();
     let seconds = |time: Time| format!("{:.1} s", time.0.div_ceil(100_000) as f64 / 10.0);
     let rows: [(&str, [Time; 2]); 4] = [
-        ("news of a member reaches all that are connected", [3, 100].map(|nodes| options.dissemination(nodes))),
-        ("a crash is death in every connected view", [3, 100].map(|nodes| options.detection_bound(nodes))),
-        ("a majority of the voters has a leader that may propose", [ELECTION_BOUND; 2]),
-        ("all views agree after a partition has healed", [3, 100].map(|nodes| options.healing_bound(nodes))),
+        ("all connected nodes have heard some news", [3, 100].map(|nodes| options.dissemination(nodes))),
+        ("all connected nodes know that a node is dead", [3, 100].map(|nodes| options.detection_bound(nodes))),
+        ("a majority of the voters has a leader", [ELECTION_BOUND; 2]),
+        ("all views agree after a partition", [3, 100].map(|nodes| options.healing_bound(nodes))),
     ];
-    let mut table = "| within | 3 nodes | 100 nodes |\n|---|--:|--:|\n".to_owned();
-    for (what, [few, many]) in rows {
-        table.push_str(&row(&[what, &seconds(few), &seconds(many)]));
-    }
-    table
-}
-
-/// What `events` lists.
-fn kinds_of_events() -> String {
-    let mut table = "| kind | the node |\n|---|---|\n".to_owned();
-    for (kind, meaning) in EVENT_KINDS {
-        table.push_str(&row(&[&code(kind), meaning]));
-    }
-    table
+    let rows = rows.map(|(what, [few, many])| format!("| {what} | {} | {} |\n", seconds(few), seconds(many)));
+    format!("| at the latest after | 3 nodes | 100 nodes |\n|---|--:|--:|\n{}", rows.concat())
 }
 
 /// What the program itself takes, then each of its commands with what is its own.
 fn program() -> String {
     let program = arguments::command();
-    let mut table = "| | |\n|---|---|\n".to_owned();
-    for argument in program.get_arguments().filter(|argument| !argument.is_global_set()) {
-        table.push_str(&row(&[&code(format!("kvsim {}", usage(argument))), &about(argument)]));
-    }
+    let own = program.get_arguments().filter(|argument| !argument.is_global_set());
+    let mut list: String =
+        own.map(|argument| item(0, &format!("kvsim {}", usage(argument)), &about(argument))).collect();
     for action in program.get_subcommands() {
         let own = || action.get_arguments().filter(|argument| !argument.is_global_set());
         let places: String = own().filter(|own| own.is_positional()).map(|own| format!(" {}", usage(own))).collect();
         let summary = action.get_about().map(ToString::to_string).unwrap_or_default();
-        table.push_str(&row(&[&code(format!("kvsim {}{places}", action.get_name())), &summary]));
-        for argument in own() {
-            table.push_str(&row(&[&format!("  {}", code(usage(argument))), &about(argument)]));
-        }
+        list.push_str(&item(0, &format!("kvsim {}{places}", action.get_name()), &summary));
+        own().for_each(|argument| list.push_str(&item(2, &usage(argument), &about(argument))));
     }
-    table
+    list
 }
 
 /// The flags that stand before or after a command alike.
 fn shared_flags() -> String {
-    let mut table = "| flag | |\n|---|---|\n".to_owned();
-    for argument in arguments::command().get_arguments().filter(|argument| argument.is_global_set()) {
-        table.push_str(&row(&[&code(usage(argument)), &about(argument)]));
-    }
-    table
+    let program = arguments::command();
+    let shared = program.get_arguments().filter(|argument| argument.is_global_set());
+    shared.map(|argument| item(0, &usage(argument), &about(argument))).collect()
 }
 
 /// An argument as it is typed: `--nodes N`, `FILE`, `[RESULT]..`.
@@ -135,11 +114,12 @@ fn about(argument: &Arg) -> String {
     let explained = words.iter().any(|word| word.get_help().is_some());
     if takes && explained {
         let each = words.iter().map(|word| {
-            format!("{}: {}", code(word.get_name()), word.get_help().map(ToString::to_string).unwrap_or_default())
+            format!("`{}`: {}", word.get_name(), word.get_help().map(ToString::to_string).unwrap_or_default())
         });
         about.push_str(&format!(". {}", each.collect::<Vec<_>>().join("; ")));
     } else if takes && words.len() > 1 {
-        about.push_str(&format!(": {}", words.iter().map(|word| code(word.get_name())).collect::<Vec<_>>().join(", ")));
+        let each: Vec<String> = words.iter().map(|word| format!("`{}`", word.get_name())).collect();
+        about.push_str(&format!(": {}", each.join(", ")));
     }
     let defaults = argument.get_default_values();
     if takes && !defaults.is_empty() {
@@ -149,14 +129,12 @@ fn about(argument: &Arg) -> String {
     about
 }
 
-fn code(text: impl AsRef<str>) -> String {
-    format!("`{}`", text.as_ref())
+/// An item of a list, `indent` columns in. Brackets would make links, and `<` tags.
+fn item(indent: usize, name: &str, text: &str) -> String {
+    let text = text.replace('[', "(").replace(']', ")");
+    assert!(!text.contains('<'), "{text}");
+    let lines = fold(&format!("{:indent$}- `{name}`: {text}", ""), WIDTH, indent + 2);
+    lines.join("\n") + "\n"
 }
 
-/// A row. A `|` would end a cell, and outside of code a `<` would begin a tag.
-fn row(cells: &[&str]) -> String {
-    let cells = cells.iter().map(|cell| cell.replace('|', "\\|"));
-    let cells: Vec<String> =
-        cells.map(|cell| if cell.contains('`') { cell } else { cell.replace('<', "&lt;") }).collect();
-    format!("| {} |\n", cells.join(" | "))
-}
+const WIDTH: usize = 80;

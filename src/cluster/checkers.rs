@@ -1,0 +1,28 @@
+//! What judges a run, and what it remembers for that.
+
+use std::sync::Arc;
+
+use super::check::Findings;
+use super::ledger::Ledger;
+use super::watch::Watch;
+use crate::sim::checkers::values::Values;
+use crate::topology::Topology;
+use crate::types::{Epoch, Time};
+
+/// Judges a run from outside: told of every step, it compares what nodes, disks and clients have with what they should.
+#[derive(Debug, Default)]
+pub(super) struct Checkers {
+    /// When the last pass of repair began that left nobody out, and at which epoch.
+    pub(super) equal_since: Option<(Time, Epoch)>,
+    /// When a replica was last given what it need not have had: by a client, or as a hint.
+    pub(super) last_put: Time,
+    pub(super) ledger: Ledger,
+    /// What a check has found of the ring of a topology.
+    pub(super) judged_ring: Option<(Arc<Topology>, Findings)>,
+    /// Judges what clients are told.
+    pub(super) values: Values,
+    /// What judges have found on the way. At most [`MAX_FINDINGS`](super::ledger::MAX_FINDINGS): more say nothing new.
+    pub(super) violations: Vec<String>,
+    /// Judges every event, in tests.
+    pub(super) watch: Option<Box<Watch>>,
+}

@@ -1,0 +1,26 @@
+use super::*;
+
+#[test]
+fn a_script_says_its_clusters_shape() {
+    let folder = tempfile::tempdir().unwrap();
+    let shape = |text: &str| {
+        let path = folder.path().join("script");
+        std::fs::write(&path, text).unwrap();
+        Shape::of_file(&path)
+    };
+    let five = Shape { nodes: Some(5), seed: Some(7), ..Shape::default() };
+    assert_eq!(shape("\u{feff}# What to look at.\r\n# with: --nodes 5 --seed=7\r\nput a 1\n"), Ok(five));
+    assert_eq!(shape("put a 1\n# with: --nodes 5\n"), Ok(Shape::default()), "only comments stand before it");
+    for (flags, said) in [
+        ("--data-dir x", "does not take --data-dir"),
+        ("--recover prefix", "does not take --recover"),
+        ("--nodes many", "has --nodes many"),
+        ("--replicas 0", "has --replicas 0"),
+        ("--latency soon", "has --latency soon"),
+        ("--nodes", "has --nodes"),
+    ] {
+        let error = shape(&format!("# with: {flags}\n")).unwrap_err();
+        assert!(error.contains(said), "{error}");
+    }
+    assert_eq!(Shape::of_file(Path::new("/nowhere")), Ok(Shape::default()));
+}

@@ -1,0 +1,45 @@
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::command::grammar::{self, SPECS};
+use crate::command::help::{self, About};
+use crate::command::split::statements;
+use crate::command::{execute, parse};
+
+#[test]
+fn each_is_short_and_found_by_all_its_names() {
+    let names: Vec<&str> = TOPICS.iter().flat_map(|topic| topic.names).copied().collect();
+    assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
+    for topic in TOPICS {
+        let lines = help::text(About::Topic(topic), 80);
+        let text = lines.iter().take_while(|line| !line.is_empty()).count();
+        assert!(text <= 3, "{lines:#?}");
+        assert!(topic.names.iter().all(|name| std::ptr::eq(find(&name.to_uppercase()).unwrap(), topic)));
+    }
+}
+
+/// A name that a command has too is that command's, and its help has the topic in it.
+#[test]
+fn a_command_shows_the_topic_of_its_name() {
+    let both: Vec<&str> = SPECS.iter().map(|spec| spec.name).filter(|name| find(name).is_some()).collect();
+    assert_eq!(both, ["repair", "leader", "partition"]);
+    for name in both {
+        let shown = help::text(About::Command(grammar::find(name).unwrap()), 200).join(" ");
+        assert!(shown.contains(find(name).unwrap().text.get(..40).unwrap()), "{shown}");
+    }
+}
+
+#[test]
+fn each_example_works_on_a_new_cluster() {
+    use crate::cluster::{Backing, Cluster, ClusterConfig};
+    for topic in TOPICS {
+        let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
+        let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;
+        for statement in statements(topic.example.as_bytes()).unwrap() {
+            let command = parse(statement.unwrap()).unwrap().command;
+            let answer = execute(&mut cluster, command, &mut |_| Ok(()));
+            // One shows that the smaller side cannot write.
+            assert!(answer.is_ok() || topic.names == ["partition"], "{}: {answer:?}", topic.example);
+        }
+    }
+}

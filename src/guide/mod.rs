@@ -1,0 +1,37 @@
+//! The guide: one page a subject. `kvsim guide` lists them, `kvsim guide ring` prints one.
+
+/// The pages, in the order in which one may read them: a file each, beside this one.
+macro_rules! pages {
+    ($($name:ident: $about:literal,)*) => {
+        $(
+            #[doc = include_str!(concat!(stringify!($name), ".md"))]
+            pub mod $name {}
+        )*
+
+        /// Every page: its name, what it is about, its text in Markdown.
+        pub const PAGES: &[(&str, &str, &str)] =
+            &[$((stringify!($name), $about, include_str!(concat!(stringify!($name), ".md"))),)*];
+    };
+}
+
+pages! {
+    start: "ways to start kvsim, its flags, scripts, JSON",
+    commands: "every command of the prompt",
+    ring: "consistent hashing, virtual nodes, joining and leaving",
+    replication: "quorums, stale reads, hints, repair, conflicts, deletes",
+    membership: "gossip, failure detection, the leader, events",
+    demo: "the tour, and how to write your own chapters",
+    faults: "breaking things, healing them, going back in time",
+    nodes: "real processes, HTTP, the prompt on live nodes",
+    redis: "a cluster behind the Redis protocol",
+    testing: "campaigns, invariants, planted bugs, what is promised",
+    storage: "logs, what survives a crash, the data directory",
+    errors: "every error, and what to do",
+    library: "the embedded key-value store",
+    speed: "benchmarks, also beside Redis",
+}
+
+/// The text of a page.
+pub fn page(name: &str) -> Option<&'static str> {
+    PAGES.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name)).map(|(.., text)| *text)
+}

@@ -1,0 +1,134 @@
+//! Admin commands that change the ring: which change removes a member, and the leader that begins a change.
+//!
+//! [`removal`] judges for all who ask: the leader knows the members by gossip, an operator of a simulated cluster by looking at
+//! them.
+
+use std::collections::BTreeSet;
+
+use super::{Node, Now};
+use crate::protocol::agent::{ChangeId, awaited_by};
+use crate::protocol::membership::Standing;
+use crate::protocol::ring_change::{Change, RingChange};
+use crate::sync::Arc;
+use crate::topology::Topology;
+use crate::types::NodeId;
+
+/// Why a change of the ring is not begun.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Rejection {
+    /// Another change is in progress, this many percent of it done.
+    ChangeInProgress {
+        /// 0 to 100.
+        percent: u8,
+    },
+    /// None of the members that would stay can vote.
+    NoVoterStays(Vec<NodeId>),
+    /// The node does not answer, and is not known to be dead yet.
+    Suspect(NodeId),
+    /// Only nodes that are down leave together, and this one is up.
+    Up(NodeId),
+    /// The node is down, and the removal is not forced.
+    Down(NodeId),
+    /// All members are down.
+    AllDown(NodeId),
+    /// The node is the last member, and holds keys.
+    LastCopy {
+        /// The node.
+        node: NodeId,
+        /// How many.
+        keys: u64,
+    },
+    /// A member that stays has lost data, and may get it back from one that leaves.
+    Needed {
+        /// The member.
+        by: NodeId,
+        /// The nodes that it waits for.
+        awaited: Vec<NodeId>,
+    },
+}
+
+/// What is known of a member, by whoever judges a removal.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemberFacts {
+    /// Whether it is up.
+    pub is_up: bool,
+    /// Whether it is silent, and not known to be dead yet.
+    pub is_suspect: bool,
+    /// Whether it has lost its vote.
+    pub is_forgetful: bool,
+    /// Whether it has lost data, and has yet to get it back.
+    pub is_recovering: bool,
+    /// Whether its own data is known to be gone.
+    pub is_damaged: bool,
+}
+
+/// The change that takes `leavers` out of the ring of `topology`: one node that is up, or any that are down if that is
+/// `forced`. `keys` are those that the last member holds.
+pub fn removal(
+    topology: &Topology,
+    leavers: &BTreeSet<NodeId>,
+    forced: bool,
+    facts: &dyn Fn(NodeId) -> MemberFacts,
+    keys: impl FnOnce() -> u64,
+) -> Result<Change, Rejection> {
+    let members = || topology.record().members.iter().map(|member| member.id);
+    let staying: Vec<NodeId> = members().filter(|member| !leavers.contains(member)).collect();
+    if !staying.is_empty() && staying.iter().all(|node| facts(*node).is_forgetful) {
+        return Err(Rejection::NoVoterStays(staying));
+    }
+    if let Some(suspect) = leavers.iter().find(|node| facts(**node).is_suspect) {
+        return Err(Rejection::Suspect(*suspect));
+    }
+    match (leavers.iter().find(|node| facts(**node).is_up), leavers.first()) {
+        (Some(up), _) if leavers.len() > 1 => return Err(Rejection::Up(*up)),
+        (Some(last), _) if staying.is_empty() => {
+            let keys = keys();
+            return if keys == 0 { Ok(Change::Remove(*last)) } else { Err(Rejection::LastCopy { node: *last, keys }) };
+        }
+        (Some(up), _) => return Ok(Change::Remove(*up)),
+        (None, Some(first)) if staying.is_empty() => return Err(Rejection::AllDown(*first)),
+        (None, Some(first)) if !forced => return Err(Rejection::Down(*first)),
+        (None, _) => {}
+    }
+    // A member that lost data may get the last copy of it back from one that is down. That one is given up only where its own
+    // data is known to be gone.
+    let (is_up, is_recovering) = (|node| facts(node).is_up, |node| facts(node).is_recovering);
+    for node in staying.into_iter().filter(|node| is_recovering(*node)) {
+        let awaited = awaited_by(topology, node, &is_up, &is_recovering);
+        if awaited.iter().any(|node| leavers.contains(node) && !facts(*node).is_damaged) {
+            return Err(Rejection::Needed { by: node, awaited });
+        }
+    }
+    Ok(Change::ForceRemove(leavers.clone()))
+}
+
+impl Node {
+    /// The change that removes `leavers`, by what this node knows of them from gossip.
+    pub fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
+        let (agent, membership) = (&self.agent, self.agent.membership());
+        let facts = |node| MemberFacts {
+            is_up: membership.is_up(node),
+            is_suspect: membership.standings(now.monotonic).any(|(id, _, is)| id == node && is == Standing::Suspect),
+            is_forgetful: agent.is_forgetful(node),
+            is_recovering: agent.is_recovering(node),
+            // Nobody tells what a dead node's disk is like.
+            is_damaged: false,
+        };
+        let keys = || self.replica.store().stats().keys;
+        removal(agent.election().committed(), leavers, forced, &facts, keys)
+    }
+
+    /// Begins a change as the elected leader. An [event](crate::protocol::agent::Event::ChangeEnded) says how it ended.
+    pub fn change_ring(&mut self, now: &Now, change: Change) -> Result<ChangeId, Rejection> {
+        if let Some((_, running)) = self.agent.change() {
+            return Err(Rejection::ChangeInProgress { percent: running.percent() });
+        }
+        let settled = Arc::clone(self.agent.election().committed());
+        if !self.agent.election().is_ready_to_propose() || settled.stage().is_some() {
+            return Err(Rejection::ChangeInProgress { percent: 0 });
+        }
+        let id = self.agent.next_change();
+        self.with_agent(now, |agent, now, _, out| agent.lead(now, RingChange::new(settled, change, now), out));
+        Ok(id)
+    }
+}

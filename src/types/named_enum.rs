@@ -1,0 +1,29 @@
+//! Enums whose variants have names.
+
+/// Defines an enum, with `ALL` variants in order and the `name` of each.
+macro_rules! named_enum {
+    (
+        $(#[$attribute:meta])* $vis:vis enum $type:ident {
+            $($(#[$of_variant:meta])* $variant:ident = $name:expr,)+
+        }
+    ) => {
+        $(#[$attribute])*
+        $vis enum $type {
+            $($(#[$of_variant])* $variant,)+
+        }
+
+        impl $type {
+            /// All of them, in order.
+            $vis const ALL: [$type; [$($name),+].len()] = [$($type::$variant),+];
+
+            /// Its name.
+            $vis fn name(self) -> &'static str {
+                match self {
+                    $($type::$variant => $name,)+
+                }
+            }
+        }
+    };
+}
+
+pub(crate) use named_enum;
