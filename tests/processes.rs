@@ -10,7 +10,7 @@ mod load;
 #[path = "processes/world.rs"]
 mod world;
 
-use world::{Node, World, get, put};
+use world::{Node, SmallDisk, World, get, put};
 
 #[test]
 fn three_nodes_are_a_cluster_and_any_of_them_answers() {
@@ -117,17 +117,17 @@ fn a_copy_of_a_directory_does_not_run_beside_its_node() {
     let nodes = world.cluster(2);
     let copy = world::free_port();
     let name = nodes[1].port.to_string();
-    let copied = |world: &World| {
-        let (from, to) = (world.directory(nodes[1].port), world.directory(copy));
+    let copied = |world: &World, to: &World| {
+        let (from, to) = (world.directory(nodes[1].port), to.directory(copy));
         assert!(std::process::Command::new("cp").arg("-r").args([from, to]).status().unwrap().success());
     };
-    copied(&world);
+    copied(&world, &world);
     let refused = world.refused(copy, &["--id", &name]);
     assert!(refused.contains("KV-E148") && refused.contains(&nodes[1].address()), "{refused}");
     // Nor where only the others know that it has moved.
     world.kill(nodes[1]);
     std::fs::remove_dir_all(world.directory(copy)).unwrap();
-    copied(&world);
+    copied(&world, &world);
     let moved = nodes[1].moved();
     world.restart(moved);
     world.until("the other knows", || {
@@ -135,6 +135,17 @@ fn a_copy_of_a_directory_does_not_run_beside_its_node() {
         (ring["members"][1]["address"] == moved.address()).then_some(())
     });
     let refused = world.refused(copy, &["--id", &name]);
+    assert!(refused.contains("KV-E148") && refused.contains(&moved.address()), "{refused}");
+    // Nor where it starts a moment earlier.
+    world.kill(moved);
+    let elsewhere = World::new();
+    copied(&world, &elsewhere);
+    let refused = std::thread::scope(|scope| {
+        let refused = scope.spawn(|| elsewhere.refused(copy, &["--id", &name]));
+        world::pause(100);
+        world.start_again(moved);
+        refused.join().unwrap()
+    });
     assert!(refused.contains("KV-E148") && refused.contains(&moved.address()), "{refused}");
 }
 
@@ -199,8 +210,12 @@ fn who_has_left_is_not_taken_for_a_member() {
     let unknown = world::delete(nodes[0], "/members/nobody");
     assert_eq!(unknown.0, 404, "{}", unknown.1);
     let last: Node = nodes[0];
+    assert_eq!(put(last, "key", "v"), 200);
     let refused = world::delete(last, &format!("/members/{}", last.port));
     assert!(refused.1.contains("KV-E302"), "{}", refused.1);
+    assert_eq!(world::delete(last, "/kv/key").0, 200);
+    world.remove(last, &last.port.to_string());
+    world.await_exit(last);
 }
 
 #[test]
@@ -294,43 +309,31 @@ fn a_log_that_has_lost_the_ring_is_not_that_of_who_has_left() {
     assert!(refused.contains("KV-E102"), "{refused}");
 }
 
-/// A real disk that is full. Only root may mount one.
-#[cfg(target_os = "linux")]
 #[test]
 fn a_node_returns_on_a_full_disk_and_can_be_read() {
-    use std::process::Command;
-    struct Mounted(tempfile::TempDir);
-    impl Drop for Mounted {
-        fn drop(&mut self) {
-            let _ = Command::new("umount").arg(self.0.path()).status();
-        }
-    }
-    let small = Mounted(tempfile::tempdir().unwrap());
-    let mount = Command::new("mount").args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"]).arg(small.0.path()).output();
-    if !mount.is_ok_and(|mounted| mounted.status.success()) {
+    let Some(disk) = SmallDisk::mount(1) else {
         println!("skipped: a small disk cannot be mounted here");
         return;
-    }
+    };
     let mut world = World::new();
     let node = Node::new();
-    let directory = small.0.path().join("d").display().to_string();
-    let flags = ["--data-dir", directory.as_str()];
-    world.start(node, &flags);
+    world.disks.insert(node.port, disk);
+    world.start(node, &[]);
     world.await_ready(node);
     assert_eq!(put(node, "apple", "red"), 200);
-    std::fs::write(small.0.path().join("filler"), vec![0; 2 << 20]).unwrap_err();
+    world.disks[&node.port].fill();
     while put(node, "pear", "green") == 200 {}
     world.kill(node);
 
-    world.start(node, &flags);
+    world.start(node, &[]);
     world.says(node, "listening");
     assert_eq!(get(node, "apple").as_deref(), Some("red"));
     assert_eq!(put(node, "apple", "green"), 504);
     assert_eq!(world.page(node, "status")["state"], "read-only");
     world.kill(node);
 
-    std::fs::remove_file(small.0.path().join("filler")).unwrap();
-    world.start(node, &flags);
+    world.disks[&node.port].make_room();
+    world.start(node, &[]);
     world.await_ready(node);
     assert_eq!(get(node, "apple").as_deref(), Some("red"));
     assert_eq!(put(node, "apple", "green"), 200);

@@ -1,9 +1,10 @@
 //! Faults at random on processes whose clients go on, and whether one order of the operations explains what these saw.
 //!
-//! Nodes are killed and started again, also at other ports, stand still and go on, join and leave. The seed draws the faults and the requests; how
-//! they meet is the machine's, so a seed need not find again what it found. In the end all nodes run, and have to agree.
+//! Nodes are killed and started again, also at other ports, stand still and go on, join and leave; links between them are cut, and
+//! disks run full. The seed draws the faults and the requests; how they meet is the machine's, so a seed need not find again what it
+//! found. In the end all nodes run, and have to agree.
 //!
-//! Caveat: no link is cut between two nodes that both run.
+//! Caveat: only root can cut links and fill disks, and only on Linux with `nft`. Elsewhere the test says that it does not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +18,7 @@ use kvsim::sim::checkers::history::{self, Action, Observation, Violation};
 use kvsim::types::rng::{Rng, Streams};
 
 use super::load::Over;
-use super::world::{self, Client, Node, World};
+use super::world::{self, Client, Links, Node, SmallDisk, World};
 
 /// `KVSIM_SECONDS` is another time for the faults, `KVSIM_SEED` a seed that was printed.
 #[test]
@@ -29,9 +30,18 @@ fn one_order_explains_what_clients_saw_through_faults() {
     println!("KVSIM_SEED={seed}");
     let streams = Streams::new(seed);
     let mut world = World::new();
+    let links = Links::new();
+    if links.is_none() {
+        println!("skipped: links cannot be cut here");
+    }
+    world.has_groups = links.is_some();
+    world.room = SmallDisk::mount(1).map(|_| DISK_MEBIBYTES);
+    if world.room.is_none() {
+        println!("skipped: small disks cannot be mounted here");
+    }
     let nodes = world.cluster(3);
     let clients = Clients::new(&nodes);
-    let mut faults = Faults::new(&mut world, &nodes, &clients, streams.stream("faults"));
+    let mut faults = Faults::new(&mut world, links, &nodes, &clients, streams.stream("faults"));
     let mut calls = thread::scope(|scope| {
         let at_work: Vec<_> = (0..CLIENTS)
             .map(|client| streams.stream(&format!("client {client}")))
@@ -48,7 +58,7 @@ fn one_order_explains_what_clients_saw_through_faults() {
     let nodes = faults.settle();
     calls.extend(clients.read_all(&nodes));
     let answered = calls.iter().filter(|call| call.ending == Ending::Answered).count();
-    println!("{} operations, {answered} of them answered; {} faults", calls.len(), faults.count);
+    println!("{} operations, {answered} of them answered; {:?}", calls.len(), faults.counts);
     let observations: Vec<_> = calls.iter().filter_map(Call::observation).collect();
     let violations = history::check(&observations);
     for violation in &violations {
@@ -204,7 +214,11 @@ struct Faults<'a> {
     victims: Vec<Node>,
     clients: &'a Clients,
     rng: Rng,
-    count: usize,
+    links: Option<Links>,
+    /// Whose disk is full.
+    full: BTreeSet<Node>,
+    /// How often each thing was done or seen.
+    counts: BTreeMap<&'static str, usize>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -215,10 +229,10 @@ enum State {
 }
 
 impl<'a> Faults<'a> {
-    fn new(world: &'a mut World, nodes: &[Node], clients: &'a Clients, rng: Rng) -> Faults<'a> {
+    fn new(world: &'a mut World, links: Option<Links>, nodes: &[Node], clients: &'a Clients, rng: Rng) -> Faults<'a> {
         let victims = nodes[..2].to_vec();
         let nodes = nodes.iter().map(|node| (*node, State::Runs)).collect();
-        Faults { world, nodes, victims, clients, rng, count: 0 }
+        Faults { world, nodes, victims, clients, rng, links, full: BTreeSet::new(), counts: BTreeMap::new() }
     }
 
     /// Does something to a victim when the clients have begun some more operations: on a slow machine nodes start slowly too.
@@ -253,7 +267,9 @@ impl<'a> Faults<'a> {
                 let _ = Client::of(CLIENT_PATIENCE).ask(node, "POST", &format!("/members/{}/remove", node.first), b"");
             }
             2 => self.answer_late(node),
-            3..20 => {
+            3..8 => self.cut_links(node),
+            8..10 => self.fill_disk(node),
+            10..24 => {
                 self.world.signal(node, "STOP");
                 self.now(node, State::StandsStill, "stands still");
             }
@@ -264,6 +280,42 @@ impl<'a> Faults<'a> {
                 if self.rng.below(4) > 0 {
                     self.mend_one(node);
                 }
+            }
+        }
+    }
+
+    /// What it says to some of the others is lost, or what they say to it, or both.
+    fn cut_links(&mut self, node: Node) {
+        let Some(links) = &mut self.links else { return };
+        let (hears, speaks) = (self.rng.below(3) > 0, self.rng.below(3) > 0);
+        let others = self.nodes.keys().filter(|other| **other != node && self.rng.below(3) > 0);
+        for other in others {
+            if !hears {
+                links.cut(*other, node);
+            }
+            if !speaks || hears {
+                links.cut(node, *other);
+            }
+        }
+        self.tell(node, "is cut off");
+    }
+
+    fn fill_disk(&mut self, node: Node) {
+        if let Some(disk) = self.world.disks.get(&node.first).filter(|_| self.full.insert(node)) {
+            disk.fill();
+            self.tell(node, "has a full disk");
+        }
+    }
+
+    /// Its log takes nothing more until it is started again.
+    fn make_room(&mut self, node: Node) {
+        if self.full.remove(&node) {
+            self.world.disks[&node.first].make_room();
+            self.tell(node, "has room again");
+            // One that has left the ring has ended by itself.
+            if self.nodes.get(&node).is_some_and(|state| *state != State::IsDown) {
+                self.world.kill(node);
+                self.now(node, State::IsDown, "is killed");
             }
         }
     }
@@ -292,6 +344,9 @@ impl<'a> Faults<'a> {
     }
 
     fn mend_one(&mut self, node: Node) {
+        if let Some(links) = &mut self.links {
+            links.heal(Some(node));
+        }
         if self.nodes[&node] == State::StandsStill {
             self.world.signal(node, "CONT");
             return self.now(node, State::Runs, "goes on");
@@ -301,19 +356,26 @@ impl<'a> Faults<'a> {
         let contact = pick(&others, &mut self.rng).unwrap();
         let node = if self.rng.below(4) == 0 { self.move_away(node) } else { node };
         self.world.start(node, &["--join", &contact.address()]);
-        self.now(node, State::Runs, &format!("starts, and asks {}", contact.port));
+        self.now_more(node, State::Runs, "starts, and asks ", &contact.port.to_string());
     }
 
     /// It is to start at another port.
     fn move_away(&mut self, node: Node) -> Node {
         let moved = node.moved();
-        self.tell(node, &format!("moves to {}", moved.port));
+        self.tell_more(node, "moves to ", &moved.port.to_string());
         self.nodes.remove(&node);
+        if self.full.remove(&node) {
+            self.full.insert(moved);
+        }
         self.victims.iter_mut().filter(|victim| **victim == node).for_each(|victim| *victim = moved);
         moved
     }
 
     fn mend(&mut self) {
+        if let Some(links) = &mut self.links {
+            links.heal(None);
+        }
+        self.full.clone().into_iter().for_each(|node| self.make_room(node));
         for node in [self.in_state(State::StandsStill), self.in_state(State::IsDown)].concat() {
             self.mend_one(node);
         }
@@ -323,7 +385,7 @@ impl<'a> Faults<'a> {
     fn bury(&mut self) {
         for (node, status, said) in self.world.take_ended() {
             assert!(status.success() || said.contains("KV-E"), "{} ended: {status}, {said}", node.port);
-            self.now(node, State::IsDown, &format!("has ended: {status} {}", said.trim()));
+            self.now_more(node, State::IsDown, "has ended: ", &format!("{status} {}", said.trim()));
             if status.success() || said.contains("KV-E146") {
                 self.nodes.remove(&node);
             }
@@ -347,16 +409,24 @@ impl<'a> Faults<'a> {
         self.nodes.iter().filter(|(_, state)| **state == wanted).map(|(node, _)| *node).collect()
     }
 
-    fn now(&mut self, node: Node, state: State, what: &str) {
-        self.tell(node, what);
+    fn now(&mut self, node: Node, state: State, what: &'static str) {
+        self.now_more(node, state, what, "");
+    }
+
+    fn now_more(&mut self, node: Node, state: State, what: &'static str, more: &str) {
+        self.tell_more(node, what, more);
         self.nodes.insert(node, state);
         let up = self.nodes.iter().filter(|(_, state)| **state != State::IsDown).map(|(node, _)| *node).collect();
         *self.clients.nodes.lock().unwrap() = up;
     }
 
-    fn tell(&mut self, node: Node, what: &str) {
-        self.count += 1;
-        println!("{:.6} s: {} {what}", self.clients.started.elapsed().as_secs_f64(), node.port);
+    fn tell(&mut self, node: Node, what: &'static str) {
+        self.tell_more(node, what, "");
+    }
+
+    fn tell_more(&mut self, node: Node, what: &'static str, more: &str) {
+        *self.counts.entry(what).or_default() += 1;
+        println!("{:.6} s: {} {what}{more}", self.clients.started.elapsed().as_secs_f64(), node.port);
     }
 }
 
@@ -391,6 +461,8 @@ fn agree(nodes: &[Node]) -> Result<(), String> {
     if held.is_empty() { Ok(()) } else { Err(format!("they hold {held:#?}")) }
 }
 
+/// More than a node ever needs here.
+const DISK_MEBIBYTES: usize = 64;
 /// Clients at once.
 const CLIENTS: u64 = 32;
 /// How long a client waits for an answer, or for a part of it.

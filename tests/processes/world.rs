@@ -2,8 +2,8 @@
 
 #![allow(dead_code, reason = "each test file uses its part")]
 
-use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -44,8 +44,92 @@ impl Node {
     }
 }
 
+/// A small disk of its own. Only root may mount one, on Linux.
+pub(crate) struct SmallDisk(TempDir);
+
+impl SmallDisk {
+    /// With room for so many MiB; `None` where that cannot be.
+    pub(crate) fn mount(mebibytes: usize) -> Option<SmallDisk> {
+        let disk = SmallDisk(TempDir::new().unwrap());
+        let size = format!("size={mebibytes}m");
+        let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(disk.0.path()).output();
+        mounted.is_ok_and(|mounted| mounted.status.success()).then_some(disk)
+    }
+
+    /// Where a node may have its files.
+    pub(crate) fn directory(&self) -> PathBuf {
+        self.0.path().join("data")
+    }
+
+    /// Nothing more can be written to it.
+    pub(crate) fn fill(&self) {
+        let mut filler = std::fs::File::create(self.0.path().join("filler")).unwrap();
+        while filler.write_all(&[0; 4096]).is_ok() {}
+    }
+
+    pub(crate) fn make_room(&self) {
+        std::fs::remove_file(self.0.path().join("filler")).unwrap();
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = Command::new("umount").arg(self.0.path()).status();
+    }
+}
+
+/// Links between nodes that both run. A node's processes have a group of their own, and what they send to the port of another is
+/// dropped. Only root may have that done, on Linux, by `nft`.
+pub(crate) struct Links {
+    table: String,
+    cut: BTreeSet<(Node, Node)>,
+}
+
+impl Links {
+    /// `None` where they cannot be cut.
+    pub(crate) fn new() -> Option<Links> {
+        let links = Links { table: format!("kvsim{}", std::process::id()), cut: BTreeSet::new() };
+        links.apply().then_some(links)
+    }
+
+    /// What `from` sends to `to` is lost from here on.
+    pub(crate) fn cut(&mut self, from: Node, to: Node) {
+        self.cut.insert((from, to));
+        assert!(self.apply());
+    }
+
+    /// Restores the links of a node, or all.
+    pub(crate) fn heal(&mut self, node: Option<Node>) {
+        self.cut.retain(|(from, to)| node.is_some_and(|node| ![*from, *to].contains(&node)));
+        assert!(self.apply());
+    }
+
+    fn apply(&self) -> bool {
+        let table = &self.table;
+        let mut rules = format!(
+            "add table inet {table}; delete table inet {table}; add table inet {table}; add chain inet {table} out {{ type filter hook output priority 0; }}"
+        );
+        for (from, to) in &self.cut {
+            rules += &format!("; add rule inet {table} out meta skgid {} tcp dport {} drop", from.first, to.port);
+        }
+        Command::new("nft").arg(rules).output().is_ok_and(|done| done.status.success())
+    }
+}
+
+impl Drop for Links {
+    fn drop(&mut self) {
+        let _ = Command::new("nft").args(["delete", "table", "inet", &self.table]).output();
+    }
+}
+
 /// The processes of a test. They end with it.
 pub(crate) struct World {
+    /// Whether each node has its own [group](Links).
+    pub(crate) has_groups: bool,
+    /// Whether a node that is new gets a disk of its own, of so many MiB.
+    pub(crate) room: Option<usize>,
+    /// Those disks, by the first port.
+    pub(crate) disks: BTreeMap<u16, SmallDisk>,
     directory: TempDir,
     running: BTreeMap<Node, Child>,
     /// What each has printed since it was started.
@@ -54,11 +138,19 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new() -> World {
-        World { directory: TempDir::new().unwrap(), running: BTreeMap::new(), said: BTreeMap::new() }
+        World {
+            has_groups: false,
+            room: None,
+            disks: BTreeMap::new(),
+            directory: TempDir::new().unwrap(),
+            running: BTreeMap::new(),
+            said: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn directory(&self, port: u16) -> PathBuf {
-        self.directory.path().join(format!("kvsim-node-{port}"))
+        let own = self.disks.get(&port).map(SmallDisk::directory);
+        own.unwrap_or_else(|| self.directory.path().join(format!("kvsim-node-{port}")))
     }
 
     /// So many nodes that are members and serve.
@@ -112,8 +204,17 @@ impl World {
     }
 
     pub(crate) fn start(&mut self, node: Node, flags: &[&str]) {
+        if let Some(room) = self.room
+            && !self.disks.contains_key(&node.first)
+        {
+            self.disks.insert(node.first, SmallDisk::mount(room).unwrap());
+        }
         let mut command = self.command(node.port, flags);
-        if node.first != node.port {
+        #[cfg(unix)]
+        if self.has_groups {
+            std::os::unix::process::CommandExt::gid(&mut command, node.first.into());
+        }
+        if node.first != node.port || self.disks.contains_key(&node.first) {
             command.args(["--id", &node.first.to_string(), "--data-dir"]).arg(self.directory(node.first));
         }
         let mut child = command.spawn().unwrap();
