@@ -4,13 +4,11 @@
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
-mod cli;
-
 use std::fs;
 use std::path::Path;
 use std::process::Output;
 
-use cli::{fields, kvsim, objects, parsed, text};
+use crate::cli::{fields, kvsim, objects, parsed, text};
 use serde_json::{Value, json};
 
 const NAMES: [&str; 7] = ["write", "write_batched", "read", "read_cold", "mixed", "simulated", "recovery"];

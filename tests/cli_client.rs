@@ -3,20 +3,17 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
-#[path = "cli/mod.rs"]
-mod cli;
-#[path = "processes/world.rs"]
-mod world;
-
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Output, Stdio};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use crate::processes::world::{self, Node, World};
 use expectrl::{Eof, Expect, Session};
 use serde_json::Value as Json;
-use world::{Node, World};
+
+use crate::cli;
 
 /// `--peers` of these nodes.
 fn peers(nodes: &[Node]) -> String {

@@ -1,6 +1,6 @@
 //! The walkthrough as the program shows it: the same bytes every time, in any window, and refused where it means nothing.
 //!
-//! `tests/scripts/demo.txt` is what it prints; after a change that is meant, `KVSIM_BLESS=1 cargo test --test cli_demo`
+//! `tests/scripts/demo.txt` is what it prints; after a change that is meant, `KVSIM_BLESS=1 cargo test --test integration cli_demo`
 //! writes it anew, to be reviewed as a difference.
 
 #![cfg(feature = "cli")]

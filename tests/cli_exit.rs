@@ -3,14 +3,12 @@
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
-mod cli;
-
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use cli::{json, kvsim, objects, parsed, run, text};
+use crate::cli::{self, json, kvsim, objects, parsed, run, text};
 
 fn temporary() -> tempfile::TempDir {
     tempfile::tempdir().expect("a temporary directory")

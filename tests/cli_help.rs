@@ -3,10 +3,7 @@
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
-#[path = "cli/mod.rs"]
-mod cli;
-
-use cli::{kvsim, text};
+use crate::cli::{kvsim, text};
 use kvsim::command::grammar::SPECS;
 use kvsim::command::split::statements;
 use kvsim::command::{help, parse};

@@ -4,14 +4,12 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
-mod cli;
-
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use cli::{kvsim, parsed, text};
+use crate::cli::{kvsim, parsed, text};
 
 fn spawn(folder: &Path, arguments: &[&str]) -> Child {
     Command::new(env!("CARGO_BIN_EXE_kvsim"))

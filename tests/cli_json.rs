@@ -2,9 +2,7 @@
 
 #![cfg(feature = "cli")]
 
-mod cli;
-
-use cli::{fields, json, run, text};
+use crate::cli::{self, fields, json, run, text};
 use serde_json::{Value, json as value};
 
 /// The object of the last of `commands`.

@@ -6,8 +6,6 @@
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
-mod cli;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
@@ -15,7 +13,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use cli::{kvsim, parsed, text};
+use crate::cli::{kvsim, parsed, text};
 
 /// Every so many lines a value is large, so that a kill meets an append under way: the system finishes a small write.
 const LARGE_EVERY: usize = 500;

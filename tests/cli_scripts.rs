@@ -3,7 +3,7 @@
 //!
 //! A script's first comment says what to look at and why. What the program itself does not take from a script's `# with:`
 //! stands behind `# flags:`. After a change that is
-//! meant, `KVSIM_BLESS=1 cargo test --test cli_scripts` writes the outputs anew, to be reviewed as a difference.
+//! meant, `KVSIM_BLESS=1 cargo test --test integration cli_scripts` writes the outputs anew, to be reviewed as a difference.
 
 #![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]

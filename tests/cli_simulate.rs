@@ -2,9 +2,7 @@
 
 #![cfg(feature = "cli")]
 
-mod cli;
-
-use cli::{kvsim, parsed, text};
+use crate::cli::{kvsim, parsed, text};
 
 fn simulate(flags: &str) -> (Option<i32>, String, String) {
     let folder = std::env::temp_dir();

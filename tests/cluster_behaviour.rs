@@ -4,45 +4,25 @@
 #![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
-#[path = "cluster_behaviour/basics.rs"]
 mod basics;
-#[path = "cluster_behaviour/beliefs.rs"]
 mod beliefs;
-#[path = "cluster_behaviour/bounds.rs"]
 mod bounds;
-#[path = "cluster_behaviour/campaigns.rs"]
 mod campaigns;
-#[path = "cluster_behaviour/clients.rs"]
 mod clients;
-#[path = "cluster_behaviour/crashes.rs"]
 mod crashes;
-#[path = "cluster_behaviour/deaths.rs"]
 mod deaths;
-#[path = "cluster_behaviour/disks.rs"]
 mod disks;
-#[path = "cluster_behaviour/faults.rs"]
 mod faults;
-#[path = "cluster_behaviour/forced.rs"]
 mod forced;
-#[path = "cluster_behaviour/growth.rs"]
 mod growth;
-#[path = "cluster_behaviour/hints.rs"]
 mod hints;
-#[path = "cluster_behaviour/interruptions.rs"]
 mod interruptions;
-#[path = "cluster_behaviour/leaders.rs"]
 mod leaders;
-#[path = "cluster_behaviour/looking.rs"]
 mod looking;
-#[path = "cluster_behaviour/moves.rs"]
 mod moves;
-#[path = "cluster_behaviour/power.rs"]
 mod power;
-#[path = "cluster_behaviour/repairs.rs"]
 mod repairs;
-#[path = "cluster_behaviour/repeats.rs"]
 mod repeats;
-#[path = "cluster_behaviour/workload.rs"]
 mod workload;
 
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, RequestOptions};

@@ -6,15 +6,12 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
-#[path = "cli/mod.rs"]
-mod cli;
-#[path = "processes/world.rs"]
-mod world;
-
 use std::process::{Command, Output};
 
+use crate::processes::world::World;
 use serde_json::Value as Json;
-use world::World;
+
+use crate::cli;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/script.kv");
 

@@ -43,7 +43,7 @@ fn program() {
 
 fn start(directory: &Path) -> (Child, Lines<BufReader<ChildStdout>>) {
     let mut child = Command::new(env::current_exe().unwrap())
-        .args(["--exact", "program", "--ignored", "--nocapture"])
+        .args(["--exact", "example_visits::program", "--ignored", "--nocapture"])
         .env(DIRECTORY, directory)
         .stdout(Stdio::piped())
         .spawn()

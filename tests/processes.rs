@@ -3,12 +3,9 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
-#[path = "processes/faults.rs"]
 mod faults;
-#[path = "processes/load.rs"]
 mod load;
-#[path = "processes/world.rs"]
-mod world;
+pub(crate) mod world;
 
 use world::{Node, SmallDisk, World, get, put};
 

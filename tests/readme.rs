@@ -5,7 +5,6 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::expect_used, reason = "a test that cannot read the page must say so")]
 
-#[path = "readme/lists.rs"]
 mod lists;
 
 use std::collections::BTreeSet;

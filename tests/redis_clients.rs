@@ -7,9 +7,7 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
-#[path = "redis_clients/redis_cli.rs"]
 mod redis_cli;
-#[path = "redis_clients/server.rs"]
 mod server;
 
 use std::env;

@@ -20,13 +20,9 @@
 #![cfg(feature = "cli")]
 #![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
-#[path = "redis_oracle/alone.rs"]
 mod alone;
-#[path = "redis_oracle/generator.rs"]
 mod generator;
-#[path = "redis_oracle/reply.rs"]
 mod reply;
-#[path = "redis_oracle/world.rs"]
 mod world;
 
 use generator::{Generator, Request, State};

@@ -67,7 +67,7 @@ fn loader() {
 /// Runs the child until it has told of `moment` writes, and kills it. Returns of how many it told in the end.
 fn load_and_kill(directory: &Path, round: u64, moment: usize) -> usize {
     let mut child = Command::new(env::current_exe().unwrap())
-        .args(["--exact", "loader", "--ignored", "--nocapture"])
+        .args(["--exact", "store_kill::loader", "--ignored", "--nocapture"])
         .env(DIRECTORY, directory)
         .env(ROUND, round.to_string())
         .stdout(Stdio::piped())

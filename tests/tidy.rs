@@ -264,6 +264,17 @@ fn dead_files(tree: &Tree) -> Vec<String> {
     dead.map(|source| format!("{}:1: no `mod` leads here, so nothing compiles it", source.path)).collect()
 }
 
+/// Cargo does not look for tests by itself here, so a new file could lie in `tests` and never run.
+fn forgotten_tests(tree: &Tree, manifest: &str) -> Vec<String> {
+    let modules: Vec<_> = tree.0.get("tests/integration.rs").into_iter().flat_map(Source::module_names).collect();
+    let names = tree.0.keys().filter_map(|path| path.strip_prefix("tests/")?.strip_suffix(".rs"));
+    names
+        .filter(|name| !name.contains('/') && !manifest.contains(&format!("name = \"{name}\"")))
+        .filter(|name| !modules.iter().any(|(module, _)| module == name))
+        .map(|name| format!("tests/{name}.rs:1: nothing compiles it: add `mod {name};` to tests/integration.rs"))
+        .collect()
+}
+
 fn banned_words(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
     for source in tree.0.values() {
@@ -315,7 +326,8 @@ fn files_and_functions_stay_short() {
 
 #[test]
 fn every_file_is_compiled() {
-    assert_none(&dead_files(&Tree::load()));
+    let tree = Tree::load();
+    assert_none(&[dead_files(&tree), forgotten_tests(&tree, include_str!("../Cargo.toml"))].concat());
 }
 
 #[test]

@@ -4,8 +4,8 @@ use kvsim::cluster::{Backing, Cluster, ClusterConfig, MAX_IN_FLIGHT, RequestOpti
 use kvsim::error::Error;
 use kvsim::types::{Level, Levels, Time};
 
-use crate::workload::assert_sound;
-use crate::{at, cluster_of, fill, small};
+use super::workload::assert_sound;
+use super::{at, cluster_of, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

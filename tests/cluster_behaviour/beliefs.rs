@@ -7,7 +7,7 @@ use kvsim::protocol::election::ELECTION_BOUND;
 use kvsim::protocol::membership::MembershipOptions;
 use kvsim::types::Time;
 
-use crate::{cluster_of, small};
+use super::{cluster_of, small};
 
 /// Five nodes with a leader.
 fn settled(seed: u64) -> Cluster {

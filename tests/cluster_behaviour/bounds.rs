@@ -9,7 +9,7 @@ use kvsim::protocol::membership::MembershipOptions;
 use kvsim::types::Time;
 use kvsim::types::rng::Rng;
 
-use crate::{cluster_of, small};
+use super::{cluster_of, small};
 
 fn cluster(nodes: usize, seed: u64) -> Cluster {
     let config = ClusterConfig { seed, nodes, vnodes: 2, ..ClusterConfig::default() };

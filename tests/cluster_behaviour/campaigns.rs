@@ -8,8 +8,8 @@ use kvsim::storage::log::SyncPolicy;
 use kvsim::types::rng::Rng;
 use kvsim::types::{Level, Time};
 
-use crate::workload::{Workload, assert_sound};
-use crate::{cluster_of, fill, small};
+use super::workload::{Workload, assert_sound};
+use super::{cluster_of, fill, small};
 
 fn any_node(cluster: &Cluster, rng: &mut Rng) -> String {
     let members = cluster.members();

@@ -4,8 +4,8 @@ use kvsim::cluster::{ClientsOptions, ClusterConfig, RequestOptions};
 use kvsim::sim::latency::Latency;
 use kvsim::types::{Level, Time};
 
-use crate::workload::assert_sound;
-use crate::{cluster_of, small};
+use super::workload::assert_sound;
+use super::{cluster_of, small};
 
 const HALF_A_SECOND: Time = Time(500_000);
 

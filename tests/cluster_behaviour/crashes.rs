@@ -7,8 +7,8 @@ use kvsim::cluster::{Backing, Cluster, ClusterConfig, Damage, Opened, RequestOpt
 use kvsim::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 use kvsim::types::{Level, Time};
 
-use crate::workload::{Workload, assert_sound, none};
-use crate::{assert_filled, at, cluster_on, fill, small};
+use super::workload::{Workload, assert_sound, none};
+use super::{assert_filled, at, cluster_on, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

@@ -5,8 +5,8 @@ use kvsim::error::Error;
 use kvsim::types::rng::Rng;
 use kvsim::types::{Level, Time};
 
-use crate::workload::{Workload, assert_sound};
-use crate::{assert_filled, at, cluster_of, fill, small};
+use super::workload::{Workload, assert_sound};
+use super::{assert_filled, at, cluster_of, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

@@ -8,8 +8,8 @@ use kvsim::error::Error;
 use kvsim::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
 use kvsim::types::{Level, Time};
 
-use crate::workload::assert_sound;
-use crate::{assert_filled, at, cluster_of, cluster_on, fill, small};
+use super::workload::assert_sound;
+use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

@@ -9,8 +9,8 @@ use kvsim::storage::log::SyncPolicy;
 use kvsim::types::rng::Rng;
 use kvsim::types::{Level, Time};
 
-use crate::workload::{Workload, assert_sound};
-use crate::{at, cluster_of, fill, small};
+use super::workload::{Workload, assert_sound};
+use super::{at, cluster_of, fill, small};
 
 fn via(node: &str, level: Level) -> RequestOptions {
     RequestOptions { via: Some(node.to_owned()), level: Some(level), ttl: None }

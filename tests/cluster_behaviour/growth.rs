@@ -4,7 +4,7 @@ use kvsim::cluster::{Backing, Cluster, ClusterConfig};
 use kvsim::error::Error;
 use kvsim::types::Level;
 
-use crate::workload::{Workload, assert_sound};
+use super::workload::{Workload, assert_sound};
 
 const ALL: [Level; 5] = [Level::One, Level::Two, Level::Three, Level::Quorum, Level::All];
 

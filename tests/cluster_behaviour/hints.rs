@@ -5,7 +5,7 @@ use kvsim::error::Error;
 use kvsim::protocol::hints::{HintCounts, HintEnd, HintOptions};
 use kvsim::types::{Level, Time};
 
-use crate::{at, cluster_of, small};
+use super::{at, cluster_of, small};
 
 /// Long enough for everybody to believe that a node is dead.
 const NOTICED: Time = Time(5_000_000);

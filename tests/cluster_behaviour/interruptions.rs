@@ -7,8 +7,8 @@ use kvsim::cluster::{Cluster, RequestOptions};
 use kvsim::error::Error;
 use kvsim::types::Time;
 
-use crate::workload::assert_sound;
-use crate::{assert_filled, cluster_of, fill, small};
+use super::workload::assert_sound;
+use super::{assert_filled, cluster_of, fill, small};
 
 fn stopped(cluster: &mut Cluster) -> Arc<AtomicBool> {
     let flag = Arc::new(AtomicBool::new(true));

@@ -7,8 +7,8 @@ use kvsim::error::Error;
 use kvsim::protocol::election::ELECTION_BOUND;
 use kvsim::types::{Level, Time};
 
-use crate::workload::{Workload, assert_sound, none};
-use crate::{assert_filled, cluster_of, fill, small};
+use super::workload::{Workload, assert_sound, none};
+use super::{assert_filled, cluster_of, fill, small};
 
 const KEYS: u64 = 30;
 
@@ -315,7 +315,7 @@ fn a_majority_of_the_voters_is_removed_by_force() {
         scene.look();
         assert!(!dead.contains(&scene.leader), "seed {seed}");
         scene.cluster.add_node("new", 1.0).unwrap();
-        scene.cluster.put(b"k", b"v", &crate::at(Level::All)).unwrap();
+        scene.cluster.put(b"k", b"v", &super::at(Level::All)).unwrap();
         assert_sound(&mut scene.cluster);
     }
 }

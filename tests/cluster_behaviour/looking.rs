@@ -4,7 +4,7 @@ use kvsim::cluster::{Answer, Cluster, Explanation, Message, MessageEnd, RequestO
 use kvsim::command::{Response, execute, parse, split};
 use kvsim::types::{Level, Time};
 
-use crate::{at, cluster_of, fill, small};
+use super::{at, cluster_of, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

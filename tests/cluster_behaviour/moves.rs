@@ -3,8 +3,8 @@
 use kvsim::cluster::{Cluster, ClusterConfig, RequestOptions, RingChangeReport};
 use kvsim::types::{Level, Time};
 
-use crate::workload::assert_sound;
-use crate::{assert_filled, at, cluster_of, fill, small};
+use super::workload::assert_sound;
+use super::{assert_filled, at, cluster_of, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

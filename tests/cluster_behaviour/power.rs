@@ -9,8 +9,8 @@ use kvsim::storage::log::SyncPolicy;
 use kvsim::types::rng::Rng;
 use kvsim::types::{Level, Time};
 
-use crate::workload::{Workload, assert_sound};
-use crate::{assert_filled, at, cluster_of, cluster_on, fill, small};
+use super::workload::{Workload, assert_sound};
+use super::{assert_filled, at, cluster_of, cluster_on, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 const NODES: [&str; 3] = ["node1", "node2", "node3"];
@@ -214,7 +214,7 @@ fn the_node_that_a_recovering_one_waits_for_cannot_be_given_up() {
     assert_eq!(state(&cluster, "node1"), "recovering");
     cluster.restart("node4").unwrap();
     assert!(cluster.nodes().iter().all(|node| node.state == "up"));
-    crate::assert_filled(&mut cluster, 20);
+    super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
 }
 
@@ -255,7 +255,7 @@ fn a_power_loss_outlives_the_session() {
     let (mut cluster, opened) = Cluster::open(config, backing()).unwrap();
     let restored = "node2 may have lost data, and has merged it from its replicas";
     assert!(opened.notes.iter().any(|note| note == restored), "{opened:?}");
-    crate::assert_filled(&mut cluster, 20);
+    super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
 }
 
@@ -271,7 +271,7 @@ fn a_power_loss_outlives_a_kill_of_everything() {
     drop(cluster);
     let (mut cluster, opened) = Cluster::open(small(5), backing(&image)).unwrap();
     assert!(opened.notes.iter().any(|note| note.starts_with("node1 may have lost data")), "{opened:?}");
-    crate::assert_filled(&mut cluster, 20);
+    super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);
 }
 

@@ -5,8 +5,8 @@ use kvsim::error::Error;
 use kvsim::protocol::hints::HintOptions;
 use kvsim::types::{Level, Time};
 
-use crate::workload::assert_sound;
-use crate::{at, cluster_of, fill, small};
+use super::workload::assert_sound;
+use super::{at, cluster_of, fill, small};
 
 const PLAIN: RequestOptions = RequestOptions { level: None, via: None, ttl: None };
 

@@ -4,8 +4,8 @@ use kvsim::cluster::{Backing, Cluster};
 use kvsim::error::Error;
 use kvsim::types::{Level, Time};
 
-use crate::workload::{Workload, assert_sound};
-use crate::{cluster_on, small};
+use super::workload::{Workload, assert_sound};
+use super::{cluster_on, small};
 
 /// A bit of everything. Returns the hash, the time, and what is held at the end.
 fn story(seed: u64, backing: Backing, look: bool) -> (u64, Time, Vec<Vec<u8>>) {

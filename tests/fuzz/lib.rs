@@ -1,4 +1,4 @@
-//! The properties that the targets judge: the same that `cargo test --test fuzzing` judges on a stable compiler.
+//! The properties that the targets judge: the same that `cargo test --test integration any_bytes` judges on a stable compiler.
 
 #[path = "../fuzzing/mod.rs"]
 mod properties;

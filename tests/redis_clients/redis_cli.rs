@@ -6,8 +6,8 @@ use assert_cmd::Command;
 use expectrl::session::OsSession;
 use expectrl::{Eof, Expect, Session};
 
-use crate::server::{Kind, PATIENCE, Server, on_each};
-use crate::{installed, outputs};
+use super::server::{Kind, PATIENCE, Server, on_each};
+use super::{installed, outputs};
 
 #[test]
 fn one_command() {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::installed;
+use super::installed;
 
 /// Only a test that fails waits so long.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);

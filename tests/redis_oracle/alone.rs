@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::reply;
-use crate::world::{Connection, Server};
+use super::reply;
+use super::world::{Connection, Server};
 
 /// The elements of a list of bulks.
 fn list(reply: &str) -> Vec<String> {

@@ -2,7 +2,7 @@
 //!
 //! What is left out is what is known to differ; `redis_oracle.rs` lists it.
 
-use crate::reply::Compare;
+use super::reply::Compare;
 
 /// SplitMix64 (Steele, Lea and Flood, 2014).
 pub(crate) struct Dice(u64);

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::reply;
+use super::reply;
 
 /// A server that is killed with this.
 pub(crate) struct Server {

@@ -211,3 +211,10 @@ fn literals_and_lifetimes_do_not_confuse_the_reader() {
         assert_eq!(found(upward_imports, "src/ring/mod.rs", text).len(), 1, "{text}");
     }
 }
+
+#[test]
+fn a_test_that_no_program_includes_is_found() {
+    let tree = Tree::of(&[("tests/integration.rs", "mod old;"), ("tests/old.rs", ""), ("tests/new.rs", "")]);
+    let findings = super::forgotten_tests(&tree, "name = \"integration\"");
+    assert!(matches!(&findings[..], [only] if only.starts_with("tests/new.rs")), "{findings:?}");
+}

@@ -1,6 +1,6 @@
 //! The program, run as a user runs it.
 
-#![allow(dead_code, reason = "each test file uses its part")]
+#![cfg(feature = "cli")]
 #![expect(clippy::expect_used, reason = "a test that cannot run the program must say so")]
 
 use std::path::Path;

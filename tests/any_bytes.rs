@@ -4,14 +4,11 @@
 
 #![cfg(feature = "cli")]
 
-#[path = "fuzzing/mod.rs"]
-pub mod properties;
-
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use properties::{grammar, log_records, messages, scripts};
+use crate::fuzzing::{grammar, log_records, messages, scripts};
 
 fn cases(cases: u32) -> ProptestConfig {
     // The same cases each time: what other seeds find is for whoever fuzzes, not for who changes something else.
