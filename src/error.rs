@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use crate::storage::StorageError;
 use crate::types::LimitError;
 
-/// Every failure of [`Cluster`](crate::cluster::Cluster). [`KeyValueStore`](crate::store_api::KeyValueStore) gives them in
+/// Every failure of [`Cluster`](crate::cluster::Cluster). [`KeyValueStore`](crate::embedded::KeyValueStore) gives them in
 /// [words of its own](crate::Error).
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -20,7 +20,7 @@
 //! # Ok::<(), kvsim::Error>(())
 //! ```
 //!
-//! [`KeyValueStore`] has all calls, [`Builder`] the settings. The [page of its module](store_api) says what
+//! [`KeyValueStore`] has all calls, [`Builder`] the settings. The [page of its module](embedded) says what
 //! holds when threads call at once and after a `fork`, [`Builder::sync`] what survives a crash. Every
 //! [`Error`] has a code, such as `KV-E201`, and says what happened, what changed and what to do.
 //!
@@ -64,11 +64,11 @@
 //!    of it.
 //!
 //! In a cluster of processes it goes the same way: `kvsim node` runs the same [`Node`](node::Node) on sockets. So does the embedded
-//! library from step 3 on: [`KeyValueStore::set`] plans, and [`drive::inline`] runs the machine on the caller's thread.
+//! library from step 3 on: [`KeyValueStore::set`] plans, and [`embedded::inline`] runs the machine on the caller's thread.
 //!
 //! # The house
 //!
-//! Imports point down only: `arguments`, then `shell`, `serve`, `bench` and `campaign`, `command`, `cluster` and `store_api`,
+//! Imports point down only: `arguments`, then `shell`, `serve`, `bench` and `campaign`, `command`, `cluster` and `embedded`,
 //! `error`, `sim` and `drive`, `wire`, `node`, `protocol`, `storage`, `topology`, `ring`, `types` and `sync`, `planted`;
 //! a test sees to it. No driver counts votes, picks replicas or decides what is newer: that code is in [`protocol`], once.
 //! Below [`drive`] nothing knows what time it is: time and randomness are arguments, so a run can be repeated.
@@ -90,6 +90,7 @@ pub mod command;
 #[cfg(feature = "cli")]
 pub mod demo;
 pub mod drive;
+pub mod embedded;
 pub mod error;
 pub mod guide;
 pub mod node;
@@ -102,7 +103,6 @@ pub mod shell;
 #[cfg(feature = "cli")]
 pub mod sim;
 pub mod storage;
-pub mod store_api;
 mod sync;
 pub mod topology;
 pub mod types;
@@ -110,8 +110,8 @@ pub mod wire;
 
 #[doc(inline)]
 pub use {
+    embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats},
     storage::log::SyncPolicy,
-    store_api::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats},
     types::Level,
 };
 

@@ -27,7 +27,7 @@ const LAYERS: &[&[&str]] = &[
     &["shell"],
     &["serve", "bench", "campaign", "answers", "demo"],
     &["command"],
-    &["cluster", "store_api"],
+    &["cluster", "embedded"],
     // What both can say to a client.
     &["error"],
     &["sim", "drive"],
@@ -58,18 +58,20 @@ const CLOCKS: &[&str] =
     &["Instant::now", "SystemTime", "thread::sleep", "rand::", "RandomState", "thread_rng", "getrandom"];
 
 /// Rooms that many threads enter. What they synchronise by is the sync room's, so that shuttle can put its own there.
-const SCHEDULED: &[&str] = &["store_api", "drive", "node", "storage"];
+const SCHEDULED: &[&str] = &["embedded", "drive", "node", "storage"];
 
 /// What shuttle does not know of.
 const UNSCHEDULED: &[&str] = &["std::sync", "std::thread", "arc_swap"];
 
 /// Rooms that run the machines of a node: one node for processes and the simulation, and the embedded store.
-const RUNNING: &[&str] = &["protocol", "node", "drive", "store_api"];
+const RUNNING: &[&str] = &["protocol", "node", "embedded"];
 
 /// What a node is made of.
 const PARTS_OF_A_NODE: &[&str] = &[
     "Replica::open",
     "Staged",
+    "Replica::stage",
+    "operation::Operation",
     "Operation::put",
     "Operation::get",
     "Agent::new",

@@ -4,8 +4,8 @@ use super::data::Data;
 use super::flags::Workload;
 use super::workers::{self, Failures, Measured, Worker};
 use super::{BenchError, Task};
+use crate::embedded::KeyValueStore;
 use crate::error::Error;
-use crate::store_api::KeyValueStore;
 use crate::types::rng::Rng;
 
 /// Measures one of the workloads that ask a store that is open.

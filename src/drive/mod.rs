@@ -1,8 +1,4 @@
-//! Drivers: what runs the machines of `protocol/` against replicas. The only place that reads a real clock.
-//!
-//! A driver carries requests and answers, and makes logs durable before an answer leaves. It counts no votes, picks no
-//! replicas and retries by no policy of its own: the machines below it do.
+//! The machine's clocks and its boot id, for the runtimes: the embedded store, node processes and servers.
 
 pub mod boot;
 pub mod clock;
-pub mod inline;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kvsim::drive::inline::Inline;
+use kvsim::embedded::inline::Inline;
 use kvsim::node::Replica;
 use kvsim::protocol::message::{Origin, Refusal, Request};
 use kvsim::protocol::operation::Outcome;

@@ -58,14 +58,14 @@ fn imports_down_and_at_home_pass() {
     assert_passes(upward_imports, "src/sim/faults/disk.rs", "use super::super::shell;");
     assert_passes(upward_imports, "src/sim/faults.rs", "use super::network;");
     assert_passes(upward_imports, "src/main.rs", "use kvsim::{shell, types};");
-    assert_passes(upward_imports, "src/lib.rs", "pub use crate::store_api::KeyValueStore;");
+    assert_passes(upward_imports, "src/lib.rs", "pub use crate::embedded::KeyValueStore;");
 }
 
 #[test]
 fn neighbours_and_rooms_kept_apart_do_not_import_each_other() {
     for (path, text) in [
         ("src/sim/mod.rs", "use crate::drive::inline;"),
-        ("src/store_api.rs", "use crate::cluster::Cluster;"),
+        ("src/embedded.rs", "use crate::cluster::Cluster;"),
         ("src/protocol/repair.rs", "use crate::storage::Store;"),
         ("src/storage/log.rs", "use crate::topology::Topology;"),
         ("src/storage/log.rs", "use crate::ring::Ring;"),

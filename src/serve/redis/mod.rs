@@ -55,10 +55,10 @@ use self::realtime::{Realtime, WallClock};
 use super::Termination;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::render::counted;
+use crate::embedded::KeyValueStore;
 use crate::error::Error;
 use crate::sim::latency::Latency;
 use crate::storage::log::SyncPolicy;
-use crate::store_api::KeyValueStore;
 use crate::types::{Levels, Time};
 
 /// What a cluster behind the Redis protocol is started with.

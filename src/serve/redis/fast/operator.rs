@@ -1,7 +1,7 @@
 //! The operator's way in, with `--fast`: commands of the prompt on the embedded store.
 //!
 //! The answers are the simulation's, as far as they can be known, in the wall clock's time. Kill, restart and partition are
-//! [switches](crate::drive::inline::Switches). What needs time is refused (KV-E143), for nothing takes any here; and what is
+//! [switches](crate::embedded::inline::Switches). What needs time is refused (KV-E143), for nothing takes any here; and what is
 //! for terminals (KV-E147).
 //!
 //! Caveats: a command runs on the caller's thread until it is over, and may take long. A key that it writes is changed
@@ -21,9 +21,9 @@ use crate::command::backend::{Answer, Backend, Request};
 use crate::command::parse::FaultCommand;
 use crate::command::{Command, CommandError, Response, execute};
 use crate::drive::clock::SteadyClock;
+use crate::embedded::KeyValueStore;
 use crate::error::Error;
 use crate::serve::redis::watched_keys::WatchedKeys;
-use crate::store_api::KeyValueStore;
 use crate::types::{Key, Levels, NodeId, Time};
 
 /// Performs the command called `name`. What it changes, and where it is refused, is as the simulation has it.

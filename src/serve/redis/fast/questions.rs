@@ -6,9 +6,9 @@ use std::thread;
 
 use super::{Fast, operator};
 use crate::command::Parsed;
+use crate::embedded::{TurnWrite, Voters};
 use crate::serve::redis::engine::Question;
 use crate::serve::service::{Read, Votes, WriteResult};
-use crate::store_api::{TurnWrite, Voters};
 use crate::types::{Entry, Key, Time};
 
 impl Fast {

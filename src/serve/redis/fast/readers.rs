@@ -11,8 +11,8 @@ use std::cmp::Reverse;
 
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
+use crate::embedded::Turn;
 use crate::error::Error;
-use crate::store_api::Turn;
 use crate::types::{Entry, Key};
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use crate::types::{Key, Time, Value};
 
 /// An operation on the cluster.
 #[derive(Debug)]
-pub(super) enum Operation {
+pub(super) enum KeyOp {
     Read(Key),
     /// Writes a value, or nothing for a delete, which expires then.
     Write(Key, Option<Value>, Option<Time>),
@@ -30,7 +30,7 @@ pub(super) struct Shared {
     pub(super) locks: Locks,
     /// How many locks a job still waits for.
     missing: BTreeMap<u64, usize>,
-    waiting: VecDeque<(Slot, Operation)>,
+    waiting: VecDeque<(Slot, KeyOp)>,
     begun: BTreeMap<OperationId, Slot>,
     /// Jobs that can go on.
     pub(super) ready: VecDeque<u64>,
@@ -100,13 +100,13 @@ impl Shared {
     }
 }
 
-impl Operation {
+impl KeyOp {
     fn start(self, cluster: &mut Cluster) -> Result<OperationId, Error> {
         let usual = RequestOptions::default();
         match self {
-            Operation::Read(key) => cluster.start_get(key.bytes(), &usual),
-            Operation::Write(key, value, expires) => cluster.start_put_until(&key, value.as_ref(), expires),
-            Operation::Delete(key) => cluster.start_delete(key.bytes(), &usual),
+            KeyOp::Read(key) => cluster.start_get(key.bytes(), &usual),
+            KeyOp::Write(key, value, expires) => cluster.start_put_until(&key, value.as_ref(), expires),
+            KeyOp::Delete(key) => cluster.start_delete(key.bytes(), &usual),
         }
     }
 }
@@ -140,7 +140,7 @@ impl Context {
     }
 
     /// Has operations done at once, and waits for all answers.
-    pub(super) async fn perform(&self, operations: Vec<Operation>) -> Vec<Result<Answer, Error>> {
+    pub(super) async fn perform(&self, operations: Vec<KeyOp>) -> Vec<Result<Answer, Error>> {
         let answers = Rc::new(RefCell::new(operations.iter().map(|_| None).collect::<Answers>()));
         let slots = operations.into_iter().enumerate().map(|(nth, operation)| {
             let slot = Slot { job: self.job, nth, answers: Rc::clone(&answers) };

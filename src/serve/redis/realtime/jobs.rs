@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::context::{Context, Operation};
+use super::context::{Context, KeyOp};
 use super::locks::{Mode, Want};
 use crate::cluster::{self, Cluster, Done, Order, ReadReport, WriteReport};
 use crate::command::backend::Request;
@@ -69,13 +69,13 @@ async fn run_on_keys(context: &Context, job: Job) -> Answer {
         let shared = context.shared();
         stretch.begin(vec![job], shared.cluster.now(), shared.unix)
     };
-    let found = context.perform(read.iter().cloned().map(Operation::Read).collect()).await;
+    let found = context.perform(read.iter().cloned().map(KeyOp::Read).collect()).await;
     for (key, found) in read.iter().zip(found) {
         stretch.note(key, found.map(entry).map_err(|error| error.to_string()));
     }
     let writes = stretch.run().iter().map(|write| {
         // A transaction may write a key more than once: its writes begin in order.
-        Operation::Write(write.key.clone(), write.value.clone(), write.expires)
+        KeyOp::Write(write.key.clone(), write.value.clone(), write.expires)
     });
     for (nth, written) in context.perform(writes.collect()).await.into_iter().enumerate() {
         written.err().into_iter().for_each(|error| stretch.fail(nth, &error.to_string()));
@@ -166,7 +166,7 @@ pub(super) async fn answer(context: Context, question: Question) {
     match question {
         Question::Read { key, reply } => {
             let _locked = context.lock(vec![(None, Mode::Share), (Some(key.clone()), Mode::Share)]).await;
-            let found = context.perform(vec![Operation::Read(key)]).await.pop().unwrap_or(Err(Error::NoNodes));
+            let found = context.perform(vec![KeyOp::Read(key)]).await.pop().unwrap_or(Err(Error::NoNodes));
             drop(reply.send(found.map(|found| match found {
                 cluster::Answer::Read(ReadReport { value, version, expires, replicas, acks, needed, .. }) => {
                     let read = value.zip(version).map(|(value, version)| Read { value, version, expires });
@@ -181,8 +181,8 @@ pub(super) async fn answer(context: Context, question: Question) {
             context.watched_keys.note_writes(value.as_ref().map(|_| &key));
             let now = context.shared().cluster.now();
             let operation = match value {
-                Some(_) => Operation::Write(key, value, ttl.map(|ttl| now.plus(ttl))),
-                None => Operation::Delete(key),
+                Some(_) => KeyOp::Write(key, value, ttl.map(|ttl| now.plus(ttl))),
+                None => KeyOp::Delete(key),
             };
             let written = context.perform(vec![operation]).await.pop().unwrap_or(Err(Error::NoNodes));
             drop(reply.send(written.map(|written| match written {

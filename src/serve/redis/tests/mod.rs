@@ -19,7 +19,7 @@ use super::fast::Fast;
 use super::realtime::{Realtime, WallClock};
 use super::size;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::store_api::KeyValueStore;
+use crate::embedded::KeyValueStore;
 
 /// A cluster behind an endpoint, in this process. It ends with the test.
 struct Served {

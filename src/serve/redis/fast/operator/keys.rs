@@ -2,8 +2,8 @@
 
 use super::Operator;
 use crate::cluster::{ReadReport, RequestOptions, WriteReport};
+use crate::embedded::{Asking, ToldRead, ToldWrite};
 use crate::error::Error;
-use crate::store_api::{Asking, ToldRead, ToldWrite};
 use crate::types::{Key, Time};
 
 impl Operator<'_> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::store_api::KeyValueStore;
+use crate::embedded::KeyValueStore;
 use crate::types::NodeId;
 
 const KEYS: usize = 1_000;

@@ -6,7 +6,7 @@ use super::failure::{self, Attempt};
 use super::listing::Walk;
 use super::open;
 use super::shared::Shared;
-use crate::drive::inline::{Flight, Switches};
+use crate::embedded::inline::{Flight, Switches};
 use crate::error::Error;
 use crate::node::Replica;
 use crate::protocol::operation::{Hopeless, NodeList, Outcome};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::drive::inline::Inline;
+use crate::embedded::inline::Inline;
 use crate::error::Error;
 pub(super) use crate::error::outcome::Attempt;
 use crate::error::outcome::{self, NodeFacts};

@@ -91,7 +91,7 @@ impl Shared {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Writes {
     epoch: Epoch,
-    /// See [`Inline::missed`](crate::drive::inline::Inline::missed).
+    /// See [`Inline::missed`](crate::embedded::inline::Inline::missed).
     missed: u64,
 }
 

@@ -168,8 +168,8 @@ impl<'a> Worker<'a> {
     /// Calls, and sees to it that it fails only where there is a partition.
     fn call<T>(
         &mut self,
-        call: impl FnOnce(&KeyValueStore) -> Result<T, crate::store_api::Error>,
-    ) -> Result<T, crate::store_api::Error> {
+        call: impl FnOnce(&KeyValueStore) -> Result<T, crate::embedded::Error>,
+    ) -> Result<T, crate::embedded::Error> {
         let before = self.run.partitions.load(Ordering::SeqCst);
         let result = call(&self.run.store);
         let after = self.run.partitions.load(Ordering::SeqCst);

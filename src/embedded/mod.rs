@@ -23,6 +23,7 @@ mod builder;
 mod clear;
 mod error;
 mod failure;
+pub mod inline;
 mod iter;
 mod lifetime;
 mod listing;

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use super::KeyValueStore;
 use super::shared::Shared;
-use crate::drive::inline::Switches;
+use crate::embedded::inline::Switches;
 use crate::error::Error;
 use crate::protocol::ring_change::Moved;
 use crate::types::{NodeId, Partition};

@@ -6,13 +6,13 @@ use std::fs;
 use std::path::Path;
 
 use super::*;
-use crate::drive::inline::Inline;
+use crate::embedded::KeyValueStore;
+use crate::embedded::builder::Options;
+use crate::embedded::inline::Inline;
+use crate::embedded::shared::{Home, Shared};
 use crate::storage::directory::{ClockKind, Directory, Format};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::log::SyncPolicy;
-use crate::store_api::KeyValueStore;
-use crate::store_api::builder::Options;
-use crate::store_api::shared::{Home, Shared};
 use crate::sync::Arc;
 use crate::topology::Topology;
 use crate::types::Level;

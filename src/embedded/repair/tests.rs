@@ -1,5 +1,5 @@
-use crate::drive::inline::Switches;
-use crate::store_api::KeyValueStore;
+use crate::embedded::KeyValueStore;
+use crate::embedded::inline::Switches;
 
 fn store() -> KeyValueStore {
     let store = KeyValueStore::builder().tokens(8).build().unwrap();

@@ -10,7 +10,7 @@ use std::path::Path;
 use super::builder::{Builder, Options};
 use super::shared::{Home, Shared};
 use crate::drive::boot;
-use crate::drive::inline::Inline;
+use crate::embedded::inline::Inline;
 use crate::error::Error;
 use crate::node::Replica;
 use crate::protocol::ring_change::Change;

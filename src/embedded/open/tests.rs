@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::embedded::KeyValueStore;
 use crate::storage::disk::{CrashEffect, FaultyDisk};
-use crate::store_api::KeyValueStore;
 
 /// What a store must hold: of each key the versions it may have, the acknowledged one first. A write without an
 /// answer may have taken effect or not.

@@ -6,7 +6,7 @@ use super::builder::Options;
 use super::failure::{self, Attempt};
 use super::ring_lock::{RingGuard, RingLock};
 use super::stripes::Stripes;
-use crate::drive::inline::{Flight, Inline};
+use crate::embedded::inline::{Flight, Inline};
 use crate::error::Error;
 use crate::protocol::operation::Outcome;
 use crate::storage::StorageError;
