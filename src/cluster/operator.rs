@@ -12,7 +12,7 @@ use crate::node::{self, MemberFacts};
 use crate::protocol::ring_change::{Change, Moved};
 use crate::ring::Member;
 use crate::topology::Topology;
-use crate::types::{MAX_NODES, MAX_VNODES, Time, check_label};
+use crate::types::{MAX_VNODES, Time, check_label};
 
 impl Cluster {
     /// Adds a node of weight `weight` (its tokens are `vnodes` times that) and waits until the ring has changed.
@@ -61,16 +61,13 @@ impl Cluster {
     /// The member that `label` would be; an error where it cannot join now.
     pub(super) fn joiner(&self, label: &str, weight: f64) -> Result<Member, Error> {
         check_label(label)?;
-        if let Some(twin) = self.simulation.nodes.values().find(|node| node.label.eq_ignore_ascii_case(label)) {
-            return Err(Error::NodeExists { label: twin.label.to_string() });
+        let member = node::admission(&self.topology, label, self.vnodes(weight)?)
+            .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
+        // A node that joins or has just left is no member, but it has a directory of that name.
+        match self.nodes.values().find(|node| node.label.eq_ignore_ascii_case(label)) {
+            Some(twin) => Err(Error::NodeExists { label: twin.label.to_string() }),
+            None => self.check_no_change().map(|()| member),
         }
-        self.check_no_change()?;
-        if self.simulation.nodes.len() >= MAX_NODES {
-            let given = self.simulation.nodes.len() + 1;
-            return Err(Error::Setting { setting: "the number of nodes", given, least: 0, most: MAX_NODES });
-        }
-        let vnodes = self.vnodes(weight)?;
-        Ok(Member { id: self.simulation.topology.record().next_node, label: Arc::from(label), vnodes })
     }
 
     /// Starts what [`Cluster::remove_node`] does, without waiting.

@@ -67,6 +67,11 @@ pub(crate) fn error(
 pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
     match rejection {
         Rejection::ChangeInProgress { percent } => Error::ChangeInProgress { percent },
+        Rejection::NameTaken(node) => Error::NodeExists { label: name(node) },
+        Rejection::RingFull => {
+            let most = crate::types::MAX_NODES;
+            Error::Setting { setting: "the number of nodes", given: most + 1, least: 0, most }
+        }
         Rejection::NoVoterStays(staying) => {
             let staying: Vec<String> = staying.into_iter().map(name).collect();
             let why = format!("of those that stay ({}) none votes any more", staying.join(", "));

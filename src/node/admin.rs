@@ -1,6 +1,6 @@
-//! Admin commands that change the ring: which change removes a member, and the leader that begins a change.
+//! Admin commands that change the ring: who may join, which change removes a member, and the leader that begins a change.
 //!
-//! [`removal`] judges for all who ask: the leader knows the members by gossip, an operator of a simulated cluster by looking at
+//! [`admission`] and [`removal`] judge for all who ask: the leader knows the members by gossip, an operator of a simulated cluster by looking at
 //! them.
 
 use std::collections::BTreeSet;
@@ -9,9 +9,10 @@ use super::{Node, Now};
 use crate::protocol::agent::{ChangeId, awaited_by};
 use crate::protocol::membership::Standing;
 use crate::protocol::ring_change::{Change, RingChange};
+use crate::ring::Member;
 use crate::sync::Arc;
 use crate::topology::Topology;
-use crate::types::NodeId;
+use crate::types::{MAX_NODES, NodeId};
 
 /// Why a change of the ring is not begun.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,6 +22,10 @@ pub enum Rejection {
         /// 0 to 100.
         percent: u8,
     },
+    /// A member has the name of the node that would join.
+    NameTaken(NodeId),
+    /// The ring has [`MAX_NODES`] members.
+    RingFull,
     /// None of the members that would stay can vote.
     NoVoterStays(Vec<NodeId>),
     /// The node does not answer, and is not known to be dead yet.
@@ -60,6 +65,16 @@ pub struct MemberFacts {
     pub is_recovering: bool,
     /// Whether its own data is known to be gone.
     pub is_damaged: bool,
+}
+
+/// Returns the member that a node called `label` becomes when it joins the ring of `topology` with `vnodes` tokens.
+pub fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result<Member, Rejection> {
+    let record = topology.record();
+    match record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {
+        Some(twin) => Err(Rejection::NameTaken(twin.id)),
+        None if record.members.len() >= MAX_NODES => Err(Rejection::RingFull),
+        None => Ok(Member { id: record.next_node, label: Arc::from(label), vnodes }),
+    }
 }
 
 /// The change that takes `leavers` out of the ring of `topology`: one node that is up, or any that are down if that is

@@ -27,7 +27,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-pub use admin::{MemberFacts, Rejection, removal};
+pub use admin::{MemberFacts, Rejection, admission, removal};
 pub use commit::Committed;
 pub use coordinator::{Answer, ClientOp, ClientRequest, Task};
 pub use replica::{Durability, Replica, Staged};

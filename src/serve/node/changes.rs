@@ -8,13 +8,11 @@ use super::super::service;
 use super::engine::{Answered, Asked, Engine, Reply, Wanted};
 use super::words::{Admission, Wish};
 use crate::error::{Error, outcome};
-use crate::node::Rejection;
+use crate::node::{Rejection, admission};
 use crate::protocol::agent::ChangeId;
 use crate::protocol::ring_change::{Change, Compared, Ended, Moved, PairMoved};
-use crate::ring::Member;
-use crate::sync::Arc;
 use crate::topology::Topology;
-use crate::types::{MAX_NODES, NodeId, Time, check_label};
+use crate::types::{NodeId, Time, check_label};
 use crate::wire::Listing;
 
 impl Engine {
@@ -105,18 +103,11 @@ impl Engine {
     /// lost what it had, has to wait until that is over: what its number has promised must not be forgotten.
     fn begin_join(&mut self, label: &str, address: &str) -> Result<(ChangeId, Wanted), Error> {
         check_label(label)?;
-        let settled = Arc::clone(self.node.agent().election().committed());
-        let record = settled.record();
-        if let Some(member) = record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {
-            return Err(Error::NodeExists { label: member.label.to_string() });
-        }
-        let given = record.members.len() + 1;
-        if given > MAX_NODES {
-            let setting = "the number of nodes";
-            return Err(Error::Setting { setting, given, least: 0, most: MAX_NODES });
-        }
-        let number = record.next_node;
-        let change = self.begin(Change::Add(Member { id: number, label: Arc::from(label), vnodes: record.vnodes }))?;
+        let settled = self.node.agent().election().committed();
+        let member =
+            admission(settled, label, settled.record().vnodes).map_err(|rejection| self.rejected(rejection))?;
+        let number = member.id;
+        let change = self.begin(Change::Add(member))?;
         // Known before the others are told of it: they ask it at once.
         let (label, address, since) = (label.to_owned(), address.to_owned(), self.now().wall);
         self.learn(&[Listing { node: number, label, address, since }]);

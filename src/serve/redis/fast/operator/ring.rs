@@ -6,8 +6,8 @@ use std::sync::Arc;
 use super::Operator;
 use crate::cluster::{PairReport, RepairReport, RingAccount, RingChangeReport, RingPlan};
 use crate::command::Response;
-use crate::error::Error;
-use crate::node::Replica;
+use crate::error::{Error, outcome};
+use crate::node::{Replica, admission};
 use crate::protocol::ring_change::{Change, Moved};
 use crate::ring::Member;
 use crate::topology::Topology;
@@ -74,14 +74,10 @@ impl Operator<'_> {
 
     /// The member that `label` would be.
     fn joiner(&self, topology: &Topology, label: &str, weight: f64) -> Result<Member, Error> {
-        let record = topology.record();
         check_label(label)?;
-        if let Some(twin) = topology.find(label) {
-            return Err(Error::NodeExists { label: twin.label.to_string() });
-        }
         // The cast saturates, and the weight is within its limits.
-        let vnodes = (f64::from(record.vnodes) * weight).round() as u16;
-        Ok(Member { id: record.next_node, label: label.into(), vnodes })
+        let vnodes = (f64::from(topology.record().vnodes) * weight).round() as u16;
+        admission(topology, label, vnodes).map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))
     }
 
     /// The change that takes these nodes out of the ring: by force if they are down.
