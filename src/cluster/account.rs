@@ -236,14 +236,16 @@ impl Simulation {
 
     /// What is told of a change that is complete, and of the keys `lost` in it.
     pub(super) fn report(&self, account: &RingAccount, moved: &Moved, lost: Vec<Key>, took: Time) -> RingChangeReport {
-        account.report(&self.topology, self.pair_reports(moved), &lost, &self.holdings(), took)
+        account.report(&self.topology, PairReport::all(moved, |node| self.label(node)), &lost, &self.holdings(), took)
     }
+}
 
-    /// What each donor gave each receiver, with the nodes' names.
-    pub(super) fn pair_reports(&self, moved: &Moved) -> Vec<PairReport> {
+impl PairReport {
+    /// Lists what each donor gave each receiver, with the nodes' names.
+    pub fn all(moved: &Moved, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
         let pairs = moved.pairs.iter().map(|((from, to), pair)| PairReport {
-            from: self.label(*from),
-            to: self.label(*to),
+            from: label(*from),
+            to: label(*to),
             keys: pair.keys,
             bytes: pair.bytes,
         });

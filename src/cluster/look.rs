@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::host::Host;
-use super::report::{EventReport, NodeReport, Placement, StatsReport};
+use super::report::{EventReport, NodeReport, OperationCounts, Placement, StatsReport};
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
+use crate::node::Replica;
+use crate::ring::{Member, Ring};
 use crate::storage::StorageError;
 use crate::storage::store::Listed;
 use crate::topology::Topology;
@@ -47,34 +49,45 @@ impl Cluster {
 
     /// Balance, cache and log figures.
     pub fn stats(&self) -> StatsReport {
-        let Holdings { keys, copies } = self.holdings();
+        let nodes = self.simulation.nodes.keys().map(|id| (*id, self.node_report(*id)));
+        StatsReport::of(nodes, &self.holdings(), self.topology.ring(), self.clients.counts())
+    }
+}
+
+impl StatsReport {
+    /// Counts the copies and primaries of `nodes`, and sums them up. O(keys).
+    pub fn of(
+        nodes: impl Iterator<Item = (NodeId, NodeReport)>,
+        holdings: &Holdings,
+        ring: &Ring,
+        operations: OperationCounts,
+    ) -> StatsReport {
         let mut primaries: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for key in &keys {
-            if let Some(primary) = self.simulation.topology.replicas(key.token()).as_slice().first() {
-                *primaries.entry(*primary).or_default() += 1;
-            }
+        for primary in holdings.keys.iter().filter_map(|key| ring.owners(key.token()).as_slice().first()) {
+            *primaries.entry(*primary).or_default() += 1;
         }
-        let mut nodes: Vec<NodeReport> = self
-            .simulation
-            .nodes
-            .keys()
-            .map(|id| {
-                let of = |counts: &BTreeMap<NodeId, u64>| counts.get(id).copied().unwrap_or_default();
-                self.node_report(*id, of(&copies), of(&primaries), keys.len() as u64)
-            })
-            .collect();
+        let all = holdings.keys.len() as u64;
+        let counted = |(id, node)| {
+            let [keys, primaries] = [&holdings.copies, &primaries].map(|counts| counts.get(&id).copied().unwrap_or(0));
+            NodeReport { keys, primaries, share: primaries as f64 / all.max(1) as f64, ..node }
+        };
+        let mut nodes: Vec<NodeReport> = nodes.map(counted).collect();
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
         let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
         let (cv, max_over_mean) = balance(up.map(|node| node.keys as f64 / f64::from(node.tokens)));
-        StatsReport {
-            keys: keys.len() as u64,
-            copies: nodes.iter().map(|node| node.keys).sum(),
-            nodes,
-            cv,
-            max_over_mean,
-            operations: self.clients.counts(),
-            notes: down_note(&self.down_nodes(), "its copies are not counted", "their copies are not counted"),
-        }
+        let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
+        let notes = down_note(&down, "its copies are not counted", "their copies are not counted");
+        let copies = nodes.iter().map(|node| node.keys).sum();
+        StatsReport { keys: all, copies, nodes, cv, max_over_mean, operations, notes }
+    }
+}
+
+impl NodeReport {
+    /// Reports a node's cache and log; a node that is down has no `replica`. [`StatsReport::of`] counts its keys.
+    pub fn of(id: String, state: &'static str, tokens: u16, replica: Option<&Replica>) -> NodeReport {
+        let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
+        let (cache_hits, cache_misses, log_bytes) = (stats.hits, stats.misses, stats.log_bytes);
+        NodeReport { id, state, tokens, cache_hits, cache_misses, log_bytes, ..NodeReport::default() }
     }
 }
 
@@ -117,21 +130,10 @@ impl Simulation {
         self.nodes.iter().filter(is_down).map(|(id, _)| self.label(*id)).collect()
     }
 
-    fn node_report(&self, id: NodeId, copies: u64, primaries: u64, keys: u64) -> NodeReport {
-        let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
-        let stats = process.map(|process| process.replica().store().stats()).unwrap_or_default();
-        NodeReport {
-            id: self.label(id),
-            state: self.state(id),
-            faults: self.faults_of(id),
-            tokens: self.topology.nodes().iter().find(|member| member.id == id).map_or(0, |member| member.vnodes),
-            keys: copies,
-            primaries,
-            share: if keys == 0 { 0.0 } else { primaries as f64 / keys as f64 },
-            cache_hits: stats.hits,
-            cache_misses: stats.misses,
-            log_bytes: stats.log_bytes,
-        }
+    fn node_report(&self, id: NodeId) -> NodeReport {
+        let replica = self.nodes.get(&id).and_then(|node| Some(node.process.as_ref()?.replica()));
+        let tokens = self.topology.nodes().iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
+        NodeReport { faults: self.faults_of(id), ..NodeReport::of(self.label(id), self.state(id), tokens, replica) }
     }
 
     /// A node's state in a word, the worst news first.
@@ -151,7 +153,7 @@ impl Simulation {
         }
         let record = self.topology.record();
         let next = record.change.as_ref().map_or(&record.members, |(_, members)| members);
-        let is_in = |members: &[crate::ring::Member]| members.iter().any(|member| member.id == id);
+        let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
         match (is_in(&record.members), is_in(next)) {
             (true, true) => "up",
             (false, _) if !node.is_retiring => "joining",
@@ -254,7 +256,7 @@ pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
 }
 
 /// Coefficient of variation and maximum over mean of some loads.
-pub fn balance(loads: impl Iterator<Item = f64>) -> (f64, f64) {
+pub(super) fn balance(loads: impl Iterator<Item = f64>) -> (f64, f64) {
     let loads: Vec<f64> = loads.collect();
     let mean = loads.iter().sum::<f64>() / loads.len().max(1) as f64;
     if mean <= 0.0 {

@@ -60,7 +60,7 @@ pub use account::RingAccount;
 pub use change::stage_name;
 pub use clients::MAX_CLIENTS;
 pub use kinds::EVENT_KINDS;
-pub use look::{Holdings, balance, down_note};
+pub use look::{Holdings, down_note};
 pub use probes::Probe;
 pub use report::*;
 pub use requests::MAX_IN_FLIGHT;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::plan::{effective_shares, primary_shares};
-use super::report::{OwnerReport, RingReport, StatusReport, TokenReport, Vitality};
+use super::report::{NodeReport, OwnerReport, RingReport, StatusReport, TokenReport, Vitality};
 use super::{Cluster, NodeId, Simulation};
 use crate::ring::{Member, Ring};
 use crate::types::Epoch;
@@ -11,28 +11,29 @@ use crate::types::Epoch;
 impl Cluster {
     /// Each member as `nodetool status` shows it, by label. O(tokens).
     pub fn status(&self) -> Vec<StatusReport> {
-        let effective = effective_shares(self.simulation.topology.ring());
-        let nodes = self.stats().nodes.into_iter();
-        nodes
-            .filter_map(|node| {
-                let id = self.find(&node.id).ok()?;
-                Some(StatusReport {
-                    vitality: if node.state == "down" { Vitality::Down } else { Vitality::Up },
-                    phase: match node.state {
-                        "joining" => 'J',
-                        "leaving" => 'L',
-                        _ => 'N',
-                    },
-                    load_bytes: (node.log_bytes > 0).then_some(node.log_bytes),
-                    tokens: node.tokens,
-                    owns: effective.get(&id).copied().unwrap_or_default(),
-                    host_id: self.simulation.home.uid(&node.id),
-                    is_recovering: node.state == "recovering",
-                    faults: node.faults,
-                    id: node.id,
-                })
-            })
-            .collect()
+        let ring = self.ring();
+        self.stats().nodes.into_iter().map(|node| StatusReport::of(self.home.uid(&node.id), node, &ring)).collect()
+    }
+}
+
+impl StatusReport {
+    /// Reports a node as `nodetool status` does.
+    pub fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
+        StatusReport {
+            vitality: if node.state == "down" { Vitality::Down } else { Vitality::Up },
+            phase: match node.state {
+                "joining" => 'J',
+                "leaving" => 'L',
+                _ => 'N',
+            },
+            load_bytes: (node.log_bytes > 0).then_some(node.log_bytes),
+            tokens: node.tokens,
+            owns: ring.owners.iter().find(|owner| owner.id == node.id).map_or(0.0, |owner| owner.effective),
+            host_id,
+            is_recovering: node.state == "recovering",
+            faults: node.faults,
+            id: node.id,
+        }
     }
 }
 

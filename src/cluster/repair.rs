@@ -1,8 +1,8 @@
 //! One pass of repair on demand: the replicas of every range are made equal. And what all passes have done, those too that a
 //! leader began by itself.
 
-use super::report::{RepairCounts, RepairReport};
-use super::{Cluster, Done, NodeId, Order, Simulation};
+use super::report::{PairReport, RepairCounts, RepairReport};
+use super::{Cluster, Done, NodeId, Order};
 use crate::error::Error;
 use crate::protocol::ring_change::Moved;
 use crate::types::Time;
@@ -34,15 +34,12 @@ impl Cluster {
     }
 }
 
-impl Simulation {
-    pub(super) fn repair_report(&self, moved: &Moved, started: Time) -> RepairReport {
-        let left_out: Vec<NodeId> = moved.left_out.iter().copied().collect();
-        RepairReport {
-            pairs: self.pair_reports(moved).into_iter().filter(|pair| pair.keys > 0).collect(),
-            left_out: self.labels_of(&left_out),
-            compared: moved.compared,
-            took: self.now.since(started),
-        }
+impl RepairReport {
+    /// Reports a repair that is complete, with the nodes' names.
+    pub fn of(moved: &Moved, label: impl Fn(NodeId) -> String, took: Time) -> RepairReport {
+        let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
+        let left_out = moved.left_out.iter().copied().map(label).collect();
+        RepairReport { pairs, left_out, compared: moved.compared, took }
     }
 }
 

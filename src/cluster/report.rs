@@ -411,7 +411,7 @@ pub struct Placement {
 }
 
 /// A node, as the operator sees it.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub struct NodeReport {
     /// Its label.
     pub id: String,

@@ -262,7 +262,9 @@ impl Cluster {
             },
             Work::Repair => match self.changes.last.take() {
                 Some(Ended::Aborted { silent }) => Err(Error::NodeDown { label: self.label(silent) }),
-                Some(Ended::Complete(moved)) => Ok(Done::Repaired(self.repair_report(&moved, *started))),
+                Some(Ended::Complete(moved)) => {
+                    Ok(Done::Repaired(RepairReport::of(&moved, |node| self.label(node), self.now.since(*started))))
+                }
                 None => unreachable!("a repair that is over has ended somehow"),
             },
             Work::Clear { keys } => match self.changes.last.take() {

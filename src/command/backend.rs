@@ -110,7 +110,7 @@ pub trait Backend {
 
     /// Each node with its state.
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
-        Ok(self.cluster().nodes())
+        Ok(self.stats_report()?.nodes)
     }
 
     /// Balance, cache and log figures.

@@ -4,14 +4,14 @@ use serde_json::Value as Json;
 
 use super::{Client, Contact};
 use crate::cluster::{
-    Absence, BeliefReport, LeaderBelief, LeaderReport, MembersReport, NodeReport, OperationCounts, RingReport,
-    StatsReport, StatusReport, Vitality, VoterReport, balance, down_note,
+    Absence, BeliefReport, Holdings, LeaderBelief, LeaderReport, MembersReport, NodeReport, OperationCounts,
+    RingReport, StatsReport, StatusReport, Vitality, VoterReport,
 };
 use crate::command::response::NodeFigures;
 use crate::error::Error;
 use crate::ring::Member;
 use crate::storage::directory::node_uid;
-use crate::types::{Epoch, Key};
+use crate::types::{Epoch, Key, NodeId};
 
 impl Client {
     /// Each node with its state.
@@ -22,60 +22,32 @@ impl Client {
     }
 
     fn node_report(&self, node: &Contact, page: Option<&Json>) -> NodeReport {
-        NodeReport {
-            id: node.label.clone(),
-            state: page.map_or("down", state),
-            faults: Vec::new(),
-            tokens: self.member(&node.label).map_or(0, |member| member.vnodes),
-            keys: 0,
-            primaries: 0,
-            share: 0.0,
-            cache_hits: 0,
-            cache_misses: 0,
-            log_bytes: page.map_or(0, |page| number(page, "log_bytes")),
-        }
+        let tokens = self.member(&node.label).map_or(0, |member| member.vnodes);
+        let log_bytes = page.map_or(0, |page| number(page, "log_bytes"));
+        NodeReport { log_bytes, ..NodeReport::of(node.label.clone(), page.map_or("down", state), tokens, None) }
     }
 
     /// Balance, cache and log figures. O(keys).
     pub(super) fn stats(&mut self) -> Result<StatsReport, Error> {
-        let mut nodes = self.node_reports()?;
-        let figures = self.figures()?;
-        let held = self.list(None)?;
-        // What the listing says of nodes that are down is said below.
+        let (nodes, figures, held) = (self.node_reports()?, self.figures()?, self.list(None)?);
+        // The report names the nodes that are down.
         self.notes.clear();
-        let copies = held.copies.clone();
-        let keys = held.visible();
-        let primaries: Vec<String> = keys
-            .iter()
-            .filter_map(|key| Some(self.chart.owners(&Key::new(key).ok()?).first()?.label.to_string()))
-            .collect();
-        for node in &mut nodes {
-            node.keys = copies.get(&node.id).copied().unwrap_or_default();
-            node.primaries = primaries.iter().filter(|primary| **primary == node.id).count() as u64;
-            node.share = if keys.is_empty() { 0.0 } else { node.primaries as f64 / keys.len() as f64 };
-            if let Some(figures) = figures.iter().find(|figures| figures.id == node.id) {
-                (node.cache_hits, node.cache_misses) = (figures.cache_hits, figures.cache_misses);
-            }
-        }
-        let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
-        let (cv, max_over_mean) = balance(up.map(|node| node.keys as f64 / f64::from(node.tokens)));
+        let copies = held.copies.iter().filter_map(|(label, copies)| Some((self.member(label)?.id, *copies))).collect();
+        let holdings = Holdings { copies, keys: held.visible().iter().filter_map(|key| Key::new(key).ok()).collect() };
+        let nodes = nodes.into_iter().filter_map(|node| {
+            let own = figures.iter().find(|figures| figures.id == node.id);
+            let (cache_hits, cache_misses) = own.map_or((0, 0), |own| (own.cache_hits, own.cache_misses));
+            Some((self.member(&node.id)?.id, NodeReport { cache_hits, cache_misses, ..node }))
+        });
         let sum = |count: fn(&OperationCounts) -> u64| figures.iter().map(|node| count(&node.operations)).sum();
-        let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
-        Ok(StatsReport {
-            keys: keys.len() as u64,
-            copies: nodes.iter().map(|node| node.keys).sum(),
-            cv,
-            max_over_mean,
-            operations: OperationCounts {
-                issued: sum(|count| count.issued),
-                ok: sum(|count| count.ok),
-                failed: sum(|count| count.failed),
-                indeterminate: sum(|count| count.indeterminate),
-                in_flight: sum(|count| count.in_flight),
-            },
-            nodes,
-            notes: down_note(&down, "its copies are not counted", "their copies are not counted"),
-        })
+        let operations = OperationCounts {
+            issued: sum(|count| count.issued),
+            ok: sum(|count| count.ok),
+            failed: sum(|count| count.failed),
+            indeterminate: sum(|count| count.indeterminate),
+            in_flight: sum(|count| count.in_flight),
+        };
+        Ok(StatsReport::of(nodes, &holdings, &self.chart.ring, operations))
     }
 
     /// What each node that answers counts.
@@ -120,14 +92,10 @@ impl Client {
         let ring = self.ring();
         let cluster = pages.iter().find_map(|(_, page)| cluster(page.as_ref()?));
         let status = |(node, page): &(Contact, Option<Json>)| {
-            let member = self.member(&node.label)?;
-            Some(StatusReport {
-                vitality: if page.is_some() { Vitality::Up } else { Vitality::Down },
-                load_bytes: page.as_ref().map(|page| number(page, "log_bytes")),
-                is_recovering: page.as_ref().is_some_and(|page| page["state"] == "recovering"),
-                // Each peer that knows no other is a cluster of its own.
-                ..status_of(member, &ring, page.as_ref().and_then(self::cluster).or(cluster), true)
-            })
+            // Each peer that knows no other is a cluster of its own.
+            let cluster = page.as_ref().and_then(self::cluster).or(cluster).unwrap_or_default();
+            let host_id = node_uid(cluster, &node.label, self.member(&node.label)?.id);
+            Some(StatusReport::of(host_id, self.node_report(node, page.as_ref()), &ring))
         };
         let nodes = pages.iter().filter_map(status).collect();
         if let Some(stage) = &self.chart.change {
@@ -146,15 +114,16 @@ impl Client {
         let ring = self.ring();
         let status = |told: &Json| {
             let (id, label) = (u32::try_from(told["number"].as_u64()?).ok()?, told["node"].as_str()?);
-            let unknown = || Member { id: crate::types::NodeId(id), label: label.into(), vnodes: 0 };
-            let member = self.member(label).cloned().unwrap_or_else(unknown);
+            let host_id = node_uid(cluster(&own).unwrap_or_default(), label, NodeId(id));
             let vitality = match standing(told) {
                 "up" => Vitality::Up,
                 "suspect" => Vitality::Unknown,
                 _ => Vitality::Down,
             };
-            let is_in = told["in_ring"].as_bool().unwrap_or_default();
-            Some(StatusReport { vitality, ..status_of(&member, &ring, cluster(&own), is_in) })
+            let state = if told["in_ring"] == true { "up" } else { "joining" };
+            let tokens = self.member(label).map_or(0, |member| member.vnodes);
+            let node = NodeReport::of(label.to_owned(), state, tokens, None);
+            Some(StatusReport { vitality, ..StatusReport::of(host_id, node, &ring) })
         };
         let mut nodes: Vec<StatusReport> =
             members["members"].as_array().into_iter().flatten().filter_map(status).collect();
@@ -241,22 +210,6 @@ impl Client {
 
     fn member(&self, label: &str) -> Option<&Member> {
         self.chart.members.iter().find(|member| *member.label == *label)
-    }
-}
-
-/// What is known of a member without its own word.
-fn status_of(member: &Member, ring: &RingReport, cluster: Option<u64>, is_in: bool) -> StatusReport {
-    let owns = ring.owners.iter().find(|owner| *owner.id == *member.label).map_or(0.0, |owner| owner.effective);
-    StatusReport {
-        id: member.label.to_string(),
-        vitality: Vitality::Unknown,
-        phase: if is_in { 'N' } else { 'J' },
-        load_bytes: None,
-        tokens: member.vnodes,
-        owns,
-        host_id: node_uid(cluster.unwrap_or_default(), &member.label, member.id),
-        is_recovering: false,
-        faults: Vec::new(),
     }
 }
 

@@ -166,20 +166,19 @@ impl Backend for Operator<'_> {
         Placement::of(&Key::new(key)?, &self.store.topology())
     }
 
-    fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
-        Ok(Operator::stats(self).nodes)
-    }
-
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
         Ok(Operator::stats(self))
     }
 
     fn status_reports(&mut self, _seen_by: Option<&str>) -> Result<Vec<StatusReport>, Error> {
-        Ok(self.status_of_all())
+        let ring = self.ring_report();
+        let status = |node: NodeReport| StatusReport::of(self.store.host_id(&node.id), node, &ring);
+        Ok(self.stats().nodes.into_iter().map(status).collect())
     }
 
     fn ring_report(&mut self) -> RingReport {
-        self.ring()
+        let topology = self.store.topology();
+        RingReport::of(&topology.nodes(), topology.ring(), topology.epoch())
     }
 
     fn running_change(&mut self) -> Option<ChangeUnderWay> {

@@ -1,12 +1,7 @@
 //! Looking at the store: nodes, figures, places.
 
-use std::collections::BTreeMap;
-
 use super::Operator;
-use crate::cluster::{
-    ChangeUnderWay, Holdings, NodeReport, OperationCounts, RingReport, StatsReport, StatusReport, Vitality, balance,
-    down_note, stage_name,
-};
+use crate::cluster::{ChangeUnderWay, Holdings, NodeReport, OperationCounts, StatsReport, stage_name};
 use crate::ring::Member;
 use crate::storage::StorageError;
 use crate::types::NodeId;
@@ -23,50 +18,13 @@ impl Operator<'_> {
     }
 
     pub(super) fn stats(&self) -> StatsReport {
-        let (topology, Holdings { keys, copies }) = (self.store.topology(), self.holdings());
-        let mut primaries: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for key in &keys {
-            if let Some(primary) = topology.replicas(key.token()).as_slice().first() {
-                *primaries.entry(*primary).or_default() += 1;
-            }
-        }
-        let all = keys.len() as u64;
-        let report = |member: &Member| {
-            let of = |counts: &BTreeMap<NodeId, u64>| counts.get(&member.id).copied().unwrap_or_default();
-            self.node_report(member, of(&copies), of(&primaries), all)
+        let topology = self.store.topology();
+        let report = |Member { id, label, vnodes }| {
+            let replica = self.store.replica(id).filter(|_| !self.is_down(id));
+            (id, NodeReport::of(label.to_string(), self.state(id), vnodes, replica.as_deref()))
         };
-        let mut nodes: Vec<NodeReport> = topology.nodes().iter().map(report).collect();
-        nodes.sort_by(|one, other| one.id.cmp(&other.id));
-        let up = nodes.iter().filter(|node| node.state != DOWN && node.tokens > 0);
-        let (cv, max_over_mean) = balance(up.map(|node| node.keys as f64 / f64::from(node.tokens)));
-        let down: Vec<String> = nodes.iter().filter(|node| node.state == DOWN).map(|node| node.id.clone()).collect();
-        StatsReport {
-            keys: all,
-            copies: nodes.iter().map(|node| node.keys).sum(),
-            nodes,
-            cv,
-            max_over_mean,
-            operations: OperationCounts::default(),
-            notes: down_note(&down, "its copies are not counted", "their copies are not counted"),
-        }
-    }
-
-    fn node_report(&self, member: &Member, copies: u64, primaries: u64, keys: u64) -> NodeReport {
-        let state = self.state(member.id);
-        let replica = self.store.replica(member.id).filter(|_| state != DOWN);
-        let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
-        NodeReport {
-            id: member.label.to_string(),
-            state,
-            faults: Vec::new(),
-            tokens: member.vnodes,
-            keys: copies,
-            primaries,
-            share: if keys == 0 { 0.0 } else { primaries as f64 / keys as f64 },
-            cache_hits: stats.hits,
-            cache_misses: stats.misses,
-            log_bytes: stats.log_bytes,
-        }
+        let nodes = topology.nodes().into_iter().map(report);
+        StatsReport::of(nodes, &self.holdings(), topology.ring(), OperationCounts::default())
     }
 
     /// A node's state in a word, the worst news first.
@@ -77,7 +35,7 @@ impl Operator<'_> {
         let next = record.change.as_ref().map_or(&record.members, |(_, members)| members);
         let is_in = |members: &[Member]| members.iter().any(|member| member.id == node);
         match failure {
-            _ if switches.is_down(node) => DOWN,
+            _ if switches.is_down(node) => "down",
             Some(StorageError::DiskFull { .. }) => "read-only",
             Some(_) => "stopped",
             None if switches.is_returning(node) => "recovering",
@@ -107,32 +65,4 @@ impl Operator<'_> {
         };
         Some(ChangeUnderWay { stage: stage_name(topology.stage()), percent, what })
     }
-
-    pub(super) fn ring(&self) -> RingReport {
-        let topology = self.store.topology();
-        RingReport::of(&topology.nodes(), topology.ring(), topology.epoch())
-    }
-
-    /// As `nodetool status` shows the nodes.
-    pub(super) fn status_of_all(&self) -> Vec<StatusReport> {
-        let ring = self.ring();
-        let status = |node: NodeReport| StatusReport {
-            vitality: if node.state == DOWN { Vitality::Down } else { Vitality::Up },
-            phase: match node.state {
-                "joining" => 'J',
-                "leaving" => 'L',
-                _ => 'N',
-            },
-            load_bytes: (node.log_bytes > 0).then_some(node.log_bytes),
-            tokens: node.tokens,
-            owns: ring.owners.iter().find(|owner| owner.id == node.id).map_or(0.0, |owner| owner.effective),
-            host_id: self.store.host_id(&node.id),
-            is_recovering: node.state == "recovering",
-            faults: node.faults,
-            id: node.id,
-        };
-        self.stats().nodes.into_iter().map(status).collect()
-    }
 }
-
-const DOWN: &str = "down";

@@ -22,7 +22,7 @@ impl Operator<'_> {
             account.on_request(to, request, self.store.now());
         })?;
         let moved = moved.ok_or(Error::NodeExists { label })?;
-        Ok(self.report(&topology, &account, &moved, &[], Response::NodeAdded))
+        Ok(Response::NodeAdded(self.report(&topology, &account, &moved, &[])))
     }
 
     pub(super) fn remove(&self, labels: &[String], force: bool) -> Result<Response, Error> {
@@ -36,7 +36,7 @@ impl Operator<'_> {
         let moved = self.store.leave(labels, force, &mut |to, request| {
             account.on_request(to, request, self.store.now());
         })?;
-        Ok(self.report(&topology, &account, &moved, &lost, Response::NodeRemoved))
+        Ok(Response::NodeRemoved(self.report(&topology, &account, &moved, &lost)))
     }
 
     pub(super) fn plan_joining(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
@@ -51,14 +51,8 @@ impl Operator<'_> {
     }
 
     pub(super) fn repair(&self) -> Result<Response, Error> {
-        let topology = self.store.topology();
         let moved = self.store.repair()?;
-        Ok(Response::Repaired(RepairReport {
-            pairs: self.pairs(&topology, &moved).into_iter().filter(|pair| pair.keys > 0).collect(),
-            left_out: moved.left_out.iter().map(|node| self.label(*node)).collect(),
-            compared: moved.compared,
-            took: self.clock.now(),
-        }))
+        Ok(Response::Repaired(RepairReport::of(&moved, |node| self.label(node), self.clock.now())))
     }
 
     fn plan(&self, topology: &Topology, change: &Change) -> Result<RingPlan, Error> {
@@ -95,28 +89,10 @@ impl Operator<'_> {
         account.unwrap_or_else(|| unreachable!("a node that joins or leaves has an account"))
     }
 
-    fn report(
-        &self,
-        before: &Topology,
-        account: &RingAccount,
-        moved: &Moved,
-        lost: &[Key],
-        made: impl FnOnce(RingChangeReport) -> Response,
-    ) -> Response {
-        let pairs = self.pairs(before, moved);
-        made(account.report(&self.store.topology(), pairs, lost, &self.holdings(), self.clock.now()))
-    }
-
-    /// What each donor gave each receiver; who has left had its name `before`.
-    fn pairs(&self, before: &Topology, moved: &Moved) -> Vec<PairReport> {
+    /// A node that has left had its name in the topology `before`.
+    fn report(&self, before: &Topology, account: &RingAccount, moved: &Moved, lost: &[Key]) -> RingChangeReport {
         let label = |node| before.label(node).map_or_else(|| self.label(node), |label| label.to_string());
-        let pairs = moved.pairs.iter().map(|((from, to), pair)| PairReport {
-            from: label(*from),
-            to: label(*to),
-            keys: pair.keys,
-            bytes: pair.bytes,
-        });
-        pairs.collect()
+        account.report(&self.store.topology(), PairReport::all(moved, label), lost, &self.holdings(), self.clock.now())
     }
 
     /// Keys whose newest version is on none but these nodes, in order. O(their keys).
