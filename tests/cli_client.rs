@@ -99,16 +99,16 @@ fn a_key_is_put_to_its_primary_and_read_from_there() {
     let output = piped.wait_with_output().unwrap();
     let said = cli::text(&output.stdout);
     let lines: Vec<&str> = said.lines().collect();
-    assert_eq!(lines[0], format!("[OK] Stored 'username' on Node {node}"));
+    assert_eq!(lines[0], format!("[{node}] PUT username = Alice"));
     assert!(lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains(" (2 needed); "), "{said}");
     assert!(!said.contains("virtual"), "{said}");
-    assert_eq!(lines[2], format!("[FOUND] Node {node} returned: Alice"));
+    assert_eq!(lines[2], "Alice");
     assert!(
         lines[3].starts_with(&format!("read from {node}; ")) && lines[3].contains(" answered too (2 needed); "),
         "{said}"
     );
-    assert_eq!((lines[4], lines[6]), ("[NOT FOUND] 'k'", "Alice"));
-    assert_eq!((lines[7], lines.len()), (&*format!("[OK] Deleted 'username' on Node {node}"), 9));
+    assert_eq!((lines[4], lines[6]), ("(nil)", "Alice"));
+    assert_eq!((lines[7], lines.len()), (&*format!("[{node}] DEL username"), 9));
     let opening = cli::text(&output.stderr);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
     assert!(
@@ -158,7 +158,7 @@ fn what_does_not_go_on_live_nodes_says_what_to_do_instead() {
     let answers = cli::text(&output.stdout);
     assert!(answers.contains("Simulated only: do it to the process: kill -9"), "{answers}");
     assert!(answers.contains("Simulated only: addnode, plan, explain, "), "{answers}");
-    assert!(cli::text(&output.stdout).contains("[OK] Stored 'a'"));
+    assert!(cli::text(&output.stdout).contains("] PUT a = "));
     assert_eq!(output.status.code(), Some(1));
     let output = run(&nodes, "frobnicate; put a 1", &["--bail", "--format", "json"]);
     assert_eq!((cli::text(&output.stdout).as_str(), output.status.code()), ("", Some(1)));
@@ -257,7 +257,7 @@ fn peers_that_never_joined_are_a_ring_by_the_clients_own() {
     world.kill(nodes[1]);
     let output = run(&nodes, &format!("put {} w; get {1}; put {0} x; get {2}", keys[0], keys[1], keys[2]), &flags);
     let (answers, said) = (cli::text(&output.stdout), cli::text(&output.stderr));
-    assert_eq!(answers.matches("[OK]").count() + answers.matches("[FOUND]").count(), 3, "{answers}");
+    assert_eq!(answers.matches(" needed)").count(), 3, "{answers}");
     assert!(
         said.contains(&format!("KV-E145 line 1: node {} ({}) does not answer", nodes[1].port, nodes[1].address())),
         "{said}"
@@ -355,8 +355,8 @@ fn a_prompt_on_live_nodes_is_the_prompt() {
         }
     };
     talk("", &["3 nodes (", "Try: put apple 1 | get apple", "kvsim> "]);
-    talk("SET username Alice\r", &[&format!("[OK] Stored 'username' on Node {node}"), "kvsim> "]);
-    talk("ge\tuser\t\r", &[&format!("[FOUND] Node {node} returned: Alice"), "kvsim> "]);
+    talk("SET username Alice\r", &[&format!("[{node}] PUT username = Alice"), "kvsim> "]);
+    talk("ge\tuser\t\r", &["Alice", &format!("read from {node}"), "kvsim> "]);
     talk("clear --data\r", &["Delete every key (1) on every node? [y/N] "]);
     talk("n\r", &["nothing was changed", "kvsim> "]);
     talk(&format!("keys {node}\t\r"), &["username", "1 key", "kvsim> "]);

@@ -40,7 +40,6 @@ fn write(key: &[u8]) -> WriteReport {
         hinted: Vec::new(),
         existed: true,
         took: Time(1_349),
-        is_live: false,
     }
 }
 
@@ -68,7 +67,6 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
         missed: None,
         lost: Vec::new(),
         took: Time(980),
-        is_live: false,
     }
 }
 
@@ -371,8 +369,7 @@ fn answers() -> Vec<(&'static str, Response)> {
 /// The answers that differ where the nodes are processes of their own.
 fn live_answers() -> Vec<(&'static str, Response)> {
     let hostile = b"\x1b[2J\xff\nx";
-    let put = |key: &[u8]| Written { report: WriteReport { is_live: true, ..write(key) }, ..written(key, b"1") };
-    let get = |key: &[u8], value| ReadReport { is_live: true, ..read(key, value) };
+    let put = |key: &[u8]| written(key, b"1");
     let repair = RepairReport {
         pairs: ring_change().pairs,
         left_out: labels("8083"),
@@ -381,10 +378,10 @@ fn live_answers() -> Vec<(&'static str, Response)> {
     };
     let answers = vec![
         ("put", Response::Put(put(b"apple"))),
-        ("get", Response::Get { read: get(b"apple", Some(b"1")), quiet: false }),
-        ("get", Response::Get { read: get(b"apple", Some(b"1")), quiet: true }),
-        ("get", Response::Get { read: get(hostile, Some(hostile)), quiet: false }),
-        ("get", Response::Get { read: get(hostile, None), quiet: false }),
+        ("get", Response::Get { read: read(b"apple", Some(b"1")), quiet: false }),
+        ("get", Response::Get { read: read(b"apple", Some(b"1")), quiet: true }),
+        ("get", Response::Get { read: read(hostile, Some(hostile)), quiet: false }),
+        ("get", Response::Get { read: read(hostile, None), quiet: false }),
         ("del", Response::Deleted(put(b"apple").report)),
         ("mput", Response::PutMany(vec![Keyed { key: b"a".to_vec(), result: Ok(put(b"a")) }])),
         (

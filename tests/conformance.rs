@@ -8,10 +8,9 @@
 
 use std::process::{Command, Output};
 
-use crate::processes::world::World;
 use serde_json::Value as Json;
 
-use crate::cli;
+use crate::processes::world::World;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/conformance/script.kv");
 
@@ -54,6 +53,23 @@ fn live_nodes_answer_as_simulated_ones_do() {
     let (expected, refused) = (answers(&simulated.stderr), answers(&live.stderr));
     assert!(expected.len() > 5, "{}", expected.len());
     assert_eq!(refused, expected);
+}
+
+#[test]
+fn live_nodes_use_the_words_of_the_prompt() {
+    let commands =
+        "put a 1; get a; get b; exists a; mput b 2 c 3; mget a d; del a; del a; keys; count; where a; keys --node x";
+    let mut world = World::new();
+    let peer = world.cluster_of(&["node1"])[0].address();
+    let words = |output: Output| {
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        // The opening line names the clock, and durations stand behind a semicolon.
+        let lines = text.lines().filter(|line| !line.starts_with("1 node"));
+        lines.map(|line| line.split("; ").next().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let simulated = words(kvsim(&["--nodes", "1", "-c", commands]));
+    assert!(simulated.len() > 20, "{simulated:?}");
+    assert_eq!(words(kvsim(&["client", "--peers", &peer, "--timeout", "10s", "-c", commands])), simulated);
 }
 
 fn kvsim(arguments: &[&str]) -> Output {

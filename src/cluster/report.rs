@@ -50,8 +50,6 @@ pub struct WriteReport {
     pub hinted: Vec<String>,
     /// How long it took, in virtual time; by the wall clock where a live node was asked.
     pub took: Time,
-    /// Whether live nodes were asked, not simulated ones.
-    pub is_live: bool,
 }
 
 impl WriteReport {
@@ -89,8 +87,6 @@ pub struct ReadReport {
     pub lost: Vec<LostWrite>,
     /// How long it took, in virtual time; by the wall clock where a live node was asked.
     pub took: Time,
-    /// Whether live nodes were asked, not simulated ones.
-    pub is_live: bool,
 }
 
 /// The newest write of a key, which a read should have returned: it was acknowledged before the read began.

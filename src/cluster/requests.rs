@@ -411,7 +411,6 @@ impl Cluster {
             newer: *newer,
             existed: answer.existed,
             took: self.simulation.now.since(client.started),
-            is_live: false,
         })
     }
 
@@ -445,7 +444,6 @@ impl Cluster {
             }),
             lost: self.lost_writes(lost.iter().flatten()),
             took: self.simulation.now.since(client.started),
-            is_live: false,
         })
     }
 

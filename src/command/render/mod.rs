@@ -4,7 +4,6 @@ mod beliefs;
 mod faults;
 mod figures;
 pub mod json;
-mod live;
 mod metrics;
 mod ownership;
 mod page;

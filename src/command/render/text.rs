@@ -2,7 +2,7 @@
 
 use super::figures::{bytes, clock, counted, grouped, percent};
 use super::page::flow;
-use super::{Clock, Page, beliefs, faults, live, metrics, ownership, ring, story, tables};
+use super::{Clock, Page, beliefs, faults, metrics, ownership, ring, story, tables};
 use crate::cluster::{
     ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Placement, PowerLossReport, ReadReport, RestartReport,
     WriteReport,
@@ -151,15 +151,11 @@ fn put(page: &mut Page, written: &Written, look: Look, by: Clock) {
 
 fn put_line(report: &WriteReport, value: &[u8]) -> String {
     let node = report.stored_on().first().copied().unwrap_or("-");
-    if report.is_live {
-        return live::stored(&report.key, node);
-    }
     format!("[{node}] PUT {} = {}", escape::word(&report.key), preview(value))
 }
 
 fn get(page: &mut Page, read: &ReadReport, quiet: bool, look: Look, by: Clock) {
     match &read.value {
-        value if read.is_live && !quiet => live::found(page, read, value.as_deref(), look),
         Some(value) if look.terminal => page.row(&escape::escaped(value)),
         Some(value) => page.raw(value),
         None => page.line("(nil)"),
@@ -174,10 +170,7 @@ fn get(page: &mut Page, read: &ReadReport, quiet: bool, look: Look, by: Clock) {
 fn deleted(page: &mut Page, report: &WriteReport, by: Clock) {
     let absent = if report.existed { "" } else { " (it was not there)" };
     let node = report.stored_on().first().copied().unwrap_or("-");
-    page.line(&match report.is_live {
-        true => live::deleted(&report.key, node) + absent,
-        false => format!("[{node}] DEL {}{absent}", escape::word(&report.key)),
-    });
+    page.line(&format!("[{node}] DEL {}{absent}", escape::word(&report.key)));
     write_details(page, "deleted on ", report, by);
 }
 

@@ -67,9 +67,8 @@ impl Backend for Client {
         Client::count(self)
     }
 
-    /// A note names each node that did not answer.
     fn nodes_not_asked(&mut self) -> Vec<String> {
-        Vec::new()
+        self.unlisted.clone()
     }
 
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {

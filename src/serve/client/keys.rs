@@ -37,7 +37,6 @@ impl Client {
             missed: None,
             lost: Vec::new(),
             took,
-            is_live: true,
         })
     }
 
@@ -55,7 +54,7 @@ impl Client {
         }
         let (replicas, acks, needed) = self.fellows(&key, &heard);
         let silent = self.chart.contacts().into_iter().filter(|node| self.is_silent(node));
-        let unreachable = silent.map(|node| (node.label, "out of reach".into())).collect();
+        let unreachable = silent.map(|node| (node.label, "down".into())).collect();
         Ok(WriteReport {
             key: key.bytes().to_vec(),
             replicas,
@@ -67,7 +66,6 @@ impl Client {
             existed: method == "PUT" || heard.answer.json()["existed"] != false,
             hinted: Vec::new(),
             took: heard.took,
-            is_live: true,
         })
     }
 

@@ -44,7 +44,7 @@ struct Reader {
 }
 
 impl Client {
-    /// What one node holds, or all that answer; those that do not are named.
+    /// What one node holds, or all that answer.
     pub(super) fn list(&mut self, node: Option<&str>) -> Result<Held, Error> {
         let nodes = match node {
             Some(label) => vec![self.find(label)?],
@@ -76,10 +76,8 @@ impl Client {
             let remedy = "start it again (kvsim node PORT)".to_owned();
             return Err(Error::Unanswered { asked: each.join("; "), remedy });
         }
-        for (node, silence) in unheard {
-            self.fell_silent(&node, &silence);
-            self.notes.push(format!("{} does not answer: what it holds is not counted", node.told()));
-        }
+        unheard.iter().for_each(|(node, silence)| _ = self.fell_silent(node, silence));
+        self.unlisted = unheard.into_iter().map(|(node, _)| node.label).collect();
         Ok(held)
     }
 

@@ -88,6 +88,8 @@ pub struct Client {
     is_stale: bool,
     /// By address: who did not answer, and until when it is asked last.
     silent: BTreeMap<String, Time>,
+    /// The nodes that did not answer when keys were listed last.
+    unlisted: Vec<String>,
     notes: Vec<String>,
 }
 
@@ -101,6 +103,7 @@ impl Client {
             fetched: Time(0),
             is_stale: false,
             silent: BTreeMap::new(),
+            unlisted: Vec::new(),
             notes: Vec::new(),
             settings,
         };

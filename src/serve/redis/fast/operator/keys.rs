@@ -29,7 +29,6 @@ impl Operator<'_> {
             missed: None,
             lost: Vec::new(),
             took: self.clock.now().since(started),
-            is_live: false,
         })
     }
 
@@ -66,7 +65,6 @@ impl Operator<'_> {
             existed,
             hinted: Vec::new(),
             took: self.clock.now().since(started),
-            is_live: false,
         }
     }
 }
