@@ -15,7 +15,7 @@
 //!
 //! Caveats: all nodes share one process, its two or more cores and its disk. Cold reads miss kvsim's cache, not the
 //! operating system's; what a recovery reads was written just before. A process that is killed leaves its scratch
-//! directory behind; its name says which process, and since when.
+//! directory behind; its name says which process.
 
 mod data;
 mod embedded;
@@ -23,15 +23,15 @@ mod flags;
 mod progress;
 mod recovery;
 mod report;
-mod scratch;
 mod simulated;
 mod workers;
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use flags::{Flags, Format, Settings, Workload};
+use tempfile::TempDir;
 
 use crate::command::escape;
 use crate::command::render::json;
@@ -39,14 +39,13 @@ use crate::error::Error;
 use data::Data;
 use progress::Progress;
 use report::Row;
-use scratch::Scratch;
 use workers::Measured;
 
 /// What ends a benchmark before its results do. The scratch directory is removed all the same.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
     /// There is no place for the log files.
-    #[error("the scratch directory {directory} cannot be made: {source}; TMPDIR names another place")]
+    #[error("no scratch directory can be made in {directory}: {source}; TMPDIR names another place")]
     Scratch {
         /// The directory, escaped.
         directory: String,
@@ -100,7 +99,7 @@ impl Session<'_> {
     fn run(&mut self) -> Result<(), BenchError> {
         let settings = self.settings;
         let on_disk = settings.workloads.iter().any(|workload| *workload != Workload::Simulated);
-        let scratch = if on_disk { Some(Scratch::make(&settings.temporary)?) } else { None };
+        let scratch = if on_disk { Some(scratch_directory(&settings.temporary)?) } else { None };
         self.open(scratch.as_ref())?;
         let data = Data::new(settings);
         for workload in &settings.workloads {
@@ -111,7 +110,7 @@ impl Session<'_> {
             }
             self.conclude(*workload, &measured)?;
         }
-        if let Some(Err(error)) = scratch.map(Scratch::remove) {
+        if let Some(Err(error)) = scratch.map(TempDir::close) {
             self.aside(&format!("note: the scratch directory cannot be removed: {error}"));
         }
         Ok(self.close()?)
@@ -130,8 +129,8 @@ impl Session<'_> {
     }
 
     /// What is measured, and how.
-    fn open(&mut self, scratch: Option<&Scratch>) -> io::Result<()> {
-        let lines = report::opening(self.settings, scratch.map(Scratch::path));
+    fn open(&mut self, scratch: Option<&TempDir>) -> io::Result<()> {
+        let lines = report::opening(self.settings, scratch.map(TempDir::path));
         match self.settings.format {
             Format::Text => self.emit(&lines),
             Format::Json => self.asides.write_all(lines.as_bytes()),
@@ -203,6 +202,13 @@ impl Task<'_> {
     fn clean(&self) {
         let _ = std::fs::remove_dir_all(&self.place);
     }
+}
+
+/// Creates `kvsim-benchmark-<process>-..` in `temporary`. It is removed when it is dropped, on a panic too.
+fn scratch_directory(temporary: &Path) -> Result<TempDir, BenchError> {
+    let name = format!("kvsim-benchmark-{}-", std::process::id());
+    let created = tempfile::Builder::new().prefix(&name).tempdir_in(temporary);
+    created.map_err(|source| BenchError::Scratch { directory: escape::path(temporary), source })
 }
 
 #[cfg(test)]

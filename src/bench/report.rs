@@ -6,8 +6,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 
 use super::flags::{Settings, Workload};
-use super::scratch::shown;
 use super::workers::Measured;
+use crate::command::escape;
 use crate::command::render::grouped;
 use crate::command::render::json::Object;
 use crate::storage::log::SyncPolicy;
@@ -150,7 +150,7 @@ enum Field {
 
 /// What is measured, on which store, and what an answer means.
 pub(super) fn opening(settings: &Settings, scratch: Option<&Path>) -> String {
-    let place = scratch.map_or_else(|| "no files".to_owned(), |path| format!("real files in {}", shown(path)));
+    let place = scratch.map_or_else(|| "no files".to_owned(), |path| format!("real files in {}", escape::path(path)));
     let sync = settings.sync.name();
     format!(
         "kvsim {} benchmark: wall-clock time, {place}\n\

@@ -102,18 +102,6 @@ fn a_run_in_memory_makes_no_directory() {
 }
 
 #[test]
-fn two_runs_of_one_process_have_a_directory_each() {
-    let folder = tempfile::tempdir().unwrap();
-    let (one, other) = (Scratch::make(folder.path()).unwrap(), Scratch::make(folder.path()).unwrap());
-    assert_ne!(one.path(), other.path());
-    let name = format!("kvsim-benchmark-{}-", std::process::id());
-    assert!(one.path().file_name().unwrap().to_str().unwrap().starts_with(&name));
-    one.remove().unwrap();
-    drop(other);
-    assert_eq!(entries(folder.path()), 0);
-}
-
-#[test]
 fn short_values_one_copy_and_every_policy_are_measured_too() {
     use crate::storage::log::SyncPolicy;
     let folder = tempfile::tempdir().unwrap();

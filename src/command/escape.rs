@@ -15,6 +15,11 @@ pub fn is_unsafe(c: char) -> bool {
             | '\u{e0000}'..='\u{e007f}')
 }
 
+/// Returns a path as it can be shown on a terminal.
+pub fn path(path: &std::path::Path) -> String {
+    escaped(path.as_os_str().as_encoded_bytes())
+}
+
 /// `bytes` for a terminal: unsafe ones as `\n`, `\t`, `\r` or `\xHH`, the rest unchanged.
 pub fn escaped(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());

@@ -24,7 +24,7 @@ pub(super) fn open(options: &Options) -> Result<(Cluster, Opened), ShellError> {
     match (options.nodes, &options.directory) {
         (Some(asked), Some(path)) if asked != members.len() => {
             cluster.close()?;
-            Err(ShellError::Members { asked, directory: shown(path), members })
+            Err(ShellError::Members { asked, directory: escape::path(path), members })
         }
         _ => Ok((cluster, opened)),
     }
@@ -45,13 +45,13 @@ pub(super) fn opening(cluster: &Cluster, opened: &Opened, directory: Option<&Pat
     };
     let place = match directory {
         None => "in memory".to_owned(),
-        Some(path) if opened.is_new => format!("{} (new)", shown(path)),
+        Some(path) if opened.is_new => format!("{} (new)", escape::path(path)),
         Some(path) => {
             let records = match opened.recovered.iter().map(|(_, records)| records).sum() {
                 1 => "1 record".to_owned(),
                 records => format!("{} records", grouped(records)),
             };
-            format!("{} (recovered: {records} in {})", shown(path), counted(opened.recovered.len(), "log"))
+            format!("{} (recovered: {records} in {})", escape::path(path), counted(opened.recovered.len(), "log"))
         }
     };
     format!(
@@ -81,11 +81,7 @@ pub(super) fn suggestions(cluster: &Cluster) -> String {
 
 /// `3 logs synced in ./kvsim-data`.
 pub(super) fn closing(logs: usize, directory: &Path) -> String {
-    format!("{} synced in {}", counted(logs, "log"), shown(directory))
-}
-
-fn shown(path: &Path) -> String {
-    escape::escaped(path.as_os_str().as_encoded_bytes())
+    format!("{} synced in {}", counted(logs, "log"), escape::path(directory))
 }
 
 fn counted(number: usize, noun: &str) -> String {
