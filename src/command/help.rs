@@ -37,7 +37,7 @@ pub fn text(about: About, width: usize) -> Vec<String> {
         About::Everything => overview_in(width),
         About::Command(spec) => explain_in(spec, width),
         About::Topic(topic) => {
-            let mut lines = fold(topic.text, width, 0);
+            let mut lines = fold(&topic.text, width, 0);
             lines.push(String::new());
             lines.extend(example(topic.example, width));
             lines.push(format!("More: kvsim guide {}", topic.page));
@@ -102,7 +102,7 @@ fn explain_in(spec: &Spec, width: usize) -> Vec<String> {
     }
     if let Some(topic) = topics::find(spec.name) {
         lines.push(String::new());
-        lines.extend(fold(topic.text, width, 0));
+        lines.extend(fold(&topic.text, width, 0));
     }
     lines.push(String::new());
     lines.extend(example(spec.example, width));

@@ -17,6 +17,7 @@ macro_rules! pages {
 pages! {
     start: "ways to start kvsim, its flags, scripts, JSON",
     commands: "every command of the prompt",
+    glossary: "the words of the subject, each with a command to try",
     ring: "consistent hashing, virtual nodes, joining and leaving",
     replication: "quorums, stale reads, hints, repair, conflicts, deletes",
     membership: "gossip, failure detection, the leader, events",

@@ -130,7 +130,7 @@ fn consistency(object: Object, Levels { read, write }: Levels) -> Object {
 }
 
 fn explained(object: Object, topic: &Topic) -> Object {
-    object.with("names", topic.names).with("text", topic.text).with("example", topic.example)
+    object.with("names", &topic.names).with("text", &topic.text).with("example", topic.example)
 }
 
 fn put(object: Object, written: &Written, by: Clock) -> Object {

@@ -8,9 +8,11 @@ use crate::command::{execute, parse};
 
 #[test]
 fn each_is_short_and_found_by_all_its_names() {
-    let names: Vec<&str> = TOPICS.iter().flat_map(|topic| topic.names).copied().collect();
+    let names: Vec<&str> = TOPICS.iter().flat_map(|topic| &topic.names).copied().collect();
+    assert_eq!(TOPICS.len(), guide::page("glossary").unwrap().matches("\n## ").count());
+    assert!(TOPICS.iter().all(|topic| guide::page(topic.page).is_some()));
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
-    for topic in TOPICS {
+    for topic in TOPICS.iter() {
         let lines = help::text(About::Topic(topic), 80);
         let text = lines.iter().take_while(|line| !line.is_empty()).count();
         assert!(text <= 3, "{lines:#?}");
@@ -32,7 +34,7 @@ fn a_command_shows_the_topic_of_its_name() {
 #[test]
 fn each_example_works_on_a_new_cluster() {
     use crate::cluster::{Backing, Cluster, ClusterConfig};
-    for topic in TOPICS {
+    for topic in TOPICS.iter() {
         let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
         let mut cluster = Cluster::open(config, Backing::Memory).unwrap().0;
         for statement in statements(topic.example.as_bytes()).unwrap() {
