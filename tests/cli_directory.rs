@@ -272,17 +272,25 @@ fn damage_behind_a_clean_exit_is_no_torn_tail() {
 }
 
 #[test]
-fn what_a_directory_remembers_is_not_taken_back() {
+fn going_back_lasts_and_ends_at_the_start_of_the_session() {
     let folder = temporary();
-    for (travel, name) in [("back", "back"), ("undo 2", "back"), ("goto 1ms", "goto")] {
-        let (code, out, said) = on_directory(folder.path(), &format!("put a 1; advance 1s; {travel}; get a -q"), &[]);
-        assert_eq!(code, Some(1), "{said}");
-        assert!(said.contains(&format!("{name} does again what was done before")), "{said}");
-        assert!(said.contains("KV-E142 ") && out.ends_with("1\n"), "nothing was changed: {out}");
+    assert_eq!(on_directory(folder.path(), "put a old; put a mistake; back", &[]).0, Some(0));
+    for travel in ["back; back", "undo 2", "goto 0s"] {
+        let (code, _, said) =
+            on_directory(folder.path(), &format!("put a new; removenode node3; {travel}; check"), &[]);
+        assert_eq!(code, Some(0), "{said}");
+        let (_, out, said) = on_directory(folder.path(), "back; get a -q --consistency three", &[]);
+        assert_eq!(out, "old\n", "{said}");
+        assert!(said.contains("this session has made 0 changes"), "{said}");
     }
-    let (code, out, said) = on_directory(folder.path(), "goto 1h; step; clock", &[]);
-    assert_eq!(code, Some(0), "what is to come can be had: {said}");
-    assert!(out.contains("virtual time 3,600.000 s"), "{out}");
+}
+
+#[cfg(unix)]
+#[test]
+fn a_pipe_is_loaded_once() {
+    let (folder, commands) = (temporary(), "load /dev/stdin; put b 2; back; count");
+    let output = kvsim(folder.path()).args(["-c", commands]).write_stdin("a\t1\n").output().expect("the program");
+    assert!(text(&output.stdout).ends_with("2 keys\n") && text(&output.stderr).contains("KV-E142"), "{output:?}");
 }
 
 /// A real disk that is full. Only root may mount one.
@@ -321,4 +329,19 @@ fn a_directory_on_a_full_disk_can_be_read() {
     fs::remove_file(folder.join("filler")).expect("room");
     let (code, out, said) = on_directory(folder, "put a 3; get a -q; check", &[]);
     assert!(code == Some(0) && out.contains("\n3\n"), "{out}{said}");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn going_back_without_room_loses_nothing() {
+    let Some(small) = crate::processes::world::SmallDisk::mount(1) else {
+        return println!("skipped: a small disk cannot be mounted here");
+    };
+    let folder = temporary();
+    let lines: String = (0..240).map(|key| format!("{key}\t{}\n", "x".repeat(1_000))).collect();
+    fs::write(folder.path().join("in.tsv"), lines).expect("a file");
+    let run = |commands| kvsim(folder.path()).args(["-c", commands, "--data-dir"]).arg(small.directory()).output();
+    let output = run("load in.tsv; goto 180ms; put a 1; back").expect("the program");
+    assert_eq!(text(&output.stderr).matches("KV-E142").count(), 2, "{output:?}");
+    assert_eq!(text(&run("count").expect("the program").stdout), "241 keys\n");
 }

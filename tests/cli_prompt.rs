@@ -100,6 +100,26 @@ fn tab_completes_commands_nodes_and_keys() {
 }
 
 #[test]
+fn a_long_advance_shows_how_far_it_is() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("advance 100h\r").expect("keys");
+    see(&mut terminal, " s of 360,000.000 s");
+    terminal.send(CTRL_C).expect("a key");
+    see(&mut terminal, "advance stopped");
+    see(&mut terminal, PROMPT);
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
+fn help_folds_at_the_edge_of_the_window() {
+    let mut command = Command::new("sh");
+    command.args(["-c", "stty cols 50 rows 24; exec \"$0\" --help", env!("CARGO_BIN_EXE_kvsim")]);
+    let (help, _) = rest_of(on_terminal(temporary().path(), command));
+    assert!(help.contains("--nodes") && help.lines().all(|line| line.len() <= 50), "{help}");
+}
+
+#[test]
 fn ctrl_c_clears_the_line_and_ctrl_d_leaves() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--data-dir", "d"]);

@@ -75,8 +75,8 @@ impl Home {
         let (directory, labels) = match backing {
             Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
             Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
-            Backing::Directory { path, copies, vnodes } => {
-                let (directory, labels) = Directory::open(&path, &fresh)?;
+            Backing::Directory { locked, copies, vnodes } => {
+                let (directory, labels) = Directory::enter(locked, &fresh)?;
                 directory.check(copies, vnodes)?;
                 (directory, labels)
             }

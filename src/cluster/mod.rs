@@ -52,7 +52,6 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -78,6 +77,7 @@ use crate::sim::latency::Latency;
 use crate::sim::network::Network;
 use crate::sim::queue::EventQueue;
 use crate::sim::trace::{Trace, TraceEvent};
+use crate::storage::directory::LockedDir;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::topology::Topology;
@@ -166,10 +166,10 @@ pub enum Backing {
     Memory,
     /// On this disk, which is recovered from and may outlive the cluster: images, and disks with faults.
     Disk(Arc<dyn Disk>),
-    /// Real files in this directory, which is created, locked, and recovered from.
+    /// Real files in this directory, which is recovered from.
     Directory {
         /// The directory.
-        path: PathBuf,
+        locked: LockedDir,
         /// `--replicas` if the user gave it: E140 when the directory says otherwise.
         copies: Option<u8>,
         /// `--vnodes` if the user gave it: E140 when the directory says otherwise.
@@ -316,12 +316,18 @@ impl Cluster {
 
     /// Moves virtual time on by `duration`, playing what falls due; less far when interrupted.
     pub fn advance(&mut self, duration: Time) {
+        self.advance_with_progress(duration, |_| {});
+    }
+
+    /// As [`Cluster::advance`], and calls `progress` with the virtual time after each event.
+    pub fn advance_with_progress(&mut self, duration: Time, mut progress: impl FnMut(Time)) {
         let until = self.stop.bound(self.simulation.now.plus(duration));
         while self.queue.next_at().is_some_and(|at| at <= until) {
             if self.is_interrupted() {
                 return self.note_clock();
             }
             self.step();
+            progress(self.simulation.now);
         }
         self.simulation.now = until;
         self.note_clock();

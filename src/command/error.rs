@@ -123,7 +123,7 @@ pub enum UsageError {
     },
     /// `back` further than to the beginning.
     #[error(
-        "KV-E401 back: of {asked} to be taken back there {} {there}; goto 0s is the beginning", if *.there == 1 { "is" } else { "are" }
+        "KV-E401 back {asked}: this session has made {}; goto 0s returns to its start", super::render::counted(*.there as u64, "change")
     )]
     NothingToUndo {
         /// How many were to be.
@@ -201,13 +201,21 @@ pub enum CommandError {
         /// Why.
         source: Error,
     },
-    /// E142: an earlier state is had by doing everything again.
+    /// E142: `back` or `goto` could not replay the session. It goes on as it was.
+    #[error("KV-E142 cannot go back: {why}: nothing was changed; {remedy}")]
+    CannotUndo {
+        /// What went wrong.
+        why: String,
+        /// What to do.
+        remedy: &'static str,
+    },
+    /// E142: the disk failed while the files were exchanged. The session takes no more commands.
     #[error(
-        "KV-E142 {command} does again what was done before, which a data directory remembers; try it in a session in memory (kvsim --ephemeral)"
+        "KV-E142 the disk failed while going back: {why}; exit and start kvsim again, it finds the old state or the new one"
     )]
-    NeedsMemory {
-        /// The command.
-        command: &'static str,
+    UndoFailed {
+        /// The disk's error.
+        why: String,
     },
     /// E143: what it does takes time, which nothing does where a cluster runs without delays.
     #[error("KV-E143 {command} is not for a cluster without delays (--fast); {instead}")]
@@ -255,7 +263,7 @@ impl CommandError {
             CommandError::Usage(_) => Some("KV-E401"),
             CommandError::Cluster(error) | CommandError::Load { source: error, .. } => Some(error.code()),
             CommandError::File { .. } => Some("KV-E402"),
-            CommandError::NeedsMemory { .. } => Some("KV-E142"),
+            CommandError::CannotUndo { .. } | CommandError::UndoFailed { .. } => Some("KV-E142"),
             CommandError::NeedsTime { .. } => Some("KV-E143"),
             CommandError::NotLive { .. } | CommandError::OpensFile { .. } => Some("KV-E147"),
             CommandError::Stopped { .. } | CommandError::Output(_) => None,

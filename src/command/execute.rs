@@ -10,8 +10,20 @@ use crate::cluster::{Cluster, Order, RequestOptions, WriteReport, down_note};
 use crate::error::Error;
 use crate::types::{Key, Levels, LimitError, MAX_VNODES, Time};
 
-/// Told how far a `load` has come, now and then. An error stops the command.
-pub type Progress<'a> = &'a mut dyn FnMut(Loaded) -> std::io::Result<()>;
+/// Called now and then while a long command runs. An error stops a `load`.
+pub type Progress<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
+
+/// How far a long command has come.
+#[derive(Clone, Copy, Debug)]
+pub enum Milestone {
+    /// A `load` has read this much.
+    Loaded(Loaded),
+    /// An `advance` or a `goto` has played the first duration out of the second.
+    Advanced(Time, Time),
+}
+
+/// Events between two reports of an `advance`: some hundredths of a second, so that a short one shows no bar.
+const EVENTS_PER_REPORT: u64 = 50_000;
 
 /// Executes `command`, and waits for the answer.
 ///
@@ -24,6 +36,15 @@ pub fn execute(backend: &mut impl Backend, command: Command, progress: Progress<
     match command {
         Command::Load { path, options } => load::load(backend, &path, &options, progress).map(Response::Loaded),
         Command::Dump { path, options } => dump::dump(backend, &path, &options),
+        Command::Advance { duration } => advance(backend.cluster(), duration, progress),
+        Command::GoTo { time } if time >= backend.cluster().now() => {
+            let duration = time.since(backend.cluster().now());
+            advance(backend.cluster(), duration, progress)
+        }
+        Command::Back { .. } | Command::GoTo { .. } => Err(CommandError::CannotUndo {
+            why: "no commands were recorded".to_owned(),
+            remedy: "try it at the prompt",
+        }),
         command => {
             let mut execution = Execution::new(command);
             loop {
@@ -36,11 +57,11 @@ pub fn execute(backend: &mut impl Backend, command: Command, progress: Progress<
     }
 }
 
-/// Executes a command again, of which nothing but its effect on the cluster is wanted: nobody is told, and no file written.
-pub fn repeat(cluster: &mut Cluster, command: Command) {
+/// Executes a command again, of which nothing but its effect on the cluster is wanted: nothing is answered, and no file written.
+pub fn repeat(cluster: &mut Cluster, command: Command, progress: Progress<'_>) {
     match command {
         Command::Dump { options, .. } => dump::read(cluster, &options),
-        command => drop(execute(cluster, command, &mut |_| Ok(()))),
+        command => drop(execute(cluster, command, progress)),
     }
 }
 
@@ -57,7 +78,7 @@ pub struct Execution<P> {
 type Answered<P> = (Option<(P, Time)>, Result<Answer, Error>);
 
 impl<P> Execution<P> {
-    /// Begins with the first poll. `load` and `dump` are not for it: they take files.
+    /// Begins with the first poll. Commands that take files or move virtual time are for [`execute`] alone.
     pub fn new(command: Command) -> Execution<P> {
         Execution { command: Some(command), pending: None, answers: Vec::new() }
     }
@@ -197,15 +218,10 @@ fn not_asked(backend: &mut impl Backend) -> Vec<String> {
 /// Executes what only a simulated cluster has: virtual time, and what is seen from outside.
 fn on_simulated(cluster: &mut Cluster, command: Command) -> Result<Response, CommandError> {
     Ok(match command {
-        Command::Advance { duration } => advance(cluster, duration)?,
         Command::Step { count } => {
             let events = cluster.step_seen(count);
             Response::Stepped { events, now: cluster.now() }
         }
-        // Only who has kept what was done can go back.
-        Command::Back { .. } => return Err(CommandError::NeedsMemory { command: "back" }),
-        Command::GoTo { time } if time < cluster.now() => return Err(CommandError::NeedsMemory { command: "goto" }),
-        Command::GoTo { time } => advance(cluster, time.since(cluster.now()))?,
         Command::Clients(options) => {
             cluster.start_clients(options)?;
             Response::ClientsStarted { options, until: cluster.now().plus(options.duration) }
@@ -237,9 +253,16 @@ fn explained<B: Backend>(
     Ok(Response::Explained { key, put, explanation })
 }
 
-fn advance(cluster: &mut Cluster, duration: Time) -> Result<Response, CommandError> {
-    let until = cluster.now().plus(duration);
-    cluster.advance(duration);
+fn advance(cluster: &mut Cluster, duration: Time, progress: Progress<'_>) -> Result<Response, CommandError> {
+    let (start, mut events) = (cluster.now(), 0_u64);
+    let until = start.plus(duration);
+    cluster.advance_with_progress(duration, |now| {
+        events += 1;
+        if events.is_multiple_of(EVENTS_PER_REPORT) {
+            // If the output is broken, the answer finds that out.
+            let _ = progress(Milestone::Advanced(now.since(start), duration));
+        }
+    });
     if cluster.now() < until {
         let holds = format!(" at virtual time {}: what was due until then has happened", clock(cluster.now()));
         return Err(CommandError::Stopped { command: "advance", holds });

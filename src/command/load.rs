@@ -15,7 +15,7 @@ use std::path::Path;
 use super::backend::{Answer, Backend, Request, ask};
 use super::error::{CommandError, lines_are};
 use super::escape;
-use super::execute::Progress;
+use super::execute::{Milestone, Progress};
 use super::response::Loaded;
 use crate::cluster::RequestOptions;
 use crate::types::{Key, Time};
@@ -80,7 +80,7 @@ pub(super) fn load(
         so_far.keys = number;
         so_far.took = so_far.took.plus(written.took);
         if so_far.keys.is_multiple_of(REPORT_EVERY) {
-            progress(so_far)?;
+            progress(Milestone::Loaded(so_far))?;
         }
     }
 }

@@ -30,6 +30,6 @@ pub mod units;
 pub use availability::alternative;
 pub use backend::Backend;
 pub use error::{CommandError, UsageError};
-pub use execute::{Execution, Progress, execute, repeat};
+pub use execute::{Execution, Milestone, Progress, execute, repeat};
 pub use parse::{Command, Parsed, parse};
 pub use response::Response;

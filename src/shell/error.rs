@@ -16,7 +16,7 @@ pub enum ShellError {
     #[error(transparent)]
     Cluster(#[from] Error),
     /// E140: `--nodes` says otherwise than the directory.
-    #[error("KV-E140 --nodes {asked} contradicts {directory}, which has {} ({}); leave the flag out, or choose another --data-dir", count(.members.len()), .members.join(", "))]
+    #[error("KV-E140 --nodes {asked} contradicts {directory}, which has {} ({}); leave the flag out and use addnode or removenode, or start a new cluster with --ephemeral or another --data-dir", count(.members.len()), .members.join(", "))]
     Members {
         /// Nodes asked for.
         asked: usize,

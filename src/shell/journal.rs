@@ -1,8 +1,11 @@
-//! What was done to a cluster in memory since it was opened, so that it can be done again up to any point: time travel.
+//! Undo by replay: `back` and `goto`.
 //!
-//! A run follows from its seed and its commands alone (DET-1), so an earlier state is had by executing the commands before
-//! it once more, on a new cluster. What a person types in an hour takes less than a second. Commands that changed nothing
-//! are not kept. One that was stopped in the middle is stopped at the same place.
+//! A run follows from its seed, the files that it found and its commands (DET-1). So kvsim reaches an earlier state by
+//! executing the commands before it again, on a new cluster. Commands that changed nothing are not kept. A command that
+//! was stopped in the middle is stopped at the same place. The event hash proves after each command that the replay is exact.
+//!
+//! On a data directory the replay is a [rewrite] that starts from a [`Snapshot`]. If it fails or is stopped, the session
+//! goes on with the old cluster and the old files.
 //!
 //! Caveats: a file that was loaded is read again, and has to be as it was. The commands are kept with their values, as
 //! long as the session lasts.
@@ -14,8 +17,10 @@ use std::path::Path;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::interrupt::Interrupt;
-use crate::cluster::{Backing, Cluster, ClusterConfig, StopAt};
+use super::snapshot::Snapshot;
+use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, StopAt};
 use crate::command::{Command, CommandError, Progress, Response, UsageError, escape, execute, repeat};
+use crate::storage::directory::{LockedDir, rewrite};
 use crate::types::Time;
 
 /// The commands so far.
@@ -23,6 +28,10 @@ use crate::types::Time;
 pub(super) struct Journal {
     /// How the cluster was made.
     config: ClusterConfig,
+    /// The data directory, and its state before the cluster was opened.
+    directory: Option<(LockedDir, io::Result<Snapshot>)>,
+    /// Why a rewrite could be neither committed nor rolled back. The next start may then discard what is written now.
+    failure: Option<String>,
     done: Vec<Done>,
 }
 
@@ -37,6 +46,8 @@ struct Done {
     /// Where it was stopped.
     stop: Option<StopAt>,
     began: Time,
+    /// The event hash at its end.
+    hash: u64,
 }
 
 /// What was taken back, and the cluster without it.
@@ -47,8 +58,10 @@ pub(super) struct Travelled {
 }
 
 impl Journal {
-    pub(super) fn new(config: ClusterConfig) -> Journal {
-        Journal { config, done: Vec::new() }
+    /// Starts a journal for a cluster that is about to be opened, in `directory` or in memory.
+    pub(super) fn new(config: ClusterConfig, directory: Option<&LockedDir>) -> Journal {
+        let directory = directory.map(|locked| (locked.clone(), Snapshot::take(&*locked.disk)));
+        Journal { config, directory, failure: None, done: Vec::new() }
     }
 
     /// Executes a command, and notes it if it changes anything.
@@ -58,6 +71,9 @@ impl Journal {
         (text, command): (String, Command),
         progress: Progress<'_>,
     ) -> Result<Response, CommandError> {
+        if !matches!(command, Command::Exit) {
+            self.check_sound()?;
+        }
         let (before, began) = (mark(cluster), cluster.now());
         let file = if let Command::Load { path, .. } = &command { hash_of(path).ok() } else { None };
         cluster.begin_command(None);
@@ -66,13 +82,25 @@ impl Journal {
         // How far a dump came may have depended on where it wrote to.
         let stop = if matches!(command, Command::Dump { .. }) { Some(looks) } else { stopped };
         if !only_looks(&command) && (answer.is_ok() || mark(cluster) != before) {
-            self.done.push(Done { text, command, file, stop: stop.map(StopAt::Look), began });
+            self.done.push(Done {
+                text,
+                command,
+                file,
+                stop: stop.map(StopAt::Look),
+                began,
+                hash: cluster.event_hash(),
+            });
         }
         answer
     }
 
     /// Takes back the last `count` commands that were no mere questions, and what followed them.
-    pub(super) fn back(&mut self, count: usize, interrupt: &Interrupt) -> Result<Travelled, CommandError> {
+    pub(super) fn back(
+        &mut self,
+        count: usize,
+        interrupt: &Interrupt,
+        progress: Progress<'_>,
+    ) -> Result<Travelled, CommandError> {
         let counted: Vec<usize> = (0..self.done.len())
             .filter(|at| self.done.get(*at).is_some_and(|done| !is_question(&done.command)))
             .collect();
@@ -80,57 +108,114 @@ impl Journal {
         let Some(first) = first.copied() else {
             return Err(UsageError::NothingToUndo { asked: count, there: counted.len() }.into());
         };
-        let cluster = self.again(first, interrupt)?;
-        let undone = self.done.split_off(first).into_iter().map(|done| done.text).collect();
-        Ok(Travelled { undone, cluster })
+        self.rewind(first, None, interrupt, progress)
     }
 
     /// Goes back to `time`, which is past: the command that was under way then is stopped there.
-    pub(super) fn go_to(&mut self, time: Time, interrupt: &Interrupt) -> Result<Travelled, CommandError> {
-        let after = self.done.partition_point(|done| done.began < time);
-        let mut cluster = self.again(after.saturating_sub(1), interrupt)?;
-        if let Some(last) = after.checked_sub(1).and_then(|last| self.done.get(last)) {
-            self.repeat(&mut cluster, last, Some(StopAt::Time(time)))?;
+    pub(super) fn go_to(
+        &mut self,
+        time: Time,
+        interrupt: &Interrupt,
+        progress: Progress<'_>,
+    ) -> Result<Travelled, CommandError> {
+        self.rewind(self.done.partition_point(|done| done.began < time), Some(time), interrupt, progress)
+    }
+
+    /// Keeps the first `count` commands, the last of them only `until` then.
+    fn rewind(
+        &mut self,
+        count: usize,
+        until: Option<Time>,
+        interrupt: &Interrupt,
+        progress: Progress<'_>,
+    ) -> Result<Travelled, CommandError> {
+        self.check_sound()?;
+        let replayed = self.reset().and_then(|backing| self.replay(backing, count, until, interrupt, progress));
+        if let Some((locked, _)) = &self.directory {
+            let end = if replayed.is_ok() { rewrite::commit } else { rewrite::recover };
+            self.failure = end(&*locked.disk).err().map(|error| error.to_string());
+            self.check_sound()?;
         }
-        let undone = self.done.split_off(after).into_iter().map(|done| done.text).collect();
-        if let Some(last) = self.done.last_mut() {
-            last.stop = Some(StopAt::Time(time));
+        let cluster = replayed?;
+        let undone = self.done.drain(count..).filter(|done| !matches!(done.command, Command::Check { .. }));
+        let undone = undone.map(|done| done.text).collect();
+        if let (Some(last), Some(time)) = (self.done.last_mut(), until) {
+            (last.stop, last.hash) = (Some(StopAt::Time(time)), cluster.event_hash());
         }
         Ok(Travelled { undone, cluster })
     }
 
-    /// A new cluster, on which the first `count` commands are done.
-    fn again(&self, count: usize, interrupt: &Interrupt) -> Result<Cluster, CommandError> {
-        let (mut cluster, _) = Cluster::open(self.config.clone(), Backing::Memory)?;
+    fn check_sound(&self) -> Result<(), CommandError> {
+        self.failure.clone().map_or(Ok(()), |why| Err(CommandError::UndoFailed { why }))
+    }
+
+    /// Returns files that are as the session found them.
+    fn reset(&mut self) -> Result<Backing, CommandError> {
+        let Some((locked, snapshot)) = &mut self.directory else { return Ok(Backing::Memory) };
+        let snapshot = snapshot.as_mut().map_err(|error| CommandError::CannotUndo {
+            why: format!("the data directory could not be copied at the start ({error})"),
+            remedy: "next time, set TMPDIR to a place with room for it",
+        })?;
+        let restored = rewrite::begin(&*locked.disk).and_then(|()| snapshot.restore(&*locked.disk));
+        restored.map_err(|error| CommandError::CannotUndo { why: error.to_string(), remedy: NEEDS_ROOM })?;
+        Ok(Backing::Directory { locked: locked.clone(), copies: None, vnodes: None })
+    }
+
+    /// Opens a cluster, and executes the first `count` commands on it.
+    fn replay(
+        &self,
+        backing: Backing,
+        count: usize,
+        until: Option<Time>,
+        interrupt: &Interrupt,
+        progress: Progress<'_>,
+    ) -> Result<Cluster, CommandError> {
+        let (mut cluster, _) = Cluster::open(self.config.clone(), backing)?;
+        if failed_disks(&cluster) > 0 {
+            return Err(CommandError::CannotUndo { why: "the disk is full".to_owned(), remedy: NEEDS_ROOM });
+        }
         cluster.set_interrupt(interrupt.flag());
-        for done in self.done.iter().take(count) {
-            self.repeat(&mut cluster, done, done.stop)?;
+        for (nth, done) in (1..=count).zip(&self.done) {
+            if let Command::Load { path, .. } = &done.command
+                && (done.file.is_none() || hash_of(path).ok() != done.file)
+            {
+                let why = format!("{} has changed since it was loaded, or is a pipe", escape::path(path));
+                return Err(CommandError::CannotUndo {
+                    why,
+                    remedy: "restore the file, or go back to before the load",
+                });
+            }
+            let cut = until.filter(|_| nth == count).map(|time| (time, failed_disks(&cluster)));
+            cluster.begin_command(cut.map(|(time, _)| StopAt::Time(time)).or(done.stop));
+            repeat(&mut cluster, done.command.clone(), progress);
+            cluster.begin_command(None);
+            // They were reported when they ended.
+            drop(cluster.take_clients());
             if interrupt.is_set() {
-                return Err(CommandError::Stopped { command: "back", holds: ": nothing was changed".to_owned() });
+                return Err(CommandError::Stopped { command: "going back", holds: ": nothing was changed".to_owned() });
+            }
+            let is_exact = match cut {
+                None => cluster.event_hash() == done.hash,
+                // No hash is known for the middle of a command. Only the real disk can have changed its course.
+                Some((time, failed)) => cluster.now() >= time && failed_disks(&cluster) <= failed,
+            };
+            if !is_exact {
+                let why = format!("'{}' ends differently this time", escape::shown(done.text.as_bytes()));
+                let remedy = "free some space if the disk is full, or go back to before that command";
+                return Err(CommandError::CannotUndo { why, remedy });
             }
         }
         Ok(cluster)
     }
-
-    fn repeat(&self, cluster: &mut Cluster, done: &Done, stop: Option<StopAt>) -> Result<(), CommandError> {
-        if let Command::Load { path, .. } = &done.command
-            && hash_of(path).ok() != done.file
-        {
-            return Err(CommandError::File {
-                path: escape::shown(path.as_os_str().as_encoded_bytes()),
-                problem: "is not what it was when it was loaded".to_owned(),
-                changed: "nothing was changed".to_owned(),
-                remedy: "put it back as it was",
-            });
-        }
-        cluster.begin_command(stop);
-        repeat(cluster, done.command.clone());
-        cluster.begin_command(None);
-        // They were told of when they ended.
-        drop(cluster.take_clients());
-        Ok(())
-    }
 }
+
+/// Counts the nodes whose log has failed while no disk fault is injected.
+fn failed_disks(cluster: &Cluster) -> usize {
+    let failed = cluster.nodes().into_iter().filter(|node| matches!(node.state, "read-only" | "stopped"));
+    failed.filter(|node| !node.faults.iter().any(|fault| matches!(fault, Fault::Disk { .. }))).count()
+}
+
+const NEEDS_ROOM: &str = "check that the disk has room for a second copy of the data";
 
 /// What differs where a command that failed has changed something.
 fn mark(cluster: &Cluster) -> (Time, u64) {
@@ -145,13 +230,13 @@ fn only_looks(command: &Command) -> bool {
         command,
         C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Where { .. } | C::Keys { .. } | C::Count | C::Nodes
         | C::Show | C::Stats | C::Status { .. } | C::Members { .. } | C::Leader | C::Ring { .. } | C::Metrics
-        | C::Events { .. } | C::Check { .. } | C::Clock | C::Consistency { read: None, write: None } | C::ClearScreen | C::Timing { .. }
+        | C::Events { .. } | C::Clock | C::Consistency { read: None, write: None } | C::ClearScreen | C::Timing { .. }
         | C::History { .. } | C::Help { .. } | C::Exit
     );
     only_looks
 }
 
-/// Reads change caches and clocks, but nobody means them by what is to be taken back.
+/// Reads change caches and clocks, and `check` flushes logs, but nobody means them by what is to be taken back.
 fn is_question(command: &Command) -> bool {
     matches!(
         command,
@@ -160,10 +245,15 @@ fn is_question(command: &Command) -> bool {
             | Command::Exists { .. }
             | Command::ExplainGet { .. }
             | Command::Dump { .. }
+            | Command::Check { .. }
     )
 }
 
 fn hash_of(path: &Path) -> io::Result<u64> {
+    if !path.metadata()?.is_file() {
+        // A pipe can be read only once, and that is for `load`.
+        return Err(io::ErrorKind::NotSeekable.into());
+    }
     let (mut file, mut hash, mut buffer) = (File::open(path)?, Xxh3::new(), vec![0; 1 << 16]);
     loop {
         match file.read(&mut buffer)? {

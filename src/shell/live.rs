@@ -50,7 +50,7 @@ impl Subject for Client {
     fn perform(&mut self, asked: Asked, desk: Desk<'_>) -> Result<Option<Response>, CommandError> {
         let Asked { name, command, .. } = asked;
         let as_answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
-        self.execute(name, command, &mut |loaded| desk.output.loading(name, loaded, as_answer)).map(Some)
+        self.execute(name, command, &mut |milestone| desk.output.progress(milestone, as_answer)).map(Some)
     }
 
     /// Who did not answer.

@@ -19,6 +19,7 @@ mod scratch;
 mod script;
 mod session;
 mod simulated;
+mod snapshot;
 mod subject;
 
 use std::fs::File;
@@ -123,13 +124,13 @@ pub fn run_into(options: &Options, output: Output) -> Result<Ending, ShellError>
 }
 
 fn begin(options: &Options, mut output: Output, interactive: bool) -> Result<Session, ShellError> {
-    let (cluster, opened) = open::open(options)?;
+    let (cluster, journal, opened) = open::open(options)?;
     output.notice(&open::opening(&cluster, &opened, options.directory.as_deref()));
     opened.notes.iter().for_each(|note| output.note(note));
     if interactive {
         output.notice(&open::suggestions(&cluster));
     }
-    let subject = Simulated::new(cluster, options.directory.clone());
+    let subject = Simulated { cluster, journal, directory: options.directory.clone() };
     Ok(Session::new(Box::new(subject), output))
 }
 

@@ -3,22 +3,25 @@
 use std::path::Path;
 
 use super::complete::free_id;
+use super::journal::Journal;
 use super::{Options, ShellError};
 use crate::cluster::{Backing, Cluster, ClusterConfig, Opened};
 use crate::command::escape;
 use crate::command::render::grouped;
+use crate::error::Error;
+use crate::storage::directory::LockedDir;
 use crate::types::Levels;
 
 /// Nodes of a new cluster unless told otherwise.
 const DEFAULT_NODES: usize = 3;
 
 /// Opens the cluster. A new one gets its nodes, `node1` and so on; one that was recovered keeps its own.
-pub(super) fn open(options: &Options) -> Result<(Cluster, Opened), ShellError> {
-    let backing = match &options.directory {
-        None => Backing::Memory,
-        Some(path) => Backing::Directory { path: path.clone(), copies: options.copies, vnodes: options.vnodes },
-    };
+pub(super) fn open(options: &Options) -> Result<(Cluster, Journal, Opened), ShellError> {
+    let locked = options.directory.as_deref().map(LockedDir::lock).transpose().map_err(Error::from)?;
     let config = ClusterConfig { nodes: options.nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
+    let journal = Journal::new(config.clone(), locked.as_ref());
+    let Options { copies, vnodes, .. } = *options;
+    let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies, vnodes });
     let (cluster, opened) = Cluster::open(config, backing)?;
     let members: Vec<String> = cluster.nodes().into_iter().map(|node| node.id).collect();
     match (options.nodes, &options.directory) {
@@ -26,7 +29,7 @@ pub(super) fn open(options: &Options) -> Result<(Cluster, Opened), ShellError> {
             cluster.close()?;
             Err(ShellError::Members { asked, directory: escape::path(path), members })
         }
-        _ => Ok((cluster, opened)),
+        _ => Ok((cluster, journal, opened)),
     }
 }
 

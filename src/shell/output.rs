@@ -6,9 +6,9 @@ use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::command::render::{Look, Page, json, text};
+use crate::command::render::{Look, Page, bytes, clock, json, text};
 use crate::command::response::Loaded;
-use crate::command::{CommandError, Response};
+use crate::command::{CommandError, Milestone, Response};
 
 /// `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -86,21 +86,27 @@ impl Output {
         Ok(())
     }
 
-    /// How far a `load` has come: a line in JSON, a bar on a terminal.
-    pub(super) fn loading(
-        &mut self,
-        command: &str,
-        loaded: Loaded,
-        answer: impl FnOnce(Loaded) -> Response,
-    ) -> io::Result<()> {
-        match self.format {
-            Format::Json => self.answer(command, &answer(loaded)),
-            Format::Text => {
-                let (read, total) = loaded.bytes;
-                self.progress.get_or_insert_with(|| bar(total)).set_position(read);
-                Ok(())
-            }
+    /// Shows how far a command has come: as a bar, or for a `load` in JSON as a line.
+    pub(super) fn progress(&mut self, milestone: Milestone, answer: impl FnOnce(Loaded) -> Response) -> io::Result<()> {
+        if let (Format::Json, Milestone::Loaded(loaded)) = (self.format, milestone) {
+            return self.answer("load", &answer(loaded));
         }
+        self.bar(milestone);
+        Ok(())
+    }
+
+    /// Draws a bar on standard error, if that is a terminal.
+    pub(super) fn bar(&mut self, milestone: Milestone) {
+        let (done, total, text) = match milestone {
+            Milestone::Loaded(Loaded { bytes: (read, all), .. }) => (read, all, [read, all].map(bytes)),
+            Milestone::Advanced(played, all) => (played.0, all.0, [played, all].map(clock)),
+        };
+        let style =
+            || ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
+        let bar = self.progress.get_or_insert_with(|| ProgressBar::new(total).with_style(style()));
+        bar.set_message(text.join(" of "));
+        bar.set_length(total);
+        bar.set_position(done);
     }
 
     /// An error, on the stream for asides. That this stream may be closed does not end the session.
@@ -151,10 +157,4 @@ fn look<S: anstream::stream::RawStream>(stream: &S, terminal: bool) -> Look {
 fn fitted(look: Look) -> Look {
     let size = || [Term::stdout(), Term::stderr()].iter().find_map(Term::size_checked);
     look.terminal.then(size).flatten().map_or(look, |(_, columns)| Look { width: columns.into(), ..look })
-}
-
-/// Draws on standard error, and only on a terminal.
-fn bar(total: u64) -> ProgressBar {
-    let style = ProgressStyle::with_template("{bar:40} {bytes} of {total_bytes}");
-    ProgressBar::new(total).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }

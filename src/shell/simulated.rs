@@ -1,5 +1,4 @@
-//! A simulated cluster as a session's subject, with what belongs to it: a journal where it is in memory, files where it
-//! is not, and scratch clusters beside it.
+//! A simulated cluster as a session's subject, with its journal and scratch clusters beside it.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,22 +8,13 @@ use super::journal::Journal;
 use super::subject::{Asked, Desk, Subject};
 use super::{Output, ShellError, open, scratch};
 use crate::cluster::Cluster;
-use crate::command::{Command, CommandError, Response, execute};
+use crate::command::{Command, CommandError, Response};
 
 /// An open cluster.
 pub(super) struct Simulated {
-    cluster: Cluster,
-    /// In memory, where it can be done again.
-    journal: Option<Journal>,
-    directory: Option<PathBuf>,
-}
-
-impl Simulated {
-    /// `cluster`, whose files are in `directory` if it has any.
-    pub(super) fn new(cluster: Cluster, directory: Option<PathBuf>) -> Simulated {
-        let journal = directory.is_none().then(|| Journal::new(cluster.config().clone()));
-        Simulated { cluster, journal, directory }
-    }
+    pub(super) cluster: Cluster,
+    pub(super) journal: Journal,
+    pub(super) directory: Option<PathBuf>,
 }
 
 impl Subject for Simulated {
@@ -42,7 +32,7 @@ impl Subject for Simulated {
 
     fn perform(&mut self, asked: Asked, desk: Desk<'_>) -> Result<Option<Response>, CommandError> {
         let Desk { output, interrupt, terminal } = desk;
-        let Asked { name, text, command } = asked;
+        let Asked { text, command, .. } = asked;
         match command {
             Command::Demo { chapter } => return scratch::demo(chapter, &self.cluster, output, interrupt, terminal),
             Command::Benchmark { ops } => {
@@ -50,14 +40,17 @@ impl Subject for Simulated {
             }
             _ => {}
         }
-        let progress = &mut |loaded| output.loading(name, loaded, Response::Loaded);
-        let Some(journal) = &mut self.journal else {
-            return execute(&mut self.cluster, command, progress).map(Some);
+        let bar = &mut |milestone| {
+            output.bar(milestone);
+            Ok(())
         };
         let travelled = match command {
-            Command::Back { count } => journal.back(count, interrupt)?,
-            Command::GoTo { time } if time < self.cluster.now() => journal.go_to(time, interrupt)?,
-            command => return journal.execute(&mut self.cluster, (text, command), progress).map(Some),
+            Command::Back { count } => self.journal.back(count, interrupt, bar)?,
+            Command::GoTo { time } if time < self.cluster.now() => self.journal.go_to(time, interrupt, bar)?,
+            command => {
+                let progress = &mut |milestone| output.progress(milestone, Response::Loaded);
+                return self.journal.execute(&mut self.cluster, (text, command), progress).map(Some);
+            }
         };
         self.cluster = travelled.cluster;
         Ok(Some(Response::WentBack { undone: travelled.undone, now: self.cluster.now() }))

@@ -7,6 +7,7 @@
 //! | `FORMAT.tmp` | the FORMAT of a directory that is being founded, or the next FORMAT |
 //! | `PEERS`, `PEERS.tmp` | of a node that is a process of its own: where it last heard that the others are |
 //! | `_BOOTS`, `_BOOTS.tmp` | of simulated nodes: how often the power of each has failed |
+//! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
 //! | `<label>/` | the log of that node |
 //!
 //! Anything else is refused: it is not ours to touch. A directory is founded in three steps: FORMAT.tmp is written,
@@ -29,6 +30,8 @@
 //!
 //! The lock is advisory and that of the operating system: it ends with the process, however that ends. Where the
 //! system keeps others from reading a locked file (Windows), E110 cannot name the process.
+
+pub mod rewrite;
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
@@ -91,7 +94,32 @@ pub struct Directory {
     /// What FORMAT says of nodes; `None` if it does not, or is not known to.
     has_nodes: Mutex<Option<bool>>,
     /// None on a disk that nobody else has.
-    lock: Option<Lock>,
+    lock: Option<Arc<Lock>>,
+}
+
+/// A data directory that this process has to itself. The lock is held as long as a clone lives.
+#[derive(Clone, Debug)]
+pub struct LockedDir {
+    /// Its files.
+    pub disk: Arc<dyn Disk>,
+    path: PathBuf,
+    lock: Option<Arc<Lock>>,
+}
+
+impl LockedDir {
+    /// Creates the directory if it is missing, locks it, and ends a [rewrite] that a crash cut off. Errors are those of
+    /// [`Directory::open`].
+    pub fn lock(path: &Path) -> Result<LockedDir, StorageError> {
+        create(path)?;
+        let disk = Arc::new(RealDisk::new(path).map_err(|error| unlisted(path, &error))?);
+        if !rewrite::is_unfinished(&*disk).map_err(|error| unlisted(path, &error))? {
+            // Before the lock too: in a directory that is not ours not even a LOCK is left behind.
+            Listing::read(&*disk, path)?;
+        }
+        let lock = Some(Arc::new(lock(&disk, path)?));
+        rewrite::recover(&*disk).map_err(|error| StorageError::making(&path.display().to_string(), &error))?;
+        Ok(LockedDir { disk, path: path.to_owned(), lock })
+    }
 }
 
 impl Directory {
@@ -102,25 +130,17 @@ impl Directory {
     /// belong there, E104 when it is of a newer kvsim, E101 when FORMAT is damaged, E122 without
     /// permission or where no directory can be, E120 when there is no room for it.
     pub fn open(path: &Path, fresh: &Format) -> Result<(Directory, Vec<String>), StorageError> {
-        create(path)?;
-        let disk = Arc::new(RealDisk::new(path).map_err(|error| unlisted(path, &error))?);
-        // Before the lock too: in a directory that is not ours not even a LOCK is left behind.
-        Listing::read(&*disk, path)?;
-        let lock = lock(&disk, path)?;
-        Directory::enter(disk, path, Some(lock), fresh)
+        Directory::enter(LockedDir::lock(path)?, fresh)
     }
 
     /// The same on a disk that nobody else has, so without a lock: files in memory, images, disks with faults.
     pub fn on_disk(disk: Arc<dyn Disk>, fresh: &Format) -> Result<(Directory, Vec<String>), StorageError> {
-        Directory::enter(disk, Path::new(""), None, fresh)
+        Directory::enter(LockedDir { disk, path: PathBuf::new(), lock: None }, fresh)
     }
 
-    fn enter(
-        disk: Arc<dyn Disk>,
-        path: &Path,
-        lock: Option<Lock>,
-        fresh: &Format,
-    ) -> Result<(Directory, Vec<String>), StorageError> {
+    /// The same for a directory that is locked already.
+    pub fn enter(locked: LockedDir, fresh: &Format) -> Result<(Directory, Vec<String>), StorageError> {
+        let (disk, path, lock) = (locked.disk, locked.path.as_path(), locked.lock);
         let listing = Listing::read(&*disk, path)?;
         let making = |error: io::Error| StorageError::making(&path.join(FORMAT).display().to_string(), &error);
         let is_new = !listing.has_format;
@@ -309,10 +329,12 @@ impl Listing {
     fn read(disk: &dyn Disk, path: &Path) -> Result<Listing, StorageError> {
         let shown = |name: &str| path.join(name).display().to_string();
         let names = disk.list("").map_err(|error| unlisted(path, &error))?;
+        let is_rewritten = names.iter().any(|name| name == rewrite::BEGUN);
         let mut listing = Listing::default();
         for name in names {
             match (name.as_str(), name.strip_suffix('/')) {
                 (LOCK, _) => {}
+                (name, _) if is_rewritten && name.starts_with(rewrite::OLD) => {}
                 (file, _) if Note::ALL.iter().any(|note| note.name() == file.trim_end_matches(TEMPORARY)) => {}
                 (FORMAT, _) => listing.has_format = true,
                 (FORMAT_TMP, _) => listing.has_temporary = true,

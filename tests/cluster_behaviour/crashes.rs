@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kvsim::SyncPolicy;
 use kvsim::cluster::{Backing, Cluster, ClusterConfig, Damage, Opened, RequestOptions};
+use kvsim::storage::directory::LockedDir;
 use kvsim::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 use kvsim::types::{Level, Time};
 
@@ -469,12 +470,12 @@ fn voters(cluster: &Cluster) -> Vec<String> {
 fn a_directory_is_recovered_with_its_own_settings() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
-    let backing = |copies, vnodes| Backing::Directory { path: path.clone(), copies, vnodes };
+    let backing = |copies, vnodes| Backing::Directory { locked: LockedDir::lock(&path).unwrap(), copies, vnodes };
     let config = ClusterConfig { copies: 2, vnodes: 8, ..small(1) };
     let mut cluster = cluster_on(3, config, backing(Some(2), Some(8)));
     fill(&mut cluster, 20);
     cluster.sync_host().unwrap();
-    let other = Cluster::open(small(1), backing(None, None)).unwrap_err();
+    let other = LockedDir::lock(&path).unwrap_err();
     assert_eq!(other.code(), "KV-E110");
     drop(cluster);
     assert_eq!(Cluster::open(small(1), backing(Some(3), None)).unwrap_err().code(), "KV-E140");

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kvsim::cluster::{Answer, Backing, Cluster, ClusterConfig, Damage, OperationId, RequestOptions};
 use kvsim::error::Error;
+use kvsim::storage::directory::LockedDir;
 use kvsim::storage::disk::MemoryDisk;
 use kvsim::storage::log::SyncPolicy;
 use kvsim::types::rng::Rng;
@@ -243,7 +244,11 @@ fn what_the_policy_had_synced_survives() {
 #[test]
 fn a_power_loss_outlives_the_session() {
     let directory = tempfile::tempdir().unwrap();
-    let backing = || Backing::Directory { path: directory.path().join("data"), copies: None, vnodes: None };
+    let backing = || Backing::Directory {
+        locked: LockedDir::lock(&directory.path().join("data")).unwrap(),
+        copies: None,
+        vnodes: None,
+    };
     let config = ClusterConfig { sync: SyncPolicy::Interval, ..small(4) };
     let mut cluster = cluster_on(3, config.clone(), backing());
     cluster.advance(Time::SECOND);

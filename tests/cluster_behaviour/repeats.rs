@@ -2,6 +2,7 @@
 
 use kvsim::cluster::{Backing, Cluster};
 use kvsim::error::Error;
+use kvsim::storage::directory::LockedDir;
 use kvsim::types::{Level, Time};
 
 use super::workload::{Workload, assert_sound};
@@ -57,6 +58,6 @@ fn looking_changes_nothing() {
 fn it_does_not_matter_where_the_files_are() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
-    let backing = Backing::Directory { path, copies: None, vnodes: None };
+    let backing = Backing::Directory { locked: LockedDir::lock(&path).unwrap(), copies: None, vnodes: None };
     assert_eq!(story(4, backing, false), story(4, Backing::Memory, false));
 }

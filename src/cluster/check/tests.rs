@@ -13,6 +13,7 @@ use crate::protocol::message::Request;
 use crate::protocol::operation::NodeList;
 use crate::ring::Ring;
 use crate::sim::network::Traffic;
+use crate::storage::directory::LockedDir;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault};
 use crate::storage::store::Store;
 use crate::topology::{Stage, Topology};
@@ -248,7 +249,7 @@ fn what_is_staged_is_not_missing() {
 
 /// Three nodes with data in `path`.
 fn on_files(path: &Path, seed: u64) -> Cluster {
-    let backing = Backing::Directory { path: path.to_owned(), copies: None, vnodes: None };
+    let backing = Backing::Directory { locked: LockedDir::lock(path).unwrap(), copies: None, vnodes: None };
     cluster_with(ClusterConfig { copies: 2, vnodes: 16, seed, ..ClusterConfig::default() }, backing)
 }
 

@@ -58,6 +58,7 @@ use crate::command::render::counted;
 use crate::embedded::KeyValueStore;
 use crate::error::Error;
 use crate::sim::latency::Latency;
+use crate::storage::directory::LockedDir;
 use crate::storage::log::SyncPolicy;
 use crate::types::{Levels, Time};
 
@@ -162,11 +163,9 @@ fn realtime(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(Box<dyn E
         latency: settings.latency.clone(),
         ..ClusterConfig::default()
     };
-    let backing = settings.data_dir.clone().map_or(Backing::Memory, |path| Backing::Directory {
-        path,
-        copies: settings.copies,
-        vnodes: settings.vnodes,
-    });
+    let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose().map_err(Error::from)?;
+    let Settings { copies, vnodes, .. } = *settings;
+    let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies, vnodes });
     let (cluster, opened) = Cluster::open(config, backing)?;
     opened.notes.iter().for_each(|note| say(note));
     let nodes = cluster.members().len();

@@ -13,10 +13,18 @@ struct World {
 
 impl World {
     fn new() -> World {
+        World::in_directory(None)
+    }
+
+    fn in_directory(path: Option<&Path>) -> World {
         let config = ClusterConfig { nodes: 4, vnodes: 16, ..ClusterConfig::default() };
-        let (cluster, _) = Cluster::open(config.clone(), Backing::Memory).unwrap();
+        let locked = path.map(|path| LockedDir::lock(path).unwrap());
+        let journal = Journal::new(config.clone(), locked.as_ref());
+        let backing =
+            locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies: None, vnodes: None });
+        let (cluster, _) = Cluster::open(config, backing).unwrap();
         let hashes = vec![cluster.event_hash()];
-        World { cluster, journal: Journal::new(config), hashes }
+        World { cluster, journal, hashes }
     }
 
     fn run(&mut self, line: &str) -> Result<Response, CommandError> {
@@ -42,12 +50,12 @@ impl World {
     }
 
     fn back(&mut self, count: usize) -> Vec<String> {
-        let travelled = self.journal.back(count, &Interrupt::default());
+        let travelled = self.journal.back(count, &Interrupt::default(), &mut |_| Ok(()));
         self.travel(travelled)
     }
 
     fn go_to(&mut self, time: u64) -> Vec<String> {
-        let travelled = self.journal.go_to(Time(time), &Interrupt::default());
+        let travelled = self.journal.go_to(Time(time), &Interrupt::default(), &mut |_| Ok(()));
         self.travel(travelled)
     }
 }
@@ -85,7 +93,7 @@ fn each_prefix_done_again_is_what_it_was() {
     let kept: Vec<&str> = world.journal.done.iter().map(|done| &*done.text).collect();
     assert_eq!(kept, LINES.into_iter().filter(|line| !line.contains("nobody")).collect::<Vec<_>>());
     for (count, hash) in world.hashes.iter().enumerate() {
-        let again = world.journal.again(count, &Interrupt::default()).unwrap();
+        let again = world.journal.replay(Backing::Memory, count, None, &Interrupt::default(), &mut |_| Ok(())).unwrap();
         assert_eq!(
             again.event_hash(),
             *hash,
@@ -112,8 +120,8 @@ fn what_is_taken_back_can_be_done_otherwise() {
     assert_eq!(world.cluster.members(), ["node2", "node3", "node4"]);
     assert_eq!(world.back(2), ["put apple 1", "removenode node1"]);
     assert_eq!(world.cluster.event_hash(), world.hashes[0]);
-    let error = world.journal.back(1, &Interrupt::default()).err().unwrap();
-    assert!(error.to_string().starts_with("KV-E401 back: of 1 to be taken back there are 0"), "{error}");
+    let error = world.journal.back(1, &Interrupt::default(), &mut |_| Ok(())).err().unwrap();
+    assert!(error.to_string().starts_with("KV-E401 back 1: this session has made 0 changes"), "{error}");
 }
 
 #[test]
@@ -150,7 +158,10 @@ fn what_was_stopped_is_stopped_again() {
     world.run("advance 3s").unwrap();
     assert_eq!(world.cluster.members().len(), 5);
     let hash = world.cluster.event_hash();
-    let again = world.journal.again(world.journal.done.len(), &Interrupt::default()).unwrap();
+    let again = world
+        .journal
+        .replay(Backing::Memory, world.journal.done.len(), None, &Interrupt::default(), &mut |_| Ok(()))
+        .unwrap();
     assert_eq!(again.event_hash(), hash);
 }
 
@@ -168,6 +179,59 @@ fn files_are_read_again_and_not_written() {
     assert_eq!((world.cluster.event_hash(), dumped.exists()), (world.hashes[2], false));
     fs::write(&loaded, "a\t1\nb\t3\n").unwrap();
     world.run("put c 4").unwrap();
-    let error = world.journal.back(1, &Interrupt::default()).err().unwrap().to_string();
-    assert!(error.contains("is not what it was when it was loaded: nothing was changed"), "{error}");
+    let error = world.journal.back(1, &Interrupt::default(), &mut |_| Ok(())).err().unwrap().to_string();
+    assert!(error.contains("has changed since it was loaded, or is a pipe: nothing was changed"), "{error}");
+}
+
+fn contents(world: &World, path: &Path) -> Vec<(Vec<u8>, String)> {
+    let names = rewrite::files(&*world.journal.directory.as_ref().unwrap().0.disk).unwrap();
+    names.into_iter().map(|name| (fs::read(path.join(&name)).unwrap(), name)).collect()
+}
+
+#[test]
+fn a_directory_gets_its_earlier_bytes_back() {
+    let folder = tempfile::tempdir().unwrap();
+    World::in_directory(Some(folder.path())).run_all(&["put yesterday 1", "advance 1s", "kill node1 --power-loss"]);
+    let mut world = World::in_directory(Some(folder.path()));
+    let mut earlier = Vec::new();
+    for line in LINES.iter().filter(|line| !["get", "clients", "nobody"].iter().any(|word| line.contains(word))) {
+        earlier.push(contents(&world, folder.path()));
+        drop(world.run(line));
+    }
+    for files in earlier.iter().rev().skip(1).step_by(2) {
+        let undone = world.back(2);
+        assert!(contents(&world, folder.path()) == *files, "before {undone:?}");
+    }
+    assert!(LockedDir::lock(folder.path()).is_err(), "the session still has the lock");
+}
+
+#[test]
+fn a_replay_that_is_stopped_or_differs_changes_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut world = World::in_directory(Some(folder.path()));
+    world.run_all(&["put a 1", "addnode node5", "put b 2"]);
+    let (before, stopped) = (contents(&world, folder.path()), Interrupt::default());
+    stopped.set();
+    world.journal.done[1].hash ^= 1;
+    for (interrupt, reason) in [(stopped, "stopped"), (Interrupt::default(), "'addnode node5' ends differently")] {
+        let error = world.journal.back(1, &interrupt, &mut |_| Ok(())).err().unwrap().to_string();
+        assert!(error.contains(reason), "{error}");
+        assert!(contents(&world, folder.path()) == before);
+    }
+    world.run("put c 3").unwrap();
+    drop(world);
+    assert_eq!(World::in_directory(Some(folder.path())).cluster.count(), 3);
+}
+
+/// A command that is left out of the journal must change nothing: `check` once did.
+#[test]
+fn a_replay_is_exact_after_the_example_of_any_command() {
+    let others = ["load", "dump", "demo", "benchmark"];
+    for spec in crate::command::grammar::SPECS.iter().filter(|spec| !others.contains(&spec.name)) {
+        let mut world = World::new();
+        world.run("advance 4ms").unwrap();
+        spec.example.split("; ").for_each(|line| drop(world.run(line)));
+        world.run_all(&["disk node1 full", "disk node2 full", "disk node3 full", "mget a b c", "advance 1ms"]);
+        assert_eq!(world.back(1), ["advance 1ms"], "{}", spec.example);
+    }
 }

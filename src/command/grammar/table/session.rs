@@ -76,7 +76,7 @@ pub(super) const BACK: Spec = Spec {
     arguments: &[Argument { name: "N", kind: Kind::Count, optional: true }],
     repeats: 0,
     flags: &[],
-    summary: "Undoes the last command that changed something, or the last N, by replaying the session up to there. In memory only.",
+    summary: "Undoes the last command that changed something, or the last N, by replaying the session up to there.",
     example: "removenode node3; back",
     build: |given| {
         let count = given.optional_count().unwrap_or(1).max(1);
@@ -91,7 +91,7 @@ pub(super) const GOTO: Spec = Spec {
     arguments: &[Argument { name: "TIME", kind: Kind::Duration, optional: false }],
     repeats: 0,
     flags: &[],
-    summary: "Goes to a moment of virtual time, forward or back. Back in memory only.",
+    summary: "Goes to a moment of virtual time, forward or back.",
     example: "advance 5s; goto 2s",
     build: |given| Ok(Command::GoTo { time: given.duration()? }),
 };

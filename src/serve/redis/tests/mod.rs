@@ -20,6 +20,7 @@ use super::realtime::{Realtime, WallClock};
 use super::size;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::embedded::KeyValueStore;
+use crate::storage::directory::LockedDir;
 
 /// A cluster behind an endpoint, in this process. It ends with the test.
 struct Served {
@@ -379,7 +380,7 @@ fn engines(directory: Option<&Path>) -> [Box<dyn Engine>; 2] {
     let store = builder.build().unwrap();
     store.add_server("node1").unwrap();
     let backing = directory.map_or(Backing::Memory, |path| Backing::Directory {
-        path: path.join("realtime"),
+        locked: LockedDir::lock(&path.join("realtime")).unwrap(),
         copies: None,
         vnodes: None,
     });

@@ -1,0 +1,122 @@
+//! Replaces all files of a data directory, so that a crash leaves the old files or the new ones.
+//!
+//! It works like the rollback journal of SQLite. [`begin`] moves the old files to `_UNDO/`, the caller writes new ones in
+//! their place, and [`commit`] renames one marker. After a failure or a crash, [`recover`] looks at that marker:
+//!
+//! | marker | state | what `recover` does |
+//! |---|---|---|
+//! | none | some old files may be in `_UNDO/` | moves them back |
+//! | `_UNDO.begun` | all old files are in `_UNDO/` | removes the new ones and the marker, then as above |
+//! | `_UNDO.done` | the new files are complete and synced | removes `_UNDO/`, then the marker |
+//!
+//! Old files are renamed, not copied, so their open handles still work after a rollback. Files with names that kvsim
+//! does not use stay where they are.
+
+use std::io;
+
+use super::{FORMAT, LOCK, Note, TEMPORARY};
+use crate::storage::disk::Disk;
+use crate::storage::log::files::FileName;
+use crate::types::check_label;
+
+/// Lists the files that hold the cluster: FORMAT, notes and logs.
+pub fn files(disk: &dyn Disk) -> io::Result<Vec<String>> {
+    let is_ours = |name: &str| name == FORMAT || Note::ALL.iter().any(|note| note.name() == name);
+    let mut files = disk.list("")?;
+    files.retain(|name| is_ours(name.trim_end_matches(TEMPORARY)));
+    for node in node_dirs(disk)? {
+        let logs = disk.list(&node)?.into_iter().filter(|name| FileName::parse(name).is_some());
+        files.extend(logs.map(|name| format!("{node}/{name}")));
+    }
+    Ok(files)
+}
+
+/// Moves the [`files`] aside. Nobody may use them until [`recover`] has brought them back.
+pub fn begin(disk: &dyn Disk) -> io::Result<()> {
+    disk.create_dir(OLD)?;
+    disk.sync_dir("")?;
+    for name in files(disk)? {
+        disk.rename(&name, &format!("{OLD}/{}", name.replace('/', SEPARATOR)))?;
+    }
+    disk.sync_dir(OLD)?;
+    sync_dirs(disk)?;
+    disk.create(BEGUN)?;
+    disk.sync_dir("")
+}
+
+/// Keeps the files that were written since [`begin`], durably. After an error [`recover`] may find either state.
+pub fn commit(disk: &dyn Disk) -> io::Result<()> {
+    files(disk)?.iter().try_for_each(|name| disk.open(name)?.sync())?;
+    sync_dirs(disk)?;
+    disk.rename(BEGUN, DONE)?;
+    recover(disk)
+}
+
+/// Completes a rewrite that was committed, and rolls any other back. It may be cut off and repeated.
+pub fn recover(disk: &dyn Disk) -> io::Result<()> {
+    if !is_unfinished(disk)? {
+        return Ok(());
+    }
+    // A power loss must not bring another marker back than the one that decides here.
+    disk.sync_dir("")?;
+    let [is_begun, is_done] = [has(disk, BEGUN)?, has(disk, DONE)?];
+    if is_begun {
+        files(disk)?.iter().try_for_each(|name| disk.remove(name))?;
+        sync_dirs(disk)?;
+        disk.remove(BEGUN)?;
+        disk.sync_dir("")?;
+    }
+    if !is_done {
+        // The moves to here are durable before the moves back.
+        disk.sync_dir(OLD)?;
+        for old in disk.list(OLD)? {
+            let name = old.replace(SEPARATOR, "/");
+            create_parent(disk, &name)?;
+            disk.rename(&format!("{OLD}/{old}"), &name)?;
+        }
+        sync_dirs(disk)?;
+    }
+    disk.remove_dir_all(OLD)?;
+    disk.sync_dir("")?;
+    if is_done { disk.remove(DONE).and_then(|()| disk.sync_dir("")) } else { Ok(()) }
+}
+
+/// Creates the node directory that the file `name` lies in, durably.
+pub fn create_parent(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    name.split_once('/').map_or(Ok(()), |(node, _)| disk.create_dir(node).and_then(|()| disk.sync_dir("")))
+}
+
+pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
+    // Without a LOCK the directory is somebody else's, whatever its folders are called.
+    Ok(has(disk, LOCK)? && (has(disk, &format!("{OLD}/"))? || has(disk, DONE)?))
+}
+
+fn has(disk: &dyn Disk, name: &str) -> io::Result<bool> {
+    Ok(disk.list("")?.iter().any(|found| found == name))
+}
+
+fn node_dirs(disk: &dyn Disk) -> io::Result<Vec<String>> {
+    let names = disk.list("")?;
+    let dirs = names.iter().filter_map(|name| name.strip_suffix('/'));
+    Ok(dirs.filter(|dir| check_label(dir).is_ok()).map(str::to_owned).collect())
+}
+
+/// Syncs the data directory and those of its nodes. Empty ones go: they would be taken for nodes whose logs are lost.
+fn sync_dirs(disk: &dyn Disk) -> io::Result<()> {
+    for node in node_dirs(disk)? {
+        disk.sync_dir(&node)?;
+        if disk.list(&node)?.is_empty() {
+            disk.remove_dir_all(&node)?;
+        }
+    }
+    disk.sync_dir("")
+}
+
+pub(super) const OLD: &str = "_UNDO";
+pub(super) const BEGUN: &str = "_UNDO.begun";
+const DONE: &str = "_UNDO.done";
+/// Stands for `/` in the names of old files. No node has it in its name.
+const SEPARATOR: &str = "+";
+
+#[cfg(test)]
+mod tests;

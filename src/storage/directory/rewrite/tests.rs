@@ -1,0 +1,51 @@
+use super::*;
+use crate::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
+use crate::sync::Arc;
+
+const BEFORE: [&str; 4] = ["FORMAT", "_BOOTS", "a/00000000000000000001.wal", "b/00000000000000000001.wal"];
+const AFTER: [&str; 3] = ["FORMAT", "a/00000000000000000001.wal", "c/00000000000000000007.wal"];
+
+fn directory(names: &[&str], bytes: &[u8]) -> MemoryDisk {
+    let disk = MemoryDisk::new();
+    names.iter().for_each(|name| disk.plant(name, bytes));
+    ["LOCK", "a/homework.txt"].iter().for_each(|name| disk.plant(name, b"untouched"));
+    disk
+}
+
+fn rewrite(disk: &dyn Disk) -> io::Result<()> {
+    begin(disk)?;
+    for name in AFTER {
+        create_parent(disk, name)?;
+        disk.create(name)?.append(b"new")?;
+    }
+    commit(disk)
+}
+
+/// Returns what a kill or a power loss leaves at each step of `work`; the last three images are of its end.
+fn crashes(start: &MemoryDisk, work: fn(&dyn Disk) -> io::Result<()>) -> Vec<MemoryDisk> {
+    let mut images = Vec::new();
+    for step in 0.. {
+        let below = start.after_kill();
+        let disk = FaultyDisk::new(Arc::new(below.clone()));
+        disk.crash_at(step, CrashEffect::Nothing);
+        assert_eq!(work(&disk).is_err(), disk.crashed());
+        images.extend([below.after_kill(), below.after_power_loss(), below.after_power_loss_keeping_names()]);
+        if !disk.crashed() {
+            break;
+        }
+    }
+    images
+}
+
+#[test]
+fn two_crashes_at_any_steps_leave_the_old_files_or_the_new() {
+    let state = |disk: &MemoryDisk| (disk.dump(), disk.list("").unwrap());
+    let (old, new) = (directory(&BEFORE, b"old"), directory(&AFTER, b"new"));
+    let images = crashes(&old, rewrite);
+    assert!(images.len() > 60);
+    assert!(images.iter().rev().take(3).all(|image| state(image) == state(&new)));
+    for image in images.iter().flat_map(|image| crashes(image, recover)) {
+        recover(&image).unwrap();
+        assert!([state(&old), state(&new)].contains(&state(&image)), "{:?}", state(&image));
+    }
+}
