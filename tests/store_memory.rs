@@ -43,8 +43,8 @@ fn assert_gives_back(store: &KeyValueStore) -> Result<(), Error> {
     Ok(())
 }
 
-/// Tenths of a second: many times what it takes.
-const PATIENCE: usize = 1_200;
+/// Tenths of a second: after a pass the store rests twenty times as long as the pass took, so a busy machine needs minutes.
+const PATIENCE: usize = 6_000;
 const LASTING: usize = 1_000;
 const SESSIONS: usize = 100_000;
 /// Three copies of the sessions take 18 MB.
