@@ -111,8 +111,10 @@ pub enum Error {
         nodes: Vec<String>,
     },
     /// E201. No replica can have stored it.
-    #[error("KV-E201 no quorum: {needed} {} needed, {reachable} reachable{}: nothing was changed; lower the level or bring nodes back", answers(*.needed), reasons(.missing))]
+    #[error("KV-E201 no quorum: {needed} {} needed, {reachable} reachable{}{}; lower the level or bring nodes back", answers(*.needed), reasons(.missing), unchanged(*.is_write))]
     NoQuorum {
+        /// Whether it was a write.
+        is_write: bool,
         /// Answers needed.
         needed: usize,
         /// Replicas that could answer.
@@ -121,7 +123,7 @@ pub enum Error {
         missing: Vec<(String, Cow<'static, str>)>,
     },
     /// E202, a write: some replica may hold it.
-    #[error("KV-E202 timeout: {} of the {needed} {} needed{}: the write may or may not take effect; {}read the key, or write it again", .acks.len(), answers(*.needed), reasons(.missing), make_room(.missing))]
+    #[error("KV-E202 timeout: got {} of the {needed} {} needed{}: the write may or may not take effect; {}read the key, or write it again", .acks.len(), answers(*.needed), reasons(.missing), make_room(.missing))]
     WriteTimeout {
         /// Answers needed.
         needed: usize,
@@ -131,7 +133,7 @@ pub enum Error {
         missing: Vec<(String, Cow<'static, str>)>,
     },
     /// E202, a read.
-    #[error("KV-E202 timeout: {} of the {needed} {} needed{}; read again, or at a lower level", .acks.len(), answers(*.needed), reasons(.missing))]
+    #[error("KV-E202 timeout: got {} of the {needed} {} needed{}; read again, or at a lower level", .acks.len(), answers(*.needed), reasons(.missing))]
     ReadTimeout {
         /// Answers needed.
         needed: usize,
@@ -147,7 +149,7 @@ pub enum Error {
         text: String,
     },
     /// E145: no live node answers that could do it. Nothing was changed.
-    #[error("KV-E145 {asked}: nothing was changed; {remedy}")]
+    #[error("KV-E145 {asked}; {remedy}")]
     Unanswered {
         /// Who does not answer, and why.
         asked: String,
@@ -366,6 +368,11 @@ fn relayed_code(text: &str) -> &'static str {
 
 /// Why a replica whose disk is full takes no write: with the code, for it is what users search for.
 pub(crate) const DISK_FULL: &str = "KV-E120 disk full";
+
+/// Nobody fears that a read has changed something.
+pub(crate) fn unchanged(is_write: bool) -> &'static str {
+    if is_write { ": nothing was changed" } else { "" }
+}
 
 fn answers(needed: usize) -> &'static str {
     if needed == 1 { "answer" } else { "answers" }

@@ -32,7 +32,10 @@ fn main() -> ExitCode {
         Ok(Task::Serve(settings)) => serve(&settings),
         Ok(Task::Client(options)) => ended(shell::run_live(&options), options.format),
         Ok(Task::Completions(shell)) => print(&arguments::completions(shell)),
-        Ok(Task::Guide(Some(page))) => open(page.as_bytes(), &["less"]),
+        Ok(Task::Guide(Some(page))) => {
+            let paragraphs = page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
+            open(paragraphs.collect::<String>().as_bytes(), &["less"])
+        }
         Ok(Task::Guide(None)) => {
             let line = |(name, about, _): &(&str, &str, &str)| format!("{name:<13}{about}\n");
             print(guide::PAGES.iter().map(line).collect::<String>().as_bytes())
@@ -131,7 +134,15 @@ fn refuse(error: &clap::Error) -> ExitCode {
     }
     let text = error.render().to_string();
     let text = text.strip_prefix("error: ").map_or(text.clone(), |text| format!("KV-E401 {text}"));
-    text.trim_end().lines().for_each(say);
+    let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with("Usage: "));
+    let has_tip = text.contains("  tip: ");
+    for line in lines {
+        match line.strip_prefix("For more information, ") {
+            Some(_) if has_tip => {}
+            Some(_) => say("hint: --help lists the arguments"),
+            None => say(&line.replacen("  tip: ", "hint: ", 1)),
+        }
+    }
     ExitCode::from(2)
 }
 

@@ -337,6 +337,8 @@ fn load_reads_what_windows_writes_and_a_dump_byte_for_byte() {
         loaded.contains("note: written on Windows") && loaded.contains("\nred\ngreen\napple\npear\n"),
         "{loaded:?}"
     );
+    fs::write(folder.path().join("wide.tsv"), b"\xff\xfea\0\t\0b\0").expect("a file");
+    assert_eq!(on("load wide.tsv; count"), "0 keys\n");
     let dumped = on("put \"\u{feff}a\" \"1\\r\"; put b \"2\\r\"; dump odd.tsv");
     assert!(dumped.contains("dumped 2 keys"), "{dumped}");
     let again = on("load odd.tsv; get \"\u{feff}a\" -q; get b -q");
@@ -403,5 +405,24 @@ fn an_output_that_is_full_is_an_error() {
         let last = said.lines().last().expect("a line");
         assert!(last.contains("standard output cannot be written: No space left"), "{said}");
         assert_eq!(said.matches("No space left").count(), 1, "{said}");
+    }
+}
+
+#[test]
+fn wrong_arguments_get_one_line_and_a_hint() {
+    for (arguments, hint) in [
+        ("put a 1", "kvsim -c 'put a 1'"),
+        ("help quorum", "kvsim -c 'help quorum'"),
+        ("Cargo.toml", "kvsim run Cargo.toml"),
+        ("run --demo x --data-dir d", "--help lists the arguments"),
+        ("--node 5", "'--nodes'"),
+        ("--nodes many", "--help lists the arguments"),
+    ] {
+        let output =
+            kvsim(env!("CARGO_MANIFEST_DIR").as_ref()).args(arguments.split(' ')).output().expect("the program");
+        let said = text(&output.stderr);
+        let [what, next] = said.lines().collect::<Vec<_>>()[..] else { panic!("{said}") };
+        assert!(what.starts_with("KV-E401 ") && next.starts_with("hint: ") && next.ends_with(hint), "{said}");
+        assert_eq!(output.status.code(), Some(2));
     }
 }

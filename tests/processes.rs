@@ -245,6 +245,7 @@ fn an_operator_compares_lists_and_clears() {
 }
 
 #[test]
+#[ignore = "long: .ci/run has it"]
 fn a_join_that_is_called_off_is_asked_for_again() {
     let mut world = World::new();
     let nodes = world.cluster(3);

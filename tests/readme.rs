@@ -42,7 +42,10 @@ fn the_readme_is_short_and_the_guide_fits_a_terminal() {
         let page = text(&path);
         // What kvsim prints itself has the width of an explanation.
         let written = page.split("```console").map(|part| part.split_once("```\n").map_or(part, |(_, after)| after));
-        let wide = written.flat_map(str::lines).find(|line| line.chars().count() > 100);
+        let wide = written.flat_map(str::lines).find(|line| {
+            // A command or a row of a table cannot be folded; a sentence can.
+            line.chars().count() > if line.ends_with(['`', '|']) || line.contains("  ") { 100 } else { 80 }
+        });
         assert_eq!(wide, None, "{}", path.display());
     }
 }

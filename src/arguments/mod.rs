@@ -9,9 +9,9 @@ mod vain;
 mod values;
 
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand, value_parser};
 pub use clap_complete::Shell;
 pub use generate::{completions, man};
@@ -22,6 +22,7 @@ use crate::bench;
 use crate::campaign;
 use crate::cluster::ClusterConfig;
 use crate::command::shape::Shape;
+use crate::command::{escape, grammar};
 use crate::serve::{client, node, redis};
 use crate::shell::{DemoOptions, LiveOptions};
 use crate::shell::{Format, Input, Options};
@@ -57,7 +58,8 @@ pub enum Task {
 /// The task that `arguments` ask for; the first is the program's name. The error prints itself: it is also how help
 /// and version come back.
 pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task, clap::Error> {
-    let matches = command().try_get_matches_from(arguments)?;
+    let typed: Vec<OsString> = arguments.into_iter().collect();
+    let matches = command().try_get_matches_from(&typed).map_err(|error| with_hint(error, &typed))?;
     let mut arguments = Arguments::from_arg_matches(&matches)?;
     if let Some(Action::Run { file, .. }) = &arguments.action {
         let shape = Shape::of_file(file).map_err(|problem| command().error(ErrorKind::InvalidValue, problem))?;
@@ -67,6 +69,21 @@ pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task, clap:
         Some((kind, problem)) => Err(command().error(kind, problem)),
         None => Ok(arguments.task()),
     }
+}
+
+/// Says what to type instead of `kvsim put a 1`, `kvsim help quorum` or `kvsim FILE`.
+fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
+    let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else { return error };
+    let words = typed.iter().skip(1).skip_while(|word| **word != *unknown && *word != "help");
+    let line = words.map(|word| escape::word(word.as_encoded_bytes())).collect::<Vec<_>>().join(" ");
+    let hint = if grammar::find(&unknown).is_some() || line.starts_with("help ") {
+        format!("type it at the prompt, or: kvsim -c '{line}'")
+    } else if Path::new(&unknown).is_file() {
+        format!("to run a script: kvsim run {line}")
+    } else {
+        return error;
+    };
+    clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
 }
 
 /// Every argument, as clap knows it.
@@ -119,7 +136,7 @@ enum Action {
     },
     /// Show what kvsim does, chapter by chapter
     Demo {
-        /// This chapter alone
+        /// The number of one chapter to show alone
         chapter: Option<usize>,
         /// Do not wait for Enter between chapters
         #[arg(long)]
@@ -213,7 +230,7 @@ struct Shared {
     #[arg(long, value_name = "SIZE", global = true, default_value = "1MiB", value_parser = max_value)]
     max_value: usize,
 
-    /// How long messages take, in ms: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.. or file:PATH
+    /// How long messages take, in ms or with a unit: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.. or file:PATH
     #[arg(long, value_name = "SPEC", global = true, value_parser = latency)]
     latency: Option<Latency>,
 

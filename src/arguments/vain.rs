@@ -25,8 +25,11 @@ pub(super) fn is_vain(action: &str, flag: &str) -> bool {
 pub(super) fn given_in_vain(matches: &ArgMatches) -> Option<String> {
     let demo = matches.get_flag("demo").then_some((DEMO, matches));
     let (action, inner) = matches.subcommand().or(demo)?;
-    let is_fast = action == "serve" && inner.get_flag("fast");
-    let action = if is_fast { SERVE_FAST } else { action };
+    let action = match action {
+        "serve" if inner.get_flag("fast") => SERVE_FAST,
+        "run" if inner.get_flag("demo") => DEMO,
+        action => action,
+    };
     let given = |id: &str| [matches, inner].iter().any(|from| from.value_source(id) == Some(ValueSource::CommandLine));
     let vain = |flag: &Arg| is_vain(action, flag.get_id().as_str()) && given(flag.get_id().as_str());
     let flag = shared().into_iter().find(vain)?;

@@ -180,7 +180,8 @@ impl RingAccount {
         }
         let caught_up = self.counts.caught_up();
         if caught_up > 0 {
-            notes.push(format!("{caught_up} copies went to replicas that had missed a write"));
+            let went = if caught_up == 1 { "copy went to a replica" } else { "copies went to replicas" };
+            notes.push(format!("{caught_up} {went} that had missed a write"));
         }
         let copied: u64 = pairs.iter().map(|pair| pair.keys).sum();
         if copied < self.counts.minimum && lost.is_empty() {

@@ -14,7 +14,7 @@ pub const EVENT_KINDS: [(&str, &str); 32] = [
     ("meet", "hears of a member for the first time"),
     ("suspect", "takes a member for dead unless it refutes: its silence has reached phi 8, or another says so"),
     ("refuted", "hears from a suspect, which is up after all"),
-    ("dead", "gives a member up: it did not refute in time"),
+    ("dead", "gives a member up: it was suspected and stayed silent"),
     ("return", "hears again from a member it had given up"),
     ("raise", "has heard that it is doubted, and takes a higher incarnation to refute that"),
     ("left", "hears from a member that it goes"),
@@ -60,7 +60,7 @@ impl Simulation {
             words.push(match event.kind {
                 "send" | "duplicate" => format!("to {peer}"),
                 "deliver" | "local" | "drop" | "cut" | "change" => format!("from {peer}"),
-                "dead" => format!("{peer} did not refute in time"),
+                "dead" => format!("{peer} was suspected and stayed silent"),
                 "refuted" => format!("{peer} is up after all,"),
                 "return" => format!("{peer} is up again,"),
                 "left" => format!("{peer} says that it goes"),

@@ -188,6 +188,8 @@ pub struct Explanation {
     pub placement: Placement,
     /// Who coordinated it.
     pub coordinator: String,
+    /// The levels of requests that name none.
+    pub levels: crate::types::Levels,
     /// When it began.
     pub started: Time,
     /// How long it took, in virtual time.

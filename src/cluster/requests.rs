@@ -268,7 +268,12 @@ impl Cluster {
             .iter()
             .map(|node| (self.label(*node), self.silence(*node, None, DOWN.into())))
             .collect();
-        Err(Error::NoQuorum { needed: level.need(replicas.len()), reachable: 0, missing })
+        Err(Error::NoQuorum {
+            is_write: !matches!(kind, OperationKind::Get),
+            needed: level.need(replicas.len()),
+            reachable: 0,
+            missing,
+        })
     }
 
     /// A coordinator gives a write its version.
@@ -317,7 +322,7 @@ impl Cluster {
             Ok(Outcome::Stored { .. }) => self.write_report(node, &answer).map(Answer::Written).ok_or(Error::NoNodes),
             Ok(Outcome::Found { .. }) => self.read_report(node, &answer).map(Answer::Read).ok_or(Error::NoNodes),
             failed => {
-                let attempt = if answer.written.is_some() { Attempt::Write } else { Attempt::Read };
+                let attempt = if answer.is_write { Attempt::Write } else { Attempt::Read };
                 Err(outcome::error(failed, attempt, node, &SeenFrom { cluster: self, coordinator: node }))
             }
         };

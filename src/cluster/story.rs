@@ -27,6 +27,7 @@ impl Cluster {
             taken_for_dead: replicas.cloned().collect(),
             hinted: self.hinted_by(id),
             placement,
+            levels: self.config.levels,
             coordinator: coordinator.map_or_else(String::new, |node| self.label(node)),
             started,
             took: self.simulation.now.since(started),

@@ -18,7 +18,7 @@ pub fn alternative(command: &str) -> Option<&'static str> {
             "the network is the machine's, kvsim breaks a simulated one"
         }
         "slow" | "skew" | "disk" => "clocks and disks are the machine's, kvsim breaks simulated ones",
-        "advance" | "step" | "clock" | "goto" => "kvsim has virtual time, here it is the wall clock's",
+        "advance" | "step" | "clock" | "goto" => "these nodes run in real time: just wait",
         "back" => "kvsim can undo, live nodes cannot",
         "clients" | "demo" => "simulated clusters have it: kvsim",
         "benchmark" => "it measures clusters of its own: kvsim benchmark",

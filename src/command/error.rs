@@ -6,7 +6,7 @@ use std::io;
 use super::grammar::{self, Spec};
 use super::render::hint_apart;
 use super::split::{MAX_LINE, MAX_WORDS, Word};
-use super::{escape, suggest};
+use super::{escape, suggest, topics};
 use crate::error::Error;
 
 /// E401: a line that is not a command. Nothing was changed.
@@ -325,9 +325,14 @@ impl UsageError {
     /// An unknown command, with the known one that means the same, or whose name is near.
     pub(super) fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
         let typed = escape::shown(&typed.bytes);
+        if suggest::meant(&typed).is_none() && topics::find(&typed).is_some() {
+            return UsageError::UnknownCommand { meant: Some(format!("help {typed}")), typed };
+        }
         let command = suggest::meant(&typed).or_else(|| grammar::nearest(&typed));
         let meant = command.map(|command| {
-            let words = arguments.iter().map(|word| escape::word(&word.bytes));
+            // add node node4
+            let arguments = arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");
+            let words = arguments.map(|word| escape::word(&word.bytes));
             let line = std::iter::once(command.to_owned()).chain(words).collect::<Vec<_>>().join(" ");
             if line.len() <= MAX_REPEATED { line } else { command.to_owned() }
         });

@@ -250,7 +250,7 @@ fn explained<B: Backend>(
         Answer::Done(response) => unreachable!("an operation is no administrator's: {response:?}"),
     });
     let explanation = backend.explanation(&operation, &key, began, answer)?;
-    Ok(Response::Explained { key, put, explanation })
+    Ok(Response::Explained { key, put, explanation: Box::new(explanation) })
 }
 
 fn advance(cluster: &mut Cluster, duration: Time, progress: Progress<'_>) -> Result<Response, CommandError> {

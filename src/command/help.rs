@@ -17,9 +17,12 @@ pub enum About {
 }
 
 impl About {
-    /// The command or topic of that name, in any case.
+    /// Finds the command or topic of that name, in any case. Of several words (`read repair`) the first known one counts.
     pub fn find(name: &str) -> Option<About> {
-        super::grammar::find(name).map(About::Command).or_else(|| topics::find(name).map(About::Topic))
+        let find = |word: &str| {
+            super::grammar::find(word).map(About::Command).or_else(|| topics::find(word).map(About::Topic))
+        };
+        find(&name.replace(' ', "-")).or_else(|| name.split([' ', '-']).find_map(find))
     }
 }
 
@@ -40,7 +43,7 @@ pub fn text(about: About, width: usize) -> Vec<String> {
             let mut lines = fold(&topic.text, width, 0);
             lines.push(String::new());
             lines.extend(example(topic.example, width));
-            lines.push(format!("More: kvsim guide {}", topic.page));
+            lines.push(format!("More, in your shell: kvsim guide {}", topic.page));
             lines
         }
     }

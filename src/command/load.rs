@@ -23,6 +23,7 @@ use crate::types::{Key, Time};
 /// The first line of a file whose every byte counts.
 pub(super) const EXACT: &[u8] = b"# kvsim: every byte counts\n";
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF_16_MARK: &[u8] = b"\xff\xfe";
 
 /// How many keys lie between two reports of progress.
 pub const REPORT_EVERY: u64 = 500;
@@ -67,6 +68,9 @@ pub(super) fn load(
             if line == EXACT {
                 continue;
             }
+            if line.starts_with(UTF_16_MARK) {
+                return Err(problem("is UTF-16".to_owned(), 0, "save it as UTF-8 and load again"));
+            }
             so_far.is_cleaned = is_of_windows(&line);
             has_returns = line.ends_with(b"\r\n");
         }
@@ -96,7 +100,7 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Whether a file that begins with this line was written by a program on Windows.
 pub(super) fn is_of_windows(first: &[u8]) -> bool {
-    first.starts_with(BYTE_ORDER_MARK) || first.ends_with(b"\r\n")
+    first.starts_with(BYTE_ORDER_MARK) || first.starts_with(UTF_16_MARK) || first.ends_with(b"\r\n")
 }
 
 /// Key and value of a line, or what is wrong with it.

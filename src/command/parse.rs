@@ -359,6 +359,11 @@ pub fn parse(statement: Statement) -> Result<Parsed, UsageError> {
     let spec = std::str::from_utf8(&name.bytes).ok().and_then(grammar::find);
     let Some(spec) = spec else { return Err(UsageError::unknown_command(&name, words.as_slice())) };
     let mut reader = Reader { spec, given: Given::new(spec), commented, opens_file: false };
+    if spec.name == "help" && words.len() > 1 {
+        // A topic may have several words: help stale read.
+        let topic = words.map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
+        words = vec![Word { bytes: topic, quoted: true }].into_iter();
+    }
     reader.read(words)?;
     Ok(Parsed { spec, command: (spec.build)(&mut reader.given)?, opens_file: reader.opens_file })
 }
@@ -407,6 +412,7 @@ impl Reader {
         match self.spec.flag(&name.to_ascii_lowercase()) {
             Some(flag) => Ok(Some(Typed { flag, value })),
             None if long => {
+                let name = if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
                 let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
                 Err(UsageError::UnknownFlag { spec: self.spec, typed: escape::shown(&word.bytes), nearest })
             }

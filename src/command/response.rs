@@ -37,7 +37,7 @@ pub enum Response {
         /// The value, of a put.
         put: Option<Vec<u8>>,
         /// The story, with its outcome.
-        explanation: Explanation,
+        explanation: Box<Explanation>,
     },
     /// Of `put`.
     Put(Written),

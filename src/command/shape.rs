@@ -55,7 +55,7 @@ impl Shape {
         let mut words = flags.split_whitespace();
         while let Some(flag) = words.next() {
             let (name, value) = flag.split_once('=').unwrap_or_else(|| (flag, words.next().unwrap_or_default()));
-            let wrong = || format!("`# with:` has {name} {}", escape::shown(value.as_bytes()));
+            let wrong = || format!("`# with:` has an invalid value: {name} {}", escape::shown(value.as_bytes()));
             match name {
                 "--nodes" => shape.nodes = Some(number(value, 0..=MAX_NODES as u16).ok_or_else(wrong)?),
                 "--replicas" => shape.replicas = Some(number(value, 1..=MAX_COPIES as u8).ok_or_else(wrong)?),

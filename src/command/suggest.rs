@@ -32,6 +32,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("clients", &["load-test", "workload", "stress"]),
     ("check", &["verify", "validate"]),
     ("demo", &["tutorial", "tour"]),
+    ("help", &["guide", "man"]),
     ("clock", &["time", "now"]),
 ];
 

@@ -71,7 +71,7 @@ pub fn read(script: &str, name: &str) -> Result<Vec<Chapter>, String> {
 
 /// What is said when all was seen.
 pub(super) const CLOSING: &[&str] = &[
-    "--- That was it. Now you: ---",
+    "--- That was it. Now you, at the prompt of kvsim: ---",
     "put apple 1; kill node2; get apple; restart node2",
     "explain get apple     shows every message",
     "addnode node4         moves a share of the keys",

@@ -53,10 +53,10 @@ fn its_sentences_are_true() {
             assert_eq!(text.replace('\n', " ").matches(what).count(), 1, "seed {seed}: {what} in\n{text}");
         };
         for (chapter, what) in [
-            (1, "2 + 2 > 3"),
+            (1, "write 2 + read 2 > 3"),
             (2, "KV-E202"),
             (3, " keys got a new primary ("),
-            (3, "0 between the others"),
+            (3, "0 keys between the other nodes"),
             (4, "stale: green was acknowledged "),
             (5, "lost write: apple = left"),
             (6, "node2 is down, hint kept"),
@@ -67,7 +67,7 @@ fn its_sentences_are_true() {
             (8, "node1 leads term 1"),
             (8, " leads term 2"),
             (11, " ok, 0 failed, 0 indeterminate"),
-            (12, "0 between the others"),
+            (12, "0 keys between the other nodes"),
             (12, "every invariant holds"),
             (13, "dropped an incomplete"),
             (13, "may have lost data, and has merged it from its replicas"),

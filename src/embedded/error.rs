@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use crate::error::{Error as ClusterError, known_nodes, reasons};
+use crate::error::{Error as ClusterError, known_nodes, reasons, unchanged};
 use crate::storage::StorageError;
 use crate::types::LimitError;
 
@@ -108,14 +108,16 @@ impl fmt::Display for Error {
                 "{code} there is a server '{label}', and names that differ in case alone are one; choose another name"
             ),
             ClusterError::NoNodes => write!(f, "{code} the store has no server; add one by add_server()"),
-            ClusterError::NoQuorum { needed, reachable, missing } if missing.is_empty() => write!(
+            ClusterError::NoQuorum { is_write, needed, reachable, missing } if missing.is_empty() => write!(
                 f,
-                "{code} the level needs {needed} servers, the store has {reachable}: nothing was changed; add servers, or lower the level"
+                "{code} the level needs {needed} servers, the store has {reachable}{}; add servers, or lower the level",
+                unchanged(*is_write)
             ),
-            ClusterError::NoQuorum { needed, reachable, missing } => write!(
+            ClusterError::NoQuorum { is_write, needed, reachable, missing } => write!(
                 f,
-                "{code} the level needs {needed} servers, {reachable} can answer{}: nothing was changed; check the disk, then open the store again",
-                reasons(missing)
+                "{code} the level needs {needed} servers, {reachable} can answer{}{}; check the disk, then open the store again",
+                reasons(missing),
+                unchanged(*is_write)
             ),
             ClusterError::WriteTimeout { needed, acks, missing } => write!(
                 f,

@@ -22,11 +22,12 @@ pub(super) fn error(
 }
 
 /// E135, or E201 where the level asks for more replicas than there are.
-pub(super) fn no_plan(no_plan: NoPlan) -> Error {
-    match no_plan {
+pub(super) fn no_plan(attempt: Attempt) -> impl Fn(NoPlan) -> Error {
+    let is_write = attempt == Attempt::Write;
+    move |no_plan| match no_plan {
         NoPlan::NoNodes => Error::NoNodes,
         NoPlan::TooFewReplicas { need, replicas } => {
-            Error::NoQuorum { needed: usize::from(need), reachable: replicas.len(), missing: Vec::new() }
+            Error::NoQuorum { is_write, needed: usize::from(need), reachable: replicas.len(), missing: Vec::new() }
         }
     }
 }

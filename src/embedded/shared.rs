@@ -158,7 +158,7 @@ impl Shared {
                 self.inline.run(slice::from_mut(flight));
                 self.written(flight)
             }
-            Err(no_plan) => Err(failure::no_plan(*no_plan)),
+            Err(no_plan) => Err(failure::no_plan(Attempt::Write)(*no_plan)),
         }
     }
 
@@ -170,20 +170,20 @@ impl Shared {
                 self.inline.run(slice::from_mut(flight));
                 self.read(flight)
             }
-            Err(no_plan) => Err(failure::no_plan(*no_plan)),
+            Err(no_plan) => Err(failure::no_plan(Attempt::Read)(*no_plan)),
         }
     }
 
     /// A put for a batch.
     #[inline]
     pub(super) fn start_put(&self, key: Key, entry: Entry) -> Result<Flight, Error> {
-        self.inline.start_put(key, entry, self.write_level(), None).map_err(failure::no_plan)
+        self.inline.start_put(key, entry, self.write_level(), None).map_err(failure::no_plan(Attempt::Write))
     }
 
     /// A get for a batch.
     #[inline]
     pub(super) fn start_get(&self, key: Key) -> Result<Flight, Error> {
-        self.inline.start_get(key, self.read_level(), None).map_err(failure::no_plan)
+        self.inline.start_get(key, self.read_level(), None).map_err(failure::no_plan(Attempt::Read))
     }
 
     /// How a put ended.

@@ -38,6 +38,7 @@ pub(crate) struct Asked {
 #[derive(Clone, Debug)]
 pub(crate) struct ToldWrite {
     pub(crate) asked: Asked,
+    pub(crate) coordinator: NodeId,
     pub(crate) version: Stamp,
     /// A newer version, which hides this one.
     pub(crate) newer: Option<Stamp>,
@@ -131,12 +132,16 @@ impl Shared {
     fn told_put(&self, key: &Key, entry: Entry, asking: Asking<'_>) -> Result<ToldWrite, Error> {
         let level = asking.level.unwrap_or(self.write_level());
         let via = self.coordinator(asking)?;
-        let plan = self.inline.topology().write_plan(key.token(), level).map_err(failure::no_plan)?;
-        let mut flight = self.inline.start_put(key.clone(), entry, level, via).map_err(failure::no_plan)?;
+        let plan = self.inline.topology().write_plan(key.token(), level).map_err(failure::no_plan(Attempt::Write))?;
+        let mut flight =
+            self.inline.start_put(key.clone(), entry, level, via).map_err(failure::no_plan(Attempt::Write))?;
         match self.fly(&mut flight) {
-            Ok(Outcome::Stored { stamp, acks, newer }) => {
-                Ok(ToldWrite { asked: self.asked(&plan.current, acks), version: stamp, newer })
-            }
+            Ok(Outcome::Stored { stamp, acks, newer }) => Ok(ToldWrite {
+                asked: self.asked(&plan.current, acks),
+                coordinator: flight.coordinator(),
+                version: stamp,
+                newer,
+            }),
             other => Err(failure::error(other, Attempt::Write, flight.coordinator(), &self.inline)),
         }
     }
@@ -144,8 +149,8 @@ impl Shared {
     fn told_get(&self, key: &Key, asking: Asking<'_>) -> Result<ToldRead, Error> {
         let level = asking.level.unwrap_or(self.read_level());
         let via = self.coordinator(asking)?;
-        let plan = self.inline.topology().read_plan(key.token(), level).map_err(failure::no_plan)?;
-        let mut flight = self.inline.start_get(key.clone(), level, via).map_err(failure::no_plan)?;
+        let plan = self.inline.topology().read_plan(key.token(), level).map_err(failure::no_plan(Attempt::Read))?;
+        let mut flight = self.inline.start_get(key.clone(), level, via).map_err(failure::no_plan(Attempt::Read))?;
         match self.fly(&mut flight) {
             Ok(Outcome::Found { entry, acks, repaired }) => Ok(ToldRead {
                 asked: self.asked(&plan.current, acks),

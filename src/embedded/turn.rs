@@ -120,7 +120,7 @@ impl Turn<'_> {
     pub(crate) fn read(&self, keys: &[Key]) -> Vec<Result<Option<Entry>, Error>> {
         let (inline, level) = (&self.shared.inline, self.shared.read_level());
         let starts = keys.iter().map(|key| inline.start_get(key.clone(), level, None));
-        inline.start_and_run(starts, |flight| self.shared.found(flight.map_err(failure::no_plan)?))
+        inline.start_and_run(starts, |flight| self.shared.found(flight.map_err(failure::no_plan(Attempt::Read))?))
     }
 
     /// Writes in order, and tells of each what came of it. Each log that is touched is committed once for all of them.
@@ -130,7 +130,7 @@ impl Turn<'_> {
             let entry = Entry { value, stamp: inline.clock().stamp(), expires };
             inline.start_put(key, entry, level, None)
         });
-        inline.start_and_run(starts, |flight| self.shared.written(flight.map_err(failure::no_plan)?))
+        inline.start_and_run(starts, |flight| self.shared.written(flight.map_err(failure::no_plan(Attempt::Write))?))
     }
 
     /// As [`Turn::read`], with who answered.
@@ -138,7 +138,7 @@ impl Turn<'_> {
         let (inline, level) = (&self.shared.inline, self.shared.read_level());
         let starts = keys.iter().map(|key| inline.start_get(key.clone(), level, None));
         let found = inline.start_and_run(starts, |flight| {
-            let flight = flight.map_err(failure::no_plan)?;
+            let flight = flight.map_err(failure::no_plan(Attempt::Read))?;
             match flight.take_outcome() {
                 Ok(Outcome::Found { entry, acks, .. }) => Ok((entry, acks)),
                 other => Err(failure::error(other, Attempt::Read, flight.coordinator(), inline)),
@@ -161,7 +161,7 @@ impl Turn<'_> {
             inline.start_put(key, entry, level, None)
         });
         let stored = inline.start_and_run(starts, |flight| {
-            let flight = flight.map_err(failure::no_plan)?;
+            let flight = flight.map_err(failure::no_plan(Attempt::Write))?;
             match flight.take_outcome() {
                 Ok(Outcome::Stored { stamp, acks, .. }) => Ok((stamp, acks)),
                 other => Err(failure::error(other, Attempt::Write, flight.coordinator(), inline)),

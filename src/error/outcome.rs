@@ -41,6 +41,7 @@ pub(crate) fn error(
     match outcome {
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("it has succeeded: {outcome:?}"),
         Ok(Outcome::Failed(shortfall)) => Error::NoQuorum {
+            is_write: attempt == Attempt::Write,
             needed: usize::from(shortfall.needed),
             reachable: shortfall.acks.len(),
             missing: missing(shortfall, "not waited for", facts),
@@ -56,9 +57,11 @@ pub(crate) fn error(
         }
         Err(Hopeless::NoPlan(NoPlan::NoNodes)) => Error::NoNodes,
         Err(Hopeless::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => {
-            too_few_alive(*need, replicas.as_slice(), coordinator, facts)
+            too_few_alive(*need, replicas.as_slice(), attempt, coordinator, facts)
         }
-        Err(Hopeless::TooFewAlive(need)) => too_few_alive(need.need, need.replicas.as_slice(), coordinator, facts),
+        Err(Hopeless::TooFewAlive(need)) => {
+            too_few_alive(need.need, need.replicas.as_slice(), attempt, coordinator, facts)
+        }
     }
 }
 
@@ -89,11 +92,18 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
 }
 
 /// Nothing was sent.
-fn too_few_alive(needed: u8, replicas: &[NodeId], coordinator: NodeId, facts: &impl NodeFacts) -> Error {
+fn too_few_alive(
+    needed: u8,
+    replicas: &[NodeId],
+    attempt: Attempt,
+    coordinator: NodeId,
+    facts: &impl NodeFacts,
+) -> Error {
     let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
-    let belief = format!("{} takes it for dead", facts.name(coordinator));
+    let belief = format!("{} believes it is down", facts.name(coordinator));
     let why = |node| (facts.name(node), facts.why(node, Silence::NoAnswer, belief.clone().into()));
     Error::NoQuorum {
+        is_write: attempt == Attempt::Write,
         needed: usize::from(needed),
         reachable: alive.len(),
         missing: dead.into_iter().map(why).collect(),

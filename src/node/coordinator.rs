@@ -52,6 +52,8 @@ pub struct Answer {
     pub key: Key,
     /// The level.
     pub level: Level,
+    /// Whether it ended as a write; a delete begins as a read.
+    pub is_write: bool,
     /// What was written last; `None` for a read, and for a delete that did not come so far.
     pub written: Option<Entry>,
     /// Of a delete: whether there was a value.
@@ -174,6 +176,7 @@ impl Node {
         kind: Kind,
         written: Option<(Option<Value>, Option<Time>)>,
     ) {
+        let is_write = written.is_some();
         let begun = match written {
             Some(written) => self.write_operation(now, client, key, (level, deadline), written),
             None => self.read_operation(now, key, (level, deadline)),
@@ -187,6 +190,7 @@ impl Node {
                     outcome: Err(hopeless),
                     key: key.clone(),
                     level,
+                    is_write,
                     written: None,
                     existed,
                     planned: Planned::NOT,
@@ -348,6 +352,7 @@ impl Node {
             outcome: Ok(outcome),
             key,
             level: task.level,
+            is_write: task.entry.is_some(),
             written: task.entry.clone(),
             existed: task.kind == Kind::Deletion { existed: true },
             planned: task.planned,

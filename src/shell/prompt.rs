@@ -30,6 +30,8 @@ use super::session::{Flow, Session, Terminal};
 use crate::command::grammar::Kind;
 use crate::command::split;
 use crate::demo::NextChapter;
+use crate::drive::clock::SteadyClock;
+use crate::types::Time;
 
 const PROMPT: &str = "kvsim> ";
 /// Shown on every further line of a quote.
@@ -55,7 +57,9 @@ pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), Sh
         // History is a convenience: without it the prompt works.
         let _ = typing.editor.load_history(path);
     }
+    let mut paste = Paste::default();
     loop {
+        let waiting = SteadyClock::start();
         let files = FilenameCompleter::new();
         typing.editor.set_helper(Some(Helper { names: session.names(), files, has_hints: has_color }));
         let line = match typing.editor.readline(PROMPT) {
@@ -64,6 +68,9 @@ pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), Sh
             Err(ReadlineError::Eof) => return Ok(()),
             Err(error) => return Err(error.into()),
         };
+        if paste.is_output(&line, waiting.now()) {
+            continue;
+        }
         if typing.editor.add_history_entry(line.as_str())? {
             let _ = history.as_ref().map(|path| typing.editor.append_history(path));
         }
@@ -81,9 +88,39 @@ pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), Sh
 /// The commands in a text from the clipboard. If it is a piece of a session, with prompts and answers, they are what stands
 /// behind the prompts.
 fn typed_in(text: &str) -> Cow<'_, str> {
-    let typed: Vec<&str> = text.lines().filter_map(|line| line.trim_start().strip_prefix(PROMPT)).collect();
+    let mut typed: Vec<String> = Vec::new();
+    let mut offset = 0;
+    for line in text.split('\n') {
+        let before = text.get(..offset).unwrap_or_default();
+        offset += line.len() + 1;
+        match (typed.last_mut(), line.trim_start().strip_prefix(PROMPT)) {
+            (Some(last), _) if split::is_open(last.as_bytes()) => last.extend(["\n", line]),
+            // A prompt inside quotes is part of a value.
+            (None, Some(_)) if split::is_open(before.as_bytes()) => break,
+            (_, command) => typed.extend(command.map(str::to_owned)),
+        }
+    }
     if typed.is_empty() { text.into() } else { typed.join("\n").into() }
 }
+
+/// Finds the output in a pasted session where the terminal does not mark pastes, so that their lines arrive one by one.
+#[derive(Default)]
+struct Paste {
+    /// Whether a line with a prompt has arrived, and no pause since.
+    is_open: bool,
+}
+
+impl Paste {
+    fn is_output(&mut self, line: &str, waited: Time) -> bool {
+        let has_prompt = typed_in(line) != line;
+        let is_whole = line.contains('\n') && !self.is_open;
+        self.is_open = (has_prompt || line.starts_with("$ kvsim")) && !is_whole || self.is_open && waited < PASTE_GAP;
+        self.is_open && !has_prompt
+    }
+}
+
+/// Nobody types a line as fast as this.
+const PASTE_GAP: Time = Time(100_000);
 
 /// The line editor.
 struct Typing {
@@ -135,7 +172,8 @@ fn next(answer: Result<String, ReadlineError>) -> NextChapter {
         answer if answer.starts_with('q') => NextChapter::End,
         answer if answer.starts_with('b') => NextChapter::Back,
         answer if answer.starts_with('l') => NextChapter::List,
-        answer => answer.parse().map_or(NextChapter::Forward, NextChapter::Chapter),
+        "" | "n" | "next" => NextChapter::Forward,
+        answer => answer.parse().map_or(NextChapter::List, NextChapter::Chapter),
     }
 }
 

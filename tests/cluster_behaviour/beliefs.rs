@@ -182,7 +182,7 @@ fn what_the_control_plane_concludes_reads_as_a_sentence() {
         events.into_iter().map(|event| event.detail).collect::<Vec<_>>()
     };
     assert!(said("suspect")[0].starts_with("node5 phi "), "{:?}", said("suspect"));
-    assert!(said("dead").contains(&"node5 did not refute in time".to_owned()));
+    assert!(said("dead").contains(&"node5 was suspected and stayed silent".to_owned()));
     assert!(said("return").iter().any(|detail| detail.starts_with("node5 is up again, incarnation ")));
     assert!(said("raise").iter().all(|detail| detail.starts_with("its own incarnation to ")));
     assert!(said("elect").contains(&"term 1: it leads".to_owned()), "{:?}", said("elect"));

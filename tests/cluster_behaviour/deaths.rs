@@ -32,7 +32,7 @@ fn a_quorum_survives_one_death_and_not_two() {
     assert_eq!(cluster.get(b"new", &at(Level::One)).unwrap().value, Some((*b"2").into()));
     cluster.kill("node2").unwrap();
     match cluster.put(b"new", b"3", &PLAIN).unwrap_err() {
-        Error::NoQuorum { needed: 2, reachable: 0, missing } => assert_eq!(missing.len(), 3),
+        Error::NoQuorum { needed: 2, reachable: 0, missing, .. } => assert_eq!(missing.len(), 3),
         error => panic!("{error}"),
     }
     assert_eq!(cluster.kill("node2").unwrap_err().code(), "KV-E136");

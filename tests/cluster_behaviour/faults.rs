@@ -77,7 +77,7 @@ fn a_coordinator_that_believes_too_few_alive_sends_nothing() {
     cluster.put(b"key1", b"new", &via("node2", Level::Quorum)).unwrap();
     cluster.heal(HealScope::Network);
     let told = text(cluster.put(b"key1", b"early", &usual));
-    assert!(told.contains("node2: node1 takes it for dead"), "it has not heard them again: {told}");
+    assert!(told.contains("node2: node1 believes it is down"), "it has not heard them again: {told}");
     cluster.advance(gossip.healing_bound(3));
     assert_eq!(cluster.get(b"key1", &usual).unwrap().value.as_deref(), Some(&b"new"[..]));
     cluster.put(b"key1", b"newer", &usual).unwrap();

@@ -194,7 +194,7 @@ fn metrics_by_coordinator_add_up_to_those_of_the_cluster() {
 fn explain(cluster: &mut Cluster, line: &str) -> Explanation {
     let statement = split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
     match execute(cluster, parse(statement).unwrap().command, &mut |_| Ok(())).unwrap() {
-        Response::Explained { explanation, .. } => explanation,
+        Response::Explained { explanation, .. } => *explanation,
         other => panic!("{other:?}"),
     }
 }

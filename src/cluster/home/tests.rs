@@ -64,6 +64,7 @@ fn an_empty_cluster_opens() {
 
 /// Nodes come and go with a crash at every step of the disk, and at every step of the start that follows.
 #[test]
+#[ignore = "long: .ci/run has it"]
 fn every_crash_between_format_and_logs_opens() {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     live(Arc::clone(&whole) as Arc<dyn Disk>, &assert_noted).unwrap();

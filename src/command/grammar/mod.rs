@@ -93,7 +93,7 @@ named_enum! {
         /// `on` or `off`.
         Switch = "on or off",
         /// Sides of a partition: `node1,node2 | node3`, in any number of words.
-        Sides = "sides with nodes on each (node1,node2 | node3; one way: node1 -> node2)",
+        Sides = "a partition with two sides (node1,node2 | node3; one way: node1 -> node2)",
         /// What is healed.
         Scope = "one of network, disk, clock, all",
         /// A percentage: `5%`.

@@ -33,7 +33,7 @@ fn begun(report: &FaultReport) -> (String, String) {
         Fault::Partition { sides, is_one_way } => partitioned(sides, *is_one_way, &report.bystanders),
         Fault::Drop { percent } => (
             format!("{percent} % of the messages between nodes are lost"),
-            "what is lost is sent again after 50 ms; try explain put apple 1; drop 0% or heal network ends it"
+            "a lost message is sent again after 50 ms; try explain put apple 1; drop 0% or heal network ends it"
                 .to_owned(),
         ),
         Fault::Duplicate { percent } => (
@@ -52,7 +52,7 @@ fn begun(report: &FaultReport) -> (String, String) {
         ),
         Fault::Skew { node, us } => skewed(node, *us),
         Fault::Pause { node } => (
-            format!("{node} is paused: it is up and does nothing, what arrives waits"),
+            format!("{node} is paused: it is up and does nothing, messages for it wait"),
             format!("try put apple 1 --via {node}; resume {node} or heal ends it"),
         ),
         Fault::Doom { node, at, power_loss } => (
@@ -87,13 +87,13 @@ fn skewed(node: &str, us: i64) -> (String, String) {
     let by = lasted(Time(us.unsigned_abs()));
     let way = if us < 0 { "behind" } else { "ahead" };
     let then = if us < 0 {
-        "what it writes may be hidden by what was written before"
+        "its writes can lose to earlier ones"
     } else {
-        "what is more than 500 ms ahead of a replica is refused"
+        "replicas refuse writes that are more than 500 ms ahead"
     };
     (
         format!("the clock of {node} is {by} {way}"),
-        format!("its stamps are too: {then}; try put apple 1 --via {node}; skew {node} 0s or heal clock ends it"),
+        format!("{then}; try put apple 1 --via {node}; skew {node} 0s or heal clock ends it"),
     )
 }
 

@@ -127,10 +127,18 @@ pub(super) fn lost(page: &mut Page, writes: &[LostWrite]) {
                 None if write.is_deletion => format!("the delete of {key}"),
                 None => format!("a long value of {key}"),
             };
-            format!("{what}, acknowledged by {} at {}", write.through, clock(write.at))
+            format!(
+                "{what}, acknowledged by {} at {}.{:06} s",
+                write.through,
+                write.at.0 / 1_000_000,
+                write.at.0 % 1_000_000
+            )
         };
         page.line(&format!("lost write: {}", told(lost)));
         page.line(&format!("hidden by:  {}", told(winner)));
+    }
+    if !writes.is_empty() {
+        page.dim("neither write saw the other, and the later timestamp wins");
     }
 }
 

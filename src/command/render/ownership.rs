@@ -98,7 +98,7 @@ fn strip(page: &mut Page, ring: &RingReport, width: usize) {
             token.and_then(|token| token.replicas.first()).map_or('.', |primary| letter_of(primary))
         })
         .collect();
-    page.dim("all hashes from 0 to 2^64, and whose keys they are first:");
+    page.dim("the ring, unrolled; each letter is the primary of that part:");
     primaries.chunks(columns).for_each(|row| page.line(&row.iter().collect::<String>()));
 }
 

@@ -7,9 +7,12 @@ use crate::cluster::{NewPrimaries, PairReport, PlannedTraffic, RepairReport, Rin
 use crate::protocol::ring_change::Compared;
 use crate::types::Time;
 
-pub(super) fn added(page: &mut Page, report: &RingChangeReport) {
+pub(super) fn added(page: &mut Page, report: &RingChangeReport, look: Look) {
     page.lead(&format!("Node added: {} ({})", report.nodes.join(", "), counted(u64::from(report.tokens), "token")));
     figures(page, report, ["moved", "got"]);
+    if look.terminal && report.new_primaries.is_none() {
+        page.dim("help hashing shows a join with many keys, against hash mod N");
+    }
 }
 
 pub(super) fn removed(page: &mut Page, report: &RingChangeReport) {
@@ -114,7 +117,7 @@ fn figures(page: &mut Page, report: &RingChangeReport, [moved, got]: [&str; 2]) 
         ));
     }
     pairs(page, &report.pairs, "key");
-    page.line(&format!("{} between the others", grouped(report.between_others)));
+    page.line(&format!("{} between the other nodes", counted(report.between_others, "key")));
 }
 
 fn pairs(page: &mut Page, pairs: &[PairReport], noun: &str) {

@@ -20,7 +20,7 @@ pub(super) fn explained(page: &mut Page, key: &[u8], put: Option<&[u8]>, story: 
     diagram(page, &participants(story), &story.messages, story.started, look.width);
     page.line("");
     for node in &story.taken_for_dead {
-        page.line(&format!("{node} was not asked: {} takes it for dead", story.coordinator));
+        page.line(&format!("{node} was not asked: {} believes it is down", story.coordinator));
     }
     outcome(page, story);
     let is_asked = |node: &&String| {
@@ -33,7 +33,7 @@ pub(super) fn explained(page: &mut Page, key: &[u8], put: Option<&[u8]>, story: 
     }
     let late = story.messages.iter().filter(|message| message.end == MessageEnd::OnItsWay).count();
     if late > 0 {
-        page.dim("what is still on its way goes on with the next command, or with advance");
+        page.dim("some messages are still on their way; advance 1s delivers them");
     }
 }
 
@@ -146,10 +146,8 @@ fn outcome(page: &mut Page, story: &Explanation) {
             let acks = answered(&report.acks, report.replicas.len(), report.needed);
             let have = if report.acks.len() == 1 { "has" } else { "have" };
             page.line(&format!("acknowledged after {took}: {acks} {have} it"));
-            if is_majority(report.needed, report.replicas.len()) {
-                let (needed, all) = (report.needed, report.replicas.len());
-                page.dim(&format!("{needed} + {needed} > {all}: whichever {needed} a read asks, one of them has it"));
-            }
+            let all = report.replicas.len();
+            overlap(page, report.needed, story.levels.read.need(all), all);
             for node in &story.hinted {
                 page.line(&format!("{} keeps a hint for {node}: the version, until it is back", story.coordinator));
             }
@@ -162,20 +160,17 @@ fn outcome(page: &mut Page, story: &Explanation) {
             let acks = answered(&report.acks, report.replicas.len(), report.needed);
             let heard = if report.acks.len() == 1 { "was" } else { "were" };
             page.line(&format!("answered after {took}: {acks} {heard} heard"));
-            if is_majority(report.needed, report.replicas.len()) {
-                let (needed, all) = (report.needed, report.replicas.len());
-                page.dim(&format!(
-                    "{needed} + {needed} > {all}: whichever {needed} have acknowledged a write, one of them was heard"
-                ));
-            } else if report.needed < report.replicas.len() {
-                page.dim("no majority was heard: another replica may have a newer version");
-            }
+            let all = report.replicas.len();
+            overlap(page, story.levels.write.need(all), report.needed, all);
             report.missed.iter().for_each(|missed| page.line(&metrics::stale(missed)));
+            metrics::lost(page, &report.lost);
             match (&report.value, report.version) {
                 (Some(value), Some(version)) => {
-                    page.line(&format!("the newest version wins: {version}, {}", escape::shown(value)));
+                    page.line(&format!("newest version among the answers: {version}, {}", escape::shown(value)));
                 }
-                (None, Some(version)) => page.line(&format!("the newest version wins: {version}, deleted or expired")),
+                (None, Some(version)) => {
+                    page.line(&format!("newest version among the answers: {version}, deleted or expired"))
+                }
                 (_, None) => match deleted_at(story) {
                     Some(node) => page.line(&format!(
                         "(nil): what {node} has was deleted, by the floor of another replica that lacks it"
@@ -201,9 +196,15 @@ fn deleted_at(story: &Explanation) -> Option<&str> {
     story.messages.iter().filter(tells).find(in_time).map(|message| message.from.as_str())
 }
 
-/// Whether any two sets of so many replicas share one: of a single replica there is nothing to say.
-fn is_majority(needed: usize, of: usize) -> bool {
-    of > 1 && needed * 2 > of && needed < of
+/// Says whether a read of `r` replicas must meet a write to `w` of them. With one replica there is nothing to say.
+fn overlap(page: &mut Page, w: usize, r: usize, all: usize) {
+    match all {
+        0 | 1 => {}
+        _ if w + r > all => {
+            page.dim(&format!("write {w} + read {r} > {all} replicas: a read always meets one that has the write"))
+        }
+        _ => page.dim(&format!("write {w} + read {r} <= {all} replicas: a read can miss the write and be stale")),
+    }
 }
 
 fn answered(acks: &[String], of: usize, needed: usize) -> String {

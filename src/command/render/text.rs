@@ -41,7 +41,7 @@ pub fn render(response: &Response, look: Look) -> Vec<u8> {
 fn fill(page: &mut Page, response: &Response, look: Look, by: Clock) {
     match response {
         Response::Live(answer) => return fill(page, answer, look, Clock::Wall),
-        Response::NodeAdded(report) => ring::added(page, report),
+        Response::NodeAdded(report) => ring::added(page, report, look),
         Response::NodeRemoved(report) => ring::removed(page, report),
         Response::Planned(plan) => ring::planned(page, plan, look),
         Response::Removed { nodes, pairs, took } => ring::handed_over(page, nodes, pairs, *took),
@@ -161,8 +161,6 @@ fn get(page: &mut Page, read: &ReadReport, quiet: bool, look: Look, by: Clock) {
         None => page.line("(nil)"),
     }
     if !quiet {
-        read.missed.iter().for_each(|missed| page.line(&metrics::stale(missed)));
-        metrics::lost(page, &read.lost);
         read_details(page, read, by);
     }
 }
@@ -193,6 +191,7 @@ fn get_many(page: &mut Page, results: &[Keyed<ReadReport>], by: Clock) {
             Ok(_) => page.line(&format!("{key} (nil)")),
             Err(error) => page.failure(&format!("{key}: {error}")),
         }
+        keyed.result.iter().for_each(|read| anomalies(page, read));
     }
     let took = results.iter().filter_map(|keyed| keyed.result.as_ref().ok()).map(|read| read.took);
     page.dim(&several(results.len(), results.iter().filter(|keyed| keyed.result.is_ok()).count(), took, "read", by));
@@ -248,7 +247,9 @@ fn restarted(page: &mut Page, report: &RestartReport, by: Clock) {
             format!("{} is up: {} recovered from its log", report.node, counted(report.records, "record"))
         }
         // Its process has never ended.
-        Clock::Wall => format!("{} is up: {} that it had missed", report.node, counted(report.records, "version")),
+        Clock::Wall => {
+            format!("{} is up and has received {} that it had missed", report.node, counted(report.records, "version"))
+        }
     });
 }
 
@@ -262,7 +263,7 @@ fn clients_started(page: &mut Page, options: &ClientsOptions, until: Time) {
     let level = options.level.map_or(String::new(), |level| format!(" at {}", level.name()));
     let reads = percent(options.reads);
     page.line(&format!("{clients} at work{level}, {reads} reads, until {} of virtual time", clock(until)));
-    page.dim("they go on while commands run and with advance");
+    page.dim("they work while virtual time passes: try advance 1s");
 }
 
 fn stepped(page: &mut Page, events: &[EventReport], now: Time) {
@@ -335,8 +336,15 @@ fn missing(report: &WriteReport) -> Vec<String> {
     groups.into_iter().map(told).collect()
 }
 
+/// Names the write that a stale read has missed, and the writes that were lost in a conflict which the read has settled.
+fn anomalies(page: &mut Page, read: &ReadReport) {
+    read.missed.iter().for_each(|missed| page.line(&metrics::stale(missed)));
+    metrics::lost(page, &read.lost);
+}
+
 /// `read from node2; node1 answered too (2 needed); 1.1 ms virtual`.
 fn read_details(page: &mut Page, read: &ReadReport, by: Clock) {
+    anomalies(page, read);
     let needed = format!(" ({} needed)", read.needed);
     let mut each = match read.acks.as_slice() {
         [] => vec!["-".to_owned() + &needed],

@@ -14,10 +14,10 @@ fn a_script_says_its_clusters_shape() {
     for (flags, said) in [
         ("--data-dir x", "does not take --data-dir"),
         ("--recover prefix", "does not take --recover"),
-        ("--nodes many", "has --nodes many"),
-        ("--replicas 0", "has --replicas 0"),
-        ("--latency soon", "has --latency soon"),
-        ("--nodes", "has --nodes"),
+        ("--nodes many", "value: --nodes many"),
+        ("--replicas 0", "value: --replicas 0"),
+        ("--latency soon", "value: --latency soon"),
+        ("--nodes", "value: --nodes"),
     ] {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");

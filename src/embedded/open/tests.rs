@@ -130,18 +130,21 @@ fn crash_everywhere_and_boot(sync: SyncPolicy, stride: usize, boot: u128, image:
 }
 
 #[test]
+#[ignore = "long: .ci/run has it"]
 fn a_kill_at_any_step_leaves_what_was_acknowledged() {
     crash_everywhere(SyncPolicy::Never, 1, MemoryDisk::after_kill);
     crash_everywhere(SyncPolicy::Interval, 3, MemoryDisk::after_kill);
 }
 
 #[test]
+#[ignore = "long: .ci/run has it"]
 fn a_power_loss_at_any_step_leaves_what_was_acknowledged_if_every_write_is_synced() {
     crash_everywhere(SyncPolicy::Always, 2, MemoryDisk::after_power_loss);
     crash_everywhere(SyncPolicy::Always, 2, MemoryDisk::after_power_loss_keeping_names);
 }
 
 #[test]
+#[ignore = "long: .ci/run has it"]
 fn a_machine_that_goes_down_at_any_step_leaves_what_was_acknowledged_and_written() {
     crash_everywhere_and_boot(SyncPolicy::Never, 3, 2, MemoryDisk::after_kill);
     crash_everywhere_and_boot(SyncPolicy::Interval, 5, 2, MemoryDisk::after_kill);
@@ -203,6 +206,7 @@ fn a_crash_while_servers_are_removed_leaves_all_or_nothing() {
 }
 
 #[test]
+#[ignore = "long: .ci/run has it"]
 fn a_join_that_no_log_could_abort_is_sorted_out_by_the_next_opening() {
     let (mut kept, mut joined) = (0, false);
     for room in (0..).step_by(25) {
@@ -359,6 +363,7 @@ fn a_killed_process_a_synced_write_and_a_clean_end_need_no_merge() {
 }
 
 #[test]
+#[ignore = "long: .ci/run has it"]
 fn a_crash_while_a_crash_is_recovered_from_changes_nothing() {
     // The join of `c` is cut off half-way; then so is its recovery, at every step.
     let scene = |crash: u64| {
@@ -491,6 +496,7 @@ fn come_and_go(disk: Arc<dyn Disk>) -> Result<(), Error> {
 }
 
 #[test]
+#[ignore = "long: .ci/run has it"]
 fn format_says_whether_there_are_servers_after_every_crash() {
     let whole = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     come_and_go(Arc::clone(&whole) as Arc<dyn Disk>).unwrap();

@@ -96,7 +96,7 @@ fn where_too_few_are_up_nothing_is_sent() {
     };
     let servers = store.servers_for_key(&key).unwrap();
     assert_eq!(text(store.set(&key, "new")), expected(&servers[1], &servers[2]));
-    assert_eq!(text(store.get(&key)), expected(&servers[1], &servers[2]));
+    assert_eq!(text(store.get(&key)), expected(&servers[1], &servers[2]).replace(": nothing was changed", ""));
     assert_eq!(holds(&store, "node1", &key).as_deref(), Some(&b"old"[..]));
     store.kill("node1").unwrap();
     assert!(

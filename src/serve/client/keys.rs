@@ -5,7 +5,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use super::http::{Answer, Question, Silence};
 use super::{Client, Contact, of_a_ring};
 use crate::cluster::{ReadReport, RequestOptions, WriteReport};
-use crate::error::Error;
+use crate::error::{Error, unchanged};
 use crate::types::{Key, NodeId, Stamp, Time};
 
 /// An answer for a key, and whose it is.
@@ -147,7 +147,7 @@ impl Client {
             true => "start it again: the keys of the others are served",
             false => "start nodes again (kvsim node PORT), until a quorum of the key's replicas is up",
         };
-        Error::Unanswered { asked, remedy: remedy.to_owned() }
+        Error::Unanswered { asked: asked + unchanged(is_write), remedy: remedy.to_owned() }
     }
 
     /// The key's replicas, those that answered, and how many had to: as the node says, which knows.

@@ -71,7 +71,7 @@ impl Client {
         // All or nothing, as far as that can be known.
         for (peer, page) in self.all_pages("/status")? {
             if page.is_none() {
-                let asked = format!("{} does not answer", peer.told());
+                let asked = format!("{} does not answer: nothing was changed", peer.told());
                 return Err(Error::Unanswered { asked, remedy: "start it again".to_owned() });
             }
         }
@@ -113,7 +113,9 @@ fn behind(done: &[&str], error: Error) -> Error {
 fn unanswered(node: &Contact, silence: &Silence) -> Error {
     let asked = format!("{} does not answer: {}", node.told(), silence.why());
     match silence {
-        Silence::Unreached(_) => Error::Unanswered { asked, remedy: "try again".to_owned() },
+        Silence::Unreached(_) => {
+            Error::Unanswered { asked: asked + ": nothing was changed", remedy: "try again".to_owned() }
+        }
         _ => Error::WriteUnanswered { asked },
     }
 }

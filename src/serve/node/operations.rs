@@ -92,7 +92,7 @@ impl Engine {
                 Ok((Told::Read(entry.and_then(|entry| self.visible(entry))), votes(acks)))
             }
             failed => {
-                let attempt = if answer.written.is_some() { Attempt::Write } else { Attempt::Read };
+                let attempt = if answer.is_write { Attempt::Write } else { Attempt::Read };
                 Err(outcome::error(&failed, attempt, self.me(), self))
             }
         };

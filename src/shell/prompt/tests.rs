@@ -4,6 +4,25 @@ use super::*;
 fn of_a_pasted_session_only_the_commands_are_run() {
     let session = "$ kvsim --ephemeral\nkvsim> put a 1\n[node2] PUT a = 1\nkvsim> get a\n1\nread from node2's log\n";
     assert_eq!(typed_in(session), "put a 1\nget a");
+    let quoted = "put note \"see\nkvsim> del a\nend\"";
+    assert_eq!(typed_in(quoted), quoted);
+    assert_eq!(typed_in(&format!("kvsim> {quoted}\nstored")), quoted);
     assert_eq!(typed_in("put a 1\nget a"), "put a 1\nget a");
     assert_eq!(typed_in("put a 'kvsim> '"), "put a 'kvsim> '");
+}
+
+#[test]
+fn a_paste_that_arrives_line_by_line_ends_with_a_pause() {
+    let (mut paste, at_once) = (Paste::default(), Time(0));
+    for (line, waited, is_output) in [
+        ("$ kvsim --ephemeral", Time::SECOND, true),
+        ("kvsim> get a", at_once, false),
+        ("kill node2", at_once, true),
+        ("count", Time::SECOND, false),
+        ("keys", at_once, false),
+        ("kvsim> get a\n1", at_once, false),
+        ("keys", at_once, false),
+    ] {
+        assert_eq!(paste.is_output(line, waited), is_output, "{line}");
+    }
 }

@@ -17,7 +17,7 @@ pub(super) fn measured(name: &str, text: &str) -> Result<Latency, NotALatency> {
         if figure.is_empty() {
             continue;
         }
-        let time = Text { text: figure, start: 1 }.number(MILLISECONDS, 0.0, MAX_MS);
+        let time = Text { text: figure, start: 1 }.time(MILLISECONDS, 0.0);
         // The cast drops a fraction of a microsecond.
         times.push((time.map_err(|error| NotALatency { at: index + 1, ..error })? * US) as u64);
     }
@@ -54,6 +54,15 @@ impl<'a> Text<'a> {
         NotALatency { at: self.start, expected }
     }
 
+    /// A time in milliseconds, which is the unit where none is given.
+    fn time(self, expected: &'static str, least: f64) -> Result<f64, NotALatency> {
+        let mut units = [("us", 1.0), ("ms", US), ("s", US * US)].into_iter();
+        let with_unit = units.find_map(|(unit, us)| Some((self.text.strip_suffix(unit)?, us)));
+        let Some((text, us)) = with_unit else { return self.number(expected, least, MAX_MS) };
+        let ms = Text { text, ..self }.number(expected, 0.0, f64::MAX)? * us / US;
+        if (least..=MAX_MS).contains(&ms) { Ok(ms) } else { Err(self.error(expected)) }
+    }
+
     /// A decimal number without sign or exponent.
     fn number(self, expected: &'static str, least: f64, most: f64) -> Result<f64, NotALatency> {
         let is_plain = self.text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
@@ -65,12 +74,12 @@ impl<'a> Text<'a> {
 fn shape(text: Text<'_>) -> Result<Latency, NotALatency> {
     let number = Text::number;
     if let Some(of) = text.after("const:") {
-        return Ok(Latency::Constant { ms: number(of, MILLISECONDS, 0.0, MAX_MS)? });
+        return Ok(Latency::Constant { ms: of.time(MILLISECONDS, 0.0)? });
     }
     if let Some(of) = text.after("uniform:") {
         let (first, second) = pair(of, "two numbers, FROM,TO")?;
-        let from = number(first, MILLISECONDS, 0.0, MAX_MS)?;
-        let to = number(second, "a number of milliseconds up to 3600000, not below the first", from, MAX_MS)?;
+        let from = first.time(MILLISECONDS, 0.0)?;
+        let to = second.time("a number of milliseconds up to 3600000, not below the first", from)?;
         return Ok(Latency::Uniform { from, to });
     }
     if let Some(of) = text.after("exp:") {
@@ -78,10 +87,10 @@ fn shape(text: Text<'_>) -> Result<Latency, NotALatency> {
     }
     if let Some(of) = text.after("pareto:") {
         let (first, second) = pair(of, "two numbers, XM,ALPHA")?;
-        let least = number(first, POSITIVE, LEAST, MAX_MS)?;
+        let least = first.time(POSITIVE, LEAST)?;
         return Ok(Latency::Pareto { least, alpha: number(second, POSITIVE, LEAST, MAX_MS)? });
     }
-    Err(text.error(SHAPES))
+    text.time(SHAPES, 0.0).map(|ms| Latency::Constant { ms })
 }
 
 fn pair<'a>(text: Text<'a>, expected: &'static str) -> Result<(Text<'a>, Text<'a>), NotALatency> {

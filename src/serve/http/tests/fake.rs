@@ -69,7 +69,9 @@ impl Service for Fake {
         self.note(format!("get {}", told(terms)));
         match key.bytes() {
             b"wait" => _ = self.open.subscribe().wait_for(|is_open| *is_open).await,
-            b"no quorum" => return Err(Error::NoQuorum { needed: 2, reachable: 1, missing: Vec::new() }),
+            b"no quorum" => {
+                return Err(Error::NoQuorum { is_write: true, needed: 2, reachable: 1, missing: Vec::new() });
+            }
             b"panic" => panic!("a bug of the node"),
             _ => {}
         }

@@ -70,7 +70,7 @@ fn instead(command: &Command) -> Option<Result<&'static str, &'static str>> {
         | Command::Step { .. }
         | Command::Clock
         | Command::GoTo { .. }
-        | Command::Back { .. } => Ok("kvsim has virtual time, here it is the wall clock's"),
+        | Command::Back { .. } => Ok("these nodes run in real time: just wait"),
         Command::ExplainPut { .. } | Command::ExplainGet { .. } | Command::Events { .. } => {
             Ok("kvsim serve --realtime shows messages, here none are sent")
         }

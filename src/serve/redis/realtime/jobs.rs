@@ -283,7 +283,7 @@ impl Keyspace for AllKeys<'_> {
 /// What to do instead of a command that is not for a cluster in real time.
 fn instead(command: &Command) -> Option<&'static str> {
     Some(match command {
-        Command::Advance { .. } | Command::Step { .. } => "its time is that of this machine: wait",
+        Command::Advance { .. } | Command::Step { .. } => "these nodes run in real time: just wait",
         Command::GoTo { .. } | Command::Back { .. } => "its time is that of this machine: the prompt (kvsim) goes back",
         Command::Benchmark { .. } => "redis-benchmark measures it; kvsim benchmark measures this machine",
         Command::Demo { .. } => "kvsim --demo shows it",

@@ -50,12 +50,16 @@ impl Operator<'_> {
     }
 
     fn write_report(&self, key: &[u8], existed: bool, told: ToldWrite, started: Time) -> WriteReport {
-        let topology = self.store.topology();
-        let is_down =
-            |label: &String| topology.find(label).is_some_and(|member| self.store.switches().is_down(member.id));
-        let down = told.asked.replicas.iter().filter(|label| is_down(label));
+        let (topology, switches) = (self.store.topology(), self.store.switches());
+        let unreachable = |label: &String| match topology.find(label)?.id {
+            node if switches.is_down(node) => Some((label.clone(), "down".into())),
+            node if switches.are_parted(told.coordinator, node) => {
+                Some((label.clone(), format!("partitioned from {}", self.label(told.coordinator)).into()))
+            }
+            _ => None,
+        };
         WriteReport {
-            unreachable: down.map(|label| (label.clone(), "down".into())).collect(),
+            unreachable: told.asked.replicas.iter().filter_map(unreachable).collect(),
             key: key.to_vec(),
             replicas: told.asked.replicas,
             acks: told.asked.acks,

@@ -93,7 +93,10 @@ fn switches_are_told_of() {
     assert_says(&store, "put key1 new --via node2", &["KV-E136 node 'node2' is down"]);
     store.set_many((0..40).map(|key| (format!("key{key}"), "new"))).unwrap();
     let held = store.keys_for_server("node2").unwrap().len();
-    assert_eq!(say(&store, "restart node2"), format!("node2 is up: {held} versions that it had missed"));
+    assert_eq!(
+        say(&store, "restart node2"),
+        format!("node2 is up and has received {held} versions that it had missed")
+    );
     assert_says(&store, "restart node2", &["KV-E136 node 'node2' is already up"]);
     assert_eq!(
         say(&store, "partition node1 | node2,node3,node4,node5"),
@@ -128,7 +131,7 @@ fn ring_changes_are_accounted_for() {
     let added = say(&store, "addnode node6 --weight 2");
     assert!(added.starts_with("Node added: node6 (32 tokens)\nmoved "), "{added}");
     assert!(added.contains(" of 120 copies (") && added.contains("; fair share 28.6 %)\n"), "{added}");
-    assert!(added.contains(" -> node6: ") && added.contains("\n0 between the others"), "{added}");
+    assert!(added.contains(" -> node6: ") && added.contains("\n0 keys between the other nodes"), "{added}");
     let held = store.keys_for_server("node6").unwrap().len();
     assert!(added.contains(&format!("moved {held} of 120")), "{held}: {added}");
     assert_says(&store, "addnode node6", &["KV-E134"]);
@@ -224,4 +227,12 @@ fn every_command_is_performed_or_refused() {
         assert!(say(&store, line).starts_with(&format!("KV-E143 {name} is not for")), "{line}");
         assert!(!store.switches().is_down(NodeId(2)), "{line}: nothing was changed");
     }
+}
+
+#[test]
+fn a_write_names_the_replica_behind_a_partition() {
+    let store = store();
+    let [first, _, last] = &store.servers_for_key("apple").unwrap()[..] else { panic!("three replicas") };
+    let line = format!("partition {first} | {last}; put apple 1");
+    assert_says(&store, &line, &[&format!("{last} is partitioned from {first}")]);
 }
