@@ -16,13 +16,19 @@ pub(super) struct NodeMap {
 
 impl NodeMap {
     pub(super) fn get(&self, id: &NodeId) -> Option<&Host> {
-        let place = self.numbers.binary_search(id).ok()?;
-        self.nodes.get(place)
+        self.nodes.get(self.place(id)?)
     }
 
     pub(super) fn get_mut(&mut self, id: &NodeId) -> Option<&mut Host> {
-        let place = self.numbers.binary_search(id).ok()?;
+        let place = self.place(id)?;
         self.nodes.get_mut(place)
+    }
+
+    /// Every event looks up a dozen nodes. Until one leaves, node n is the n-th, and no search is needed.
+    #[inline]
+    fn place(&self, id: &NodeId) -> Option<usize> {
+        let guess = (id.0 as usize).wrapping_sub(1);
+        if self.numbers.get(guess) == Some(id) { Some(guess) } else { self.numbers.binary_search(id).ok() }
     }
 
     pub(super) fn contains_key(&self, id: &NodeId) -> bool {

@@ -92,12 +92,12 @@ impl Node {
     /// Ends the commit that runs: writes or syncs what was staged, and lets go what waited for it, as it was or as the refusal
     /// of a log that failed. `None` if none runs.
     pub fn commit(&mut self, now: &Now) -> Option<Committed> {
-        let batch = self.commits.running.take()?;
+        let mut batch = self.commits.running.take()?;
         let durability = batch.durability();
         // Persist before replying: until this returns no acknowledgement leaves.
         let committed = self.replica.commit(durability);
         let mut replies = 0;
-        for held in batch.held {
+        for held in batch.held.drain(..) {
             match held {
                 Held::Reply(to, about, reply) => {
                     replies += 1;
@@ -108,6 +108,10 @@ impl Node {
                 }
                 Held::Promise(_) => {}
             }
+        }
+        if self.commits.next.held.is_empty() {
+            // Saves an allocation for each commit.
+            self.commits.next.held = batch.held;
         }
         self.upkeep_at = self.upkeep_at.min(now.monotonic.plus(UPKEEP_AFTER));
         Some(Committed { durability, replies, failure: committed.err() })

@@ -93,7 +93,7 @@ impl Planned {
 /// An operation at work.
 #[derive(Debug)]
 pub struct Task {
-    /// In a box: it is about a kilobyte, and a map moves its entries about.
+    /// In a box: it is about a kilobyte, and is moved several times before it runs.
     operation: Box<Operation>,
     client: OperationId,
     key: Key,
@@ -158,13 +158,13 @@ impl Node {
 
     /// The operations that it coordinates and that are not over, the oldest first.
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = &Task> {
-        self.tasks.values()
+        self.tasks.values().map(Box::as_ref)
     }
 
     /// The task that `about` belongs to, if an answer to that would be heard.
     pub fn task_of(&self, about: &About) -> Option<&Task> {
         let About::Task { run, task, stamping, .. } = about else { return None };
-        self.tasks.get(task).filter(|task| *run == self.run && *stamping == task.stamping)
+        self.tasks.get(task).map(Box::as_ref).filter(|task| *run == self.run && *stamping == task.stamping)
     }
 
     fn begin(
@@ -218,7 +218,7 @@ impl Node {
             is_answered: false,
             wake_at: Time::NEVER,
         };
-        self.tasks.insert(id, task);
+        self.tasks.insert(id, Box::new(task));
         self.go_on(now, id);
     }
 

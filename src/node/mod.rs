@@ -122,7 +122,8 @@ pub struct Node {
     clock: HybridClock,
     hints: Hints,
     rng: Rng,
-    tasks: BTreeMap<TaskId, Task>,
+    /// In boxes: a map moves its entries about.
+    tasks: BTreeMap<TaskId, Box<Task>>,
     /// When each task wants to be woken.
     timers: BTreeSet<(Time, TaskId)>,
     next_task: u64,

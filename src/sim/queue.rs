@@ -1,6 +1,6 @@
 //! What is still to happen, in the order in which it will: by time, and at one time in the order it was scheduled.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 use crate::types::Time;
@@ -20,11 +20,25 @@ pub struct EventQueue<E> {
 }
 
 /// An event's place in the queue, for calling it off.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ticket {
     at: Time,
     sequence: u64,
     place: usize,
+}
+
+/// By time, then by sequence number. As one number they are compared without a branch, which the heap would mispredict.
+impl Ord for Ticket {
+    fn cmp(&self, other: &Ticket) -> Ordering {
+        let rank = |ticket: &Ticket| u128::from(ticket.at.0) << 64 | u128::from(ticket.sequence);
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for Ticket {
+    fn partial_cmp(&self, other: &Ticket) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl Ticket {
@@ -41,6 +55,7 @@ impl<E> EventQueue<E> {
     }
 
     /// Adds an event, after all others of the same time. O(log events).
+    #[inline]
     pub fn schedule(&mut self, at: Time, event: E) -> Ticket {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
@@ -83,9 +98,8 @@ impl<E> EventQueue<E> {
     /// The next event and its time.
     pub fn pop(&mut self) -> Option<(Time, E)> {
         let Reverse(ticket) = self.order.pop()?;
-        let event = self.take(ticket)?;
         self.drop_stale();
-        Some((ticket.at, event))
+        Some((ticket.at, self.take(ticket)?))
     }
 
     /// All events to come, in no order.
