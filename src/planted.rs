@@ -105,6 +105,8 @@ mod table {
         L10 "KV-2" "under `always` nothing is synced"
         L11 "KV-2" "an answer to a node's earlier process counts for the next one"
         L12 "KV-7" "a repair takes its time from the clock that measures how long things take"
+        L13 "KV-4" "an answer counts without a look at the key that it is about"
+        L14 "KV-2" "a commit of a node's earlier process releases the replies of the next one"
     }
 
     /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

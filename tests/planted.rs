@@ -55,7 +55,7 @@ enum Kind {
 }
 
 /// What `.ci/planted core` looks for.
-const CORE: [Bug; 13] = [
+const CORE: [Bug; 15] = [
     Bug::B01,
     Bug::B02,
     Bug::B05,
@@ -69,6 +69,8 @@ const CORE: [Bug; 13] = [
     Bug::B28,
     Bug::B33,
     Bug::L11,
+    Bug::L13,
+    Bug::L14,
 ];
 
 fn search(bug: Bug) -> Search {
@@ -126,6 +128,8 @@ fn search(bug: Bug) -> Search {
         Bug::L10 => runs(Profile::Disk, 300, 400),
         Bug::L11 => runs(Profile::Disk, 300, 400),
         Bug::L12 => Search::Test("node::tests::what_has_expired_or_was_deleted_is_given_back"),
+        Bug::L13 => Search::Test("protocol::operation::tests::get::a_reply_about_another_key_is_ignored"),
+        Bug::L14 => scene(scenes::late_commit),
     }
 }
 

@@ -82,6 +82,10 @@ impl Cluster {
     /// The disk has done its part: what waited for it leaves.
     pub(super) fn on_committed(&mut self, id: NodeId, life: u64) {
         if self.simulation.nodes.get_mut(&id).and_then(|host| host.of_life(life)).is_none() {
+            #[cfg(kvsim_bugs)]
+            if planted!(L14) {
+                self.with_node(id, |node, _| node.release_replies());
+            }
             return;
         }
         self.disk_work += 1;

@@ -117,6 +117,17 @@ impl Node {
         Some(Committed { durability, replies, failure: committed.err() })
     }
 
+    /// The planted bug L14: sends the replies that wait, although no commit of this process has ended.
+    #[cfg(kvsim_bugs)]
+    pub fn release_replies(&mut self) {
+        let batches = self.commits.running.iter_mut().chain([&mut self.commits.next]);
+        let replies = batches.flat_map(|batch| batch.held.extract_if(.., |held| matches!(held, Held::Reply(..))));
+        for held in replies.collect::<Vec<_>>() {
+            let Held::Reply(to, about, reply) = held else { continue };
+            self.answer(to, about, Ok(reply));
+        }
+    }
+
     /// Notes in the log how far time has come: the next start goes on after it.
     pub fn note_clock(&mut self, time: Time) {
         // A log that has failed takes nothing more; every request is told so.

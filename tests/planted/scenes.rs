@@ -4,8 +4,8 @@
 //! Caveat: what is refused in a scene is part of it; only the checks judge.
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, HealScope, RequestOptions};
-use kvsim::types::Time;
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskFault, HealScope, RequestOptions};
+use kvsim::types::{Level, Time};
 
 /// Three nodes, of which each holds everything, and somebody who sees every event.
 fn three(seed: u64, sync: SyncPolicy) -> Cluster {
@@ -64,6 +64,19 @@ pub(crate) fn lost_tail(seed: u64) -> Vec<String> {
     drop(cluster.restart("node2"));
     drop(cluster.restart("node1"));
     drop(cluster.get(b"key", &via("node2")));
+    verdict(cluster)
+}
+
+/// L14: a node is killed and started again while its slow disk still works on a commit.
+pub(crate) fn late_commit(seed: u64) -> Vec<String> {
+    let mut cluster = three(seed, SyncPolicy::Always);
+    drop(cluster.set_disk("node2", Some(DiskFault::Slow)));
+    drop(cluster.put(b"first", b"value", &via("node1")));
+    drop(cluster.kill("node2"));
+    drop(cluster.restart("node2"));
+    drop(cluster.put(b"second", b"value", &RequestOptions { level: Some(Level::All), ..via("node1") }));
+    drop(cluster.power_loss("node2"));
+    drop(cluster.restart("node2"));
     verdict(cluster)
 }
 

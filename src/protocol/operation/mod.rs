@@ -206,7 +206,7 @@ impl Operation {
     /// An answer of `from`. Late and repeated answers are harmless; a reply about another key is ignored.
     #[inline]
     pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        let served = answer.as_ref().ok().and_then(Reply::token);
+        let served = answer.as_ref().ok().and_then(Reply::token).filter(|_| !planted!(L13));
         if served.is_some_and(|token| token != self.key().token()) && !planted!(L11) {
             return;
         }
