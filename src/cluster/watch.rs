@@ -344,10 +344,12 @@ impl Simulation {
         let can_elect =
             |voters: &[NodeId]| voters.is_empty() || self.missing_of(voters).is_empty() && voters.iter().all(knows);
         let mut accepted = self.agents().filter_map(|(_, agent)| agent.election().ballot().accepted.as_ref());
+        // A leader may crash before anybody has noted its commit. Then the former voters are needed once more.
+        let known = self.agents().map(|(_, agent)| agent.election().committed().epoch()).max().unwrap_or_default();
         let is_able = can_elect(voters)
             && accepted.all(|accepted| {
                 let record = accepted.topology.record();
-                record.epoch <= self.topology.epoch() || can_elect(&record.voters) && can_elect(&accepted.former)
+                record.epoch <= known || can_elect(&record.voters) && can_elect(&accepted.former)
             });
         if is_able { voters.clone() } else { Vec::new() }
     }
