@@ -11,6 +11,8 @@
 mod leftovers;
 mod transfer;
 
+use std::collections::BTreeSet;
+
 use self::leftovers::{dropped_ranges, has_missed};
 use crate::protocol::election::{Ballot, FORGOTTEN};
 use crate::protocol::hlc::MAX_AHEAD;
@@ -23,7 +25,7 @@ use crate::storage::store::{Applied, Restored, Store, StoreOptions, StoreRefusal
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::{Arc, ArcSwap, Mutex, PoisonError};
 use crate::topology::{Decoded, Topology};
-use crate::types::{Entry, Epoch, Key, NodeId, Time, TokenRange};
+use crate::types::{Entry, Epoch, Key, NodeId, Stamp, Time, TokenRange};
 
 /// A reply that may leave once its durability is reached.
 #[derive(Debug)]
@@ -57,6 +59,8 @@ pub struct Replica {
     /// only the value it saw at its start: one that began before the raise was staged proves nothing about it.
     unsynced_raise: AtomicU64,
     recovering: AtomicBool,
+    /// While it is recovering: the floors of the copies that have begun since it started.
+    copies_begun: Mutex<BTreeSet<(TokenRange, Stamp)>>,
     owing: AtomicBool,
 }
 
@@ -95,6 +99,7 @@ impl Replica {
             adopting: Mutex::new(()),
             unsynced_raise: AtomicU64::new(0),
             recovering: AtomicBool::new(restored.recovering),
+            copies_begun: Mutex::default(),
             owing: AtomicBool::new(false),
         };
         replica.look_for_strays();

@@ -19,3 +19,15 @@ fn a_sync_vouches_only_for_a_raise_that_was_staged_before_it() {
     replica.commit(Durability::Synced).unwrap();
     assert_eq!(replica.unsynced_raise.load(Ordering::Acquire), 0);
 }
+
+#[test]
+fn a_replica_that_lost_data_takes_floors_only_from_a_copy_that_began_afterwards() {
+    let (replica, epoch, floor) = (replica(), Epoch(0), Stamp { time: Time(5), ..Stamp::ZERO });
+    let floors = [crate::types::RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
+    replica.recovering.store(true, Ordering::Release);
+    replica.sync(epoch, &floors).unwrap();
+    assert_eq!(replica.store.floors(&[TokenRange::ALL]), []);
+    replica.absorb(epoch, &floors, &[]).unwrap();
+    replica.sync(epoch, &floors).unwrap();
+    assert_eq!(replica.store.floors(&[TokenRange::ALL]), floors);
+}

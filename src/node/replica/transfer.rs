@@ -2,11 +2,13 @@
 //!
 //! The leader's epoch must be the replica's exactly, so nothing here outlives the topology it was asked for.
 
+use std::collections::BTreeSet;
+
 use super::{Durability, Replica};
 use crate::protocol::message::{PAGE_BYTES, PAGE_KEYS, Refusal, Reply};
 use crate::storage::store::{Applied, StoreRefusal};
-use crate::sync::Arc;
 use crate::sync::atomic::Ordering;
+use crate::sync::{Arc, MutexGuard, PoisonError};
 use crate::types::{Entry, Epoch, Key, RangeFloor, Stamp, Time, TokenRange};
 
 impl Replica {
@@ -55,6 +57,9 @@ impl Replica {
         if !floors.is_empty() {
             self.store.inherit(epoch, floors).map_err(|refusal| self.refusal(epoch, refusal))?;
             durability = Durability::Synced;
+            if self.is_recovering() {
+                self.copies_begun().extend(floors.iter().map(|of| (of.range, of.floor)));
+            }
         }
         for (key, entry) in entries {
             self.check_replica(epoch, key)?;
@@ -119,6 +124,7 @@ impl Replica {
         self.check_epoch(epoch)?;
         self.store.set_recovering(false).map_err(|refusal| self.refusal(epoch, refusal))?;
         self.recovering.store(false, Ordering::Release);
+        self.copies_begun().clear();
         Ok((Reply::Done, Durability::Synced))
     }
 
@@ -134,10 +140,19 @@ impl Replica {
     pub(super) fn sync(&self, epoch: Epoch, floors: &[RangeFloor]) -> Result<(Reply, Durability), Refusal> {
         self.check_epoch(epoch)?;
         for RangeFloor { range, floor, .. } in floors {
+            // A floor says: a key that is missing here was deleted. A node that has lost data since the copy began may lack
+            // pages of it. With the floor it would refuse their keys, and a repair would drop them from the other replicas.
+            if self.is_recovering() && !self.copies_begun().contains(&(*range, *floor)) {
+                continue;
+            }
             let raised = self.store.raise_floor(epoch, &[*range], *floor);
             raised.map_err(|refusal| self.refusal(epoch, refusal))?;
         }
         Ok((Reply::Done, Durability::Synced))
+    }
+
+    fn copies_begun(&self) -> MutexGuard<'_, BTreeSet<(TokenRange, Stamp)>> {
+        self.copies_begun.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Synced: what was counted and then lost in a crash would count as held by all.
