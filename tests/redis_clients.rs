@@ -71,7 +71,7 @@ fn node_redis() {
     }
 }
 
-/// The example of the README, under either kind of cluster.
+/// The example of the guide, under either kind of cluster.
 #[test]
 fn an_application_test_in_python() {
     let Some(python) = python() else { return };
