@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::storage::lru::{Cache, Place};
+use kvsim::storage::lru::{Cache, CacheIndex};
 use kvsim::types::{Key, Stamp, Value};
 
 fn keys(from: u32, count: u32) -> Vec<Key> {
@@ -19,7 +19,7 @@ fn cache(criterion: &mut Criterion) {
         let cache = Cache::new(entries as usize);
         // Shards fill unevenly: half of the capacity stays in whole.
         let place = |key: Key| (cache.put(&key, Stamp::ZERO, value.clone()), key);
-        let held: Vec<(Place, Key)> = keys(0, entries / 2).into_iter().map(place).collect();
+        let held: Vec<(CacheIndex, Key)> = keys(0, entries / 2).into_iter().map(place).collect();
         let mut next = held.iter().cycle();
         group.bench_function(BenchmarkId::new("hit", entries), |bencher| {
             bencher.iter(|| next.next().map(|(place, key)| black_box(cache.get(key, Stamp::ZERO, *place))));
@@ -27,7 +27,7 @@ fn cache(criterion: &mut Criterion) {
         let absent = keys(1 << 30, entries);
         let mut next = absent.iter().cycle();
         group.bench_function(BenchmarkId::new("miss", entries), |bencher| {
-            bencher.iter(|| next.next().map(|key| black_box(cache.get(key, Stamp::ZERO, Place::NONE))));
+            bencher.iter(|| next.next().map(|key| black_box(cache.get(key, Stamp::ZERO, CacheIndex::NONE))));
         });
         let many = keys(1 << 29, entries * 4);
         let mut next = many.iter().cycle();

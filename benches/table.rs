@@ -8,7 +8,7 @@ use std::sync::Arc;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use kvsim::storage::disk::MemoryDisk;
 use kvsim::storage::log::{LogIdentity, LogOptions};
-use kvsim::storage::store::{Applied, Store, StoreOptions};
+use kvsim::storage::store::{PutResult, Store, StoreOptions};
 use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
 
 const KEYS: u64 = 100_000;
@@ -28,7 +28,7 @@ fn entry(time: u64) -> Entry {
     Entry { value: Some(Arc::from([7; 100].as_slice())), stamp, expires: None }
 }
 
-fn put(store: &Store, key: &Key, entry: &Entry) -> Applied {
+fn put(store: &Store, key: &Key, entry: &Entry) -> PutResult {
     store.put(Epoch(0), key, entry).expect("the log takes it")
 }
 
@@ -79,7 +79,7 @@ fn store(criterion: &mut Criterion) {
                 (&keys[time as usize % keys.len()], entry(time))
             },
             |(key, entry)| {
-                if let Applied::Yes { position, .. } = put(&store, key, &entry) {
+                if let PutResult::Applied { position, .. } = put(&store, key, &entry) {
                     store.commit(position).expect("the disk takes it");
                 }
             },

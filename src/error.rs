@@ -42,13 +42,13 @@ pub enum Error {
     #[error(
         "KV-E136 node '{label}' is down; restart it first (at the prompt: restart {label}), or copy from the survivors (removenode {label} --force)"
     )]
-    LeaverDown {
+    LeavingNodeDown {
         /// The node.
         label: String,
     },
     /// E136: whether a node that is to leave is alive is in question. Nothing was changed.
     #[error("KV-E136 node '{label}' does not answer, and is not taken for dead yet; try again in a few seconds")]
-    LeaverSuspect {
+    LeavingNodeSuspect {
         /// The node.
         label: String,
     },
@@ -56,7 +56,7 @@ pub enum Error {
     #[error(
         "KV-E136 node '{label}' is up; only nodes that are down leave together, remove it by itself (removenode {label})"
     )]
-    LeaverUp {
+    LeavingNodeUp {
         /// The node.
         label: String,
     },
@@ -150,7 +150,7 @@ pub enum Error {
     },
     /// E145: no live node answers that could do it. Nothing was changed.
     #[error("KV-E145 {asked}; {remedy}")]
-    Unanswered {
+    NoNodeAnswered {
         /// Who does not answer, and why.
         asked: String,
         /// What to do.
@@ -186,7 +186,7 @@ pub enum Error {
     },
     /// E203. Nothing was changed.
     #[error("KV-E203 busy: {clients} simulated clients are at work; advance until they have ended")]
-    ClientsAtWork {
+    ClientsRunning {
         /// Those that have not ended.
         clients: usize,
     },
@@ -202,7 +202,7 @@ pub enum Error {
     #[error(
         "KV-E301 the ring change is at {percent} % and goes on while virtual time moves: wait for it (at the prompt: advance 5s)"
     )]
-    ChangeGoesOn {
+    ChangeUnfinished {
         /// How far it has come.
         percent: u8,
     },
@@ -243,7 +243,7 @@ pub enum Error {
     #[error(
         "KV-E301 the ring change under way ({percent} %) has no leader: {why}: it resumes, or is rolled back, once a leader is elected; {remedy}"
     )]
-    ChangeUnled {
+    ChangeHasNoLeader {
         /// How far it has come.
         percent: u8,
         /// Why nobody is elected.
@@ -272,7 +272,7 @@ pub enum Error {
         "KV-E136 node '{label}' has lost data and gets it back once {} {} up, and the change needs it: the ring is as before; bring {} back first (at the prompt: restart {})",
         .awaited.join(" and "), if .awaited.len() == 1 { "is" } else { "are" }, if .awaited.len() == 1 { "it" } else { "them" }, .awaited.first().map_or("", String::as_str)
     )]
-    HeirRecovering {
+    ReceiverRecovering {
         /// The node.
         label: String,
         /// Whom it waits for.
@@ -282,7 +282,7 @@ pub enum Error {
     #[error(
         "KV-E136 node '{label}' does not answer, and the change needs it: the ring is as before; restart {label} first, or remove it too: removenode {} --force", .leavers.join(" ")
     )]
-    HeirDown {
+    ReceiverDown {
         /// The node.
         label: String,
         /// Those that were to be removed, and it.
@@ -322,28 +322,28 @@ impl Error {
             Error::NodeExists { .. } => "KV-E134",
             Error::NoNodes => "KV-E135",
             Error::NodeDown { .. }
-            | Error::LeaverDown { .. }
-            | Error::LeaverSuspect { .. }
-            | Error::LeaverUp { .. }
+            | Error::LeavingNodeDown { .. }
+            | Error::LeavingNodeSuspect { .. }
+            | Error::LeavingNodeUp { .. }
             | Error::NodeUp { .. }
             | Error::NodePaused { .. }
             | Error::NotPaused { .. }
             | Error::ChangeAborted { .. }
-            | Error::HeirRecovering { .. }
-            | Error::HeirDown { .. } => "KV-E136",
+            | Error::ReceiverRecovering { .. }
+            | Error::ReceiverDown { .. } => "KV-E136",
             Error::NotANumber { .. } | Error::Overflow { .. } => "KV-E137",
             Error::DiskFull { .. } => "KV-E120",
             Error::NoQuorum { .. } => "KV-E201",
             Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::WriteUnanswered { .. } => "KV-E202",
-            Error::Unanswered { .. } => "KV-E145",
-            Error::Busy { .. } | Error::NotServing { .. } | Error::ClientsAtWork { .. } => "KV-E203",
+            Error::NoNodeAnswered { .. } => "KV-E145",
+            Error::Busy { .. } | Error::NotServing { .. } | Error::ClientsRunning { .. } => "KV-E203",
             Error::NoLeader { .. } => "KV-E204",
             Error::ChangeInProgress { .. }
-            | Error::ChangeGoesOn { .. }
+            | Error::ChangeUnfinished { .. }
             | Error::ChangeBlocked { .. }
             | Error::ChangePaused { .. }
             | Error::ChangeNeeds { .. }
-            | Error::ChangeUnled { .. } => "KV-E301",
+            | Error::ChangeHasNoLeader { .. } => "KV-E301",
             Error::LastCopy { .. } => "KV-E302",
             Error::Forked => "KV-E111",
             Error::Setting { .. } | Error::TwoSides { .. } | Error::EmptyPath => "KV-E401",
@@ -374,7 +374,7 @@ pub(crate) fn unchanged(is_write: bool) -> &'static str {
 
 /// Rewords the error of a ring change for `plan`, which never changes anything.
 #[cfg(feature = "cli")]
-pub(crate) fn of_plan(error: Error) -> Error {
+pub(crate) fn reword_for_plan(error: Error) -> Error {
     let text = error.to_string();
     if text.contains(unchanged(true)) { Error::Relayed { text: text.replace(unchanged(true), "") } } else { error }
 }

@@ -4,13 +4,13 @@ use std::io::{self, IsTerminal, Write};
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvsim::arguments::{self, Task};
+use kvsim::arguments::{self, CliTask};
 use kvsim::bench;
 use kvsim::campaign;
 use kvsim::command::escape;
-use kvsim::command::render::hint_apart;
+use kvsim::command::render::split_hint;
 use kvsim::guide;
-use kvsim::shell::{self, Ending, Format, ShellError};
+use kvsim::shell::{self, OutputFormat, SessionStatus, ShellError};
 
 /// Values are of some hundred bytes and of many threads, and the system's allocator spreads them over small pages.
 #[cfg(feature = "mimalloc")]
@@ -24,37 +24,37 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 fn main() -> ExitCode {
     match arguments::read(std::env::args_os()) {
-        Ok(Task::Session(options)) => ended(shell::run(&options), options.format),
-        Ok(Task::Demo(options)) => ended(shell::walkthrough(&options), Format::Text),
-        Ok(Task::Benchmark(settings)) => benchmark(&settings),
-        Ok(Task::Lesson(options)) => ended(shell::lesson(&options), options.format),
-        Ok(Task::Query(query, format)) => ended(shell::run_query(&query, format), format),
-        Ok(Task::Ui(options)) => ended(shell::run_ui(&options), Format::Text),
-        Ok(Task::Simulate(settings, save)) => match save.map(|path| shell::save_seed(&settings, &path)) {
-            Some(Err(error)) => fail(&error.into(), Format::Text),
+        Ok(CliTask::Session(options)) => ended(shell::run(&options), options.format),
+        Ok(CliTask::Demo(options)) => ended(shell::walkthrough(&options), OutputFormat::Text),
+        Ok(CliTask::Benchmark(settings)) => benchmark(&settings),
+        Ok(CliTask::Lesson(options)) => ended(shell::lesson(&options), options.format),
+        Ok(CliTask::Query(query, format)) => ended(shell::run_query(&query, format), format),
+        Ok(CliTask::Ui(options)) => ended(shell::run_ui(&options), OutputFormat::Text),
+        Ok(CliTask::Simulate(settings, save)) => match save.map(|path| shell::save_seed(&settings, &path)) {
+            Some(Err(error)) => fail(&error.into(), OutputFormat::Text),
             _ => simulate(&settings),
         },
-        Ok(Task::Node(settings)) => node(&settings),
-        Ok(Task::Serve(settings)) => serve(&settings),
-        Ok(Task::Client(options)) => ended(shell::run_live(&options), options.format),
-        Ok(Task::Completions(shell)) => print(&arguments::completions(shell)),
-        Ok(Task::Guide(Some(page))) => {
+        Ok(CliTask::Node(settings)) => node(&settings),
+        Ok(CliTask::Serve(settings)) => serve(&settings),
+        Ok(CliTask::Client(options)) => ended(shell::run_live(&options), options.format),
+        Ok(CliTask::Completions(shell)) => print(&arguments::completions(shell)),
+        Ok(CliTask::Guide(Some(page))) => {
             let paragraphs = page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
             open(paragraphs.collect::<String>().as_bytes(), &["less"])
         }
-        Ok(Task::Guide(None)) => {
+        Ok(CliTask::Guide(None)) => {
             let line = |(name, about, _): &(&str, &str, &str)| format!("{name:<13}{about}\n");
             print(guide::PAGES.iter().map(line).collect::<String>().as_bytes())
         }
-        Ok(Task::Man(command)) => match arguments::man(command.as_deref()) {
+        Ok(CliTask::Man(command)) => match arguments::man(command.as_deref()) {
             Ok(page) => open(&page, &["man", "-l", "-"]),
-            Err(error) => fail(&error.into(), Format::Text),
+            Err(error) => fail(&error.into(), OutputFormat::Text),
         },
         Err(error) => refuse(&error),
     }
 }
 
-fn ended(session: Result<Ending, ShellError>, format: Format) -> ExitCode {
+fn ended(session: Result<SessionStatus, ShellError>, format: OutputFormat) -> ExitCode {
     match session.map_err(anyhow::Error::from) {
         Ok(ending) => ExitCode::from(ending.exit_code()),
         Err(error) => fail(&error, format),
@@ -77,7 +77,7 @@ fn benchmark(settings: &bench::Settings) -> ExitCode {
     }
 }
 
-fn simulate(settings: &campaign::Settings) -> ExitCode {
+fn simulate(settings: &campaign::CampaignConfig) -> ExitCode {
     // The seeds under way come to their ends first; a second Ctrl-C does not wait for them.
     let _ = ctrlc::set_handler(|| {
         if INTERRUPTED.swap(true, Ordering::Relaxed) {
@@ -88,25 +88,25 @@ fn simulate(settings: &campaign::Settings) -> ExitCode {
     // What panics is a finding, and told as one.
     std::panic::set_hook(Box::new(|_| {}));
     match campaign::run(settings, shell::look(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
-        Ok(campaign::Ending::Clean) => ExitCode::SUCCESS,
-        Ok(campaign::Ending::Violated | campaign::Ending::BelowFloor) => ExitCode::FAILURE,
-        Ok(campaign::Ending::Stopped) => ExitCode::from(INTERRUPTED_CODE as u8),
+        Ok(campaign::CampaignStatus::Clean) => ExitCode::SUCCESS,
+        Ok(campaign::CampaignStatus::Violated | campaign::CampaignStatus::BelowFloor) => ExitCode::FAILURE,
+        Ok(campaign::CampaignStatus::Stopped) => ExitCode::from(INTERRUPTED_CODE as u8),
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::FAILURE,
-        Err(error) => fail(&error.into(), Format::Text),
+        Err(error) => fail(&error.into(), OutputFormat::Text),
     }
 }
 
-fn node(settings: &kvsim::serve::node::Settings) -> ExitCode {
+fn node(settings: &kvsim::serve::node::NodeSettings) -> ExitCode {
     match kvsim::serve::node::run(settings, &mut tell) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&error.into(), Format::Text),
+        Err(error) => fail(&error.into(), OutputFormat::Text),
     }
 }
 
-fn serve(settings: &kvsim::serve::redis::Settings) -> ExitCode {
+fn serve(settings: &kvsim::serve::redis::ServeSettings) -> ExitCode {
     match kvsim::serve::redis::run(settings, &mut tell) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => fail(&error.into(), Format::Text),
+        Err(error) => fail(&error.into(), OutputFormat::Text),
     }
 }
 
@@ -116,15 +116,15 @@ fn tell(line: &str) {
 }
 
 /// Prints the error that ended the session, and gives the exit code.
-fn fail(error: &anyhow::Error, format: Format) -> ExitCode {
+fn fail(error: &anyhow::Error, format: OutputFormat) -> ExitCode {
     let known = error.downcast_ref::<ShellError>();
     match known {
-        Some(known) if format == Format::Json => {
+        Some(known) if format == OutputFormat::Json => {
             let _ = io::stderr().write_all(&known.json());
         }
         _ => {
             let text = format!("{error:#}");
-            let (what, hint) = hint_apart(&text);
+            let (what, hint) = split_hint(&text);
             say(what);
             hint.into_iter().for_each(|hint| say(&format!("hint: {hint}")));
         }
@@ -172,7 +172,7 @@ fn print(bytes: &[u8]) -> ExitCode {
     let mut output = io::stdout().lock();
     match output.write_all(bytes).and_then(|()| output.flush()) {
         // Whoever reads only the first lines is content.
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => fail(&error.into(), Format::Text),
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => fail(&error.into(), OutputFormat::Text),
         _ => ExitCode::SUCCESS,
     }
 }

@@ -154,15 +154,15 @@ pub struct TopologyRecord {
 pub struct Topology {
     record: TopologyRecord,
     ring: Ring,
-    change: Option<Change>,
+    change: Option<RingTransition>,
 }
 
 /// Topologies that were decoded before, by their bytes. The logs of a cluster mostly end with the same one, and each
 /// decoded anew would have rings of its own: megabytes, and milliseconds, in a large cluster.
 #[derive(Debug, Default)]
-pub struct Decoded(BTreeMap<Vec<u8>, Arc<Topology>>);
+pub struct TopologyCache(BTreeMap<Vec<u8>, Arc<Topology>>);
 
-impl Decoded {
+impl TopologyCache {
     /// As [`Topology::decode`], but the same bytes give the same topology.
     pub fn decode(&mut self, bytes: &[u8]) -> Option<Arc<Topology>> {
         if let Some(known) = self.0.get(bytes) {
@@ -176,7 +176,7 @@ impl Decoded {
 
 /// A change of the ring under way.
 #[derive(Debug)]
-struct Change {
+struct RingTransition {
     stage: Stage,
     /// The ring that comes.
     ring: Ring,
@@ -209,7 +209,7 @@ impl Topology {
         let change = record.change.as_mut().map(|(stage, members)| {
             members.sort_by_key(|member| member.id);
             let next = Ring::new(members, record.copies);
-            Change { stage: *stage, moves: ring.diff(&next), ring: next }
+            RingTransition { stage: *stage, moves: ring.diff(&next), ring: next }
         });
         Topology { record, ring, change }
     }
@@ -362,7 +362,7 @@ impl<'de> Deserialize<'de> for Topology {
     }
 }
 
-impl Change {
+impl RingTransition {
     fn find(&self, token: Token) -> Option<&RangeMove> {
         let at = self.moves.partition_point(|moved| moved.range.last < token);
         self.moves.get(at).filter(|moved| moved.range.contains(token))

@@ -10,12 +10,13 @@ use kvsim::command::{help, parse};
 
 #[test]
 fn overview() {
-    insta::assert_snapshot!(help::text(help::About::Everything, 80).join("\n"));
+    insta::assert_snapshot!(help::text(help::HelpSubject::Everything, 80).join("\n"));
 }
 
 #[test]
 fn each_command() {
-    let all: Vec<String> = SPECS.iter().map(|spec| help::text(help::About::Command(spec), 80).join("\n")).collect();
+    let all: Vec<String> =
+        SPECS.iter().map(|spec| help::text(help::HelpSubject::Command(spec), 80).join("\n")).collect();
     insta::assert_snapshot!(all.join("\n\n--------\n\n"));
 }
 
@@ -82,8 +83,8 @@ fn errors_of_the_grammar() {
 
 #[test]
 fn help_fits_a_screen_and_names_every_kind_of_event() {
-    assert!(help::text(help::About::Everything, 80).len() <= 24);
-    assert!(help::text(help::About::Everything, 80).iter().all(|line| line.len() < 80));
+    assert!(help::text(help::HelpSubject::Everything, 80).len() <= 24);
+    assert!(help::text(help::HelpSubject::Everything, 80).iter().all(|line| line.len() < 80));
     let events = kvsim::command::grammar::find("events").expect("events");
     let flag = events.flag("--kind").expect("--kind");
     for (kind, _) in kvsim::cluster::EVENT_KINDS {

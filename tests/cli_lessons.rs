@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use kvsim::demo::{self, Step};
+use kvsim::demo::{self, ChapterStep};
 
 use crate::cli::{kvsim, run, text};
 
@@ -66,8 +66,9 @@ fn each_exercise_takes_a_right_solution_and_refuses_a_wrong_one() {
 #[test]
 fn each_lesson_plays_to_its_end_with_its_own_solution() {
     for ((number, lesson), (_, wrong)) in (1..).zip(demo::lessons()).zip(SOLUTIONS) {
-        let correct =
-            |step: &Step| if let Step::Question(question) = step { ('a'..).nth(question.correct) } else { None };
+        let correct = |step: &ChapterStep| {
+            if let ChapterStep::Question(question) = step { ('a'..).nth(question.correct) } else { None }
+        };
         let letter = lesson.steps.iter().find_map(correct).unwrap();
         let output = played(&format!("lesson {number}; {letter}; {wrong}; hint; solution"));
         let places = ["=> Right.", "missing:", "=> Solved.", "[end of the"].map(|part| output.find(part));

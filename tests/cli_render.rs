@@ -3,22 +3,22 @@
 #![cfg(feature = "cli")]
 
 use kvsim::cluster::{
-    Absence, BeliefReport, ChangeUnderWay, CheckReport, DiskFault, EventReport, Fault, FaultReport, HealReport,
-    LeaderBelief, LeaderReport, MembersReport, NewPrimaries, NodeReport, OperationCounts, PairReport, Placement,
-    ReadReport, RepairReport, RestartReport, RingChangeReport, StatsReport, StatusReport, Vitality, VoterReport,
+    ChangeUnderWay, CheckReport, DiskFault, EventReport, Fault, FaultReport, HealReport, LeaderReport, LeaderView,
+    MemberViewReport, MembersReport, NewPrimaries, NoLeaderReason, NodeReport, NodeStatus, OperationCounts, PairReport,
+    Placement, ReadReport, RepairReport, RestartReport, RingChangeReport, StatsReport, StatusReport, VoterReport,
     WriteReport,
 };
 use kvsim::command::Response;
-use kvsim::command::help::About;
-use kvsim::command::render::{Look, json, text};
-use kvsim::command::response::{Keyed, Loaded, NodeFigures, Written};
+use kvsim::command::help::HelpSubject;
+use kvsim::command::render::{TextStyle, json, text};
+use kvsim::command::response::{KeyResult, LoadProgress, NodeCounters, PutResponse};
 use kvsim::error::Error;
-use kvsim::protocol::ring_change::Compared;
+use kvsim::protocol::ring_change::RepairStats;
 use kvsim::sim::latency::Latency;
 use kvsim::types::{Epoch, Level, Levels, NodeId, Stamp, Time};
 
-const PIPE: Look = Look { terminal: false, color: false, width: 80 };
-const TERMINAL: Look = Look { terminal: true, color: false, width: 80 };
+const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
+const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };
 
 fn labels(ids: &str) -> Vec<String> {
     ids.split_whitespace().map(str::to_owned).collect()
@@ -70,8 +70,8 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
     }
 }
 
-fn written(key: &[u8], value: &[u8]) -> Written {
-    Written { value: value.to_vec(), report: write(key), ttl: None }
+fn written(key: &[u8], value: &[u8]) -> PutResponse {
+    PutResponse { value: value.to_vec(), report: write(key), ttl: None }
 }
 
 fn node(id: &str, state: &'static str, keys: u64, primaries: u64, share: f64) -> NodeReport {
@@ -140,7 +140,7 @@ fn check(violations: &[&str]) -> CheckReport {
 fn leader(leader: Option<&str>) -> LeaderReport {
     let voter = |id: &str, state| VoterReport { id: id.to_owned(), state };
     let belief =
-        |leader: Option<&str>| LeaderBelief { node: "node4".to_owned(), leader: leader.map(str::to_owned), term: 6 };
+        |leader: Option<&str>| LeaderView { node: "node4".to_owned(), leader: leader.map(str::to_owned), term: 6 };
     LeaderReport {
         leader: leader.map(str::to_owned),
         is_ready: leader.is_some(),
@@ -150,7 +150,7 @@ fn leader(leader: Option<&str>) -> LeaderReport {
         forgetful: labels("node5"),
         known_to: leader.map(|_| labels("node1 node5")).unwrap_or_default(),
         others: vec![belief(None), belief(Some("node3")), belief(Some("node4"))],
-        absence: leader.is_none().then(|| Absence {
+        absence: leader.is_none().then(|| NoLeaderReason {
             why: "of the voters (node1, node2, node3) node2, node3 cannot vote".to_owned(),
             remedy: "bring them back until a majority is up (at the prompt: restart node2)".to_owned(),
         }),
@@ -159,7 +159,7 @@ fn leader(leader: Option<&str>) -> LeaderReport {
 
 /// Two nodes that take each other for dead, and a third that knows better.
 fn members(seen_by: Option<&str>) -> MembersReport {
-    let belief = |id: &str, state, phi, as_seen_by: &str| BeliefReport {
+    let belief = |id: &str, state, phi, as_seen_by: &str| MemberViewReport {
         id: id.to_owned(),
         state,
         phi,
@@ -179,7 +179,7 @@ fn members(seen_by: Option<&str>) -> MembersReport {
         belief("node3", "up", 0.0, "node3"),
     ];
     let asked = |observer: &str| seen_by.is_none_or(|node| node == observer);
-    let leads = |node: &str| LeaderBelief { node: node.to_owned(), leader: Some("node1".to_owned()), term: 7 };
+    let leads = |node: &str| LeaderView { node: node.to_owned(), leader: Some("node1".to_owned()), term: 7 };
     MembersReport {
         members: rows.into_iter().filter(|row| asked(&row.as_seen_by)).collect(),
         leaders: ["node1", "node2", "node3"].into_iter().filter(|node| asked(node)).map(leads).collect(),
@@ -205,9 +205,9 @@ fn status() -> Vec<StatusReport> {
         faults: Vec::new(),
     };
     vec![
-        node("node1", Vitality::Unknown, 'N', None),
-        node("node2", Vitality::Up, 'L', Some(1_234)),
-        node("node3", Vitality::Down, 'J', None),
+        node("node1", NodeStatus::Unknown, 'N', None),
+        node("node2", NodeStatus::Up, 'L', Some(1_234)),
+        node("node3", NodeStatus::Down, 'J', None),
     ]
 }
 
@@ -236,13 +236,13 @@ fn answers() -> Vec<(&'static str, Response)> {
         ("put", Response::Put(written(hostile, hostile))),
         (
             "put",
-            Response::Put(Written {
+            Response::Put(PutResponse {
                 ttl: Some((Time(1_500_000), Time(412_000))),
                 report: WriteReport { newer: Some(stamp()), ..write(b"apple") },
                 value: b"1".to_vec(),
             }),
         ),
-        ("put", Response::Put(Written { report: without_its_primary(), ..written(b"apple", b"1") })),
+        ("put", Response::Put(PutResponse { report: without_its_primary(), ..written(b"apple", b"1") })),
         ("get", Response::Get { read: read(b"apple", Some(b"1")), quiet: false }),
         ("get", Response::Get { read: read(b"apple", Some(b"1")), quiet: true }),
         ("get", Response::Get { read: read(b"pear", None), quiet: false }),
@@ -258,21 +258,21 @@ fn answers() -> Vec<(&'static str, Response)> {
         (
             "mput",
             Response::PutMany(vec![
-                Keyed { key: b"apple".to_vec(), result: Ok(written(b"apple", b"1")) },
-                Keyed { key: b"pear".to_vec(), result: no_nodes() },
+                KeyResult { key: b"apple".to_vec(), result: Ok(written(b"apple", b"1")) },
+                KeyResult { key: b"pear".to_vec(), result: no_nodes() },
             ]),
         ),
         (
             "mget",
             Response::GetMany(vec![
-                Keyed { key: b"apple".to_vec(), result: Ok(read(b"apple", Some(b"1"))) },
-                Keyed { key: b"pear".to_vec(), result: Ok(read(b"pear", None)) },
-                Keyed { key: hostile.to_vec(), result: Err(Error::NoNodes) },
+                KeyResult { key: b"apple".to_vec(), result: Ok(read(b"apple", Some(b"1"))) },
+                KeyResult { key: b"pear".to_vec(), result: Ok(read(b"pear", None)) },
+                KeyResult { key: hostile.to_vec(), result: Err(Error::NoNodes) },
             ]),
         ),
         (
             "load",
-            Response::Loaded(Loaded {
+            Response::Loaded(LoadProgress {
                 keys: 5_000,
                 bytes: (204_800, 204_800),
                 is_cleaned: false,
@@ -360,7 +360,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             "check",
             Response::Checked { report: check(&["KV-1 apple was acknowledged at 0.412 s and is gone"]), lists: false },
         ),
-        ("help", Response::Help(About::find("put").unwrap_or(About::Everything))),
+        ("help", Response::Help(HelpSubject::find("put").unwrap_or(HelpSubject::Everything))),
         ("exit", Response::Exit),
     ]
     .into_iter()
@@ -375,7 +375,7 @@ fn live_answers() -> Vec<(&'static str, Response)> {
     let repair = RepairReport {
         pairs: ring_change().pairs,
         left_out: labels("8083"),
-        compared: Compared { groups: 0, digests: 12, tombstones: 1, dropped: 0 },
+        compared: RepairStats { groups: 0, digests: 12, tombstones: 1, dropped: 0 },
         took: Time(12_345),
     };
     let answers = vec![
@@ -385,16 +385,25 @@ fn live_answers() -> Vec<(&'static str, Response)> {
         ("get", Response::Get { read: read(hostile, Some(hostile)), quiet: false }),
         ("get", Response::Get { read: read(hostile, None), quiet: false }),
         ("del", Response::Deleted(put(b"apple").report)),
-        ("mput", Response::PutMany(vec![Keyed { key: b"a".to_vec(), result: Ok(put(b"a")) }])),
+        ("mput", Response::PutMany(vec![KeyResult { key: b"a".to_vec(), result: Ok(put(b"a")) }])),
         (
             "load",
-            Response::Loaded(Loaded { keys: 5, bytes: (20, 20), is_cleaned: true, done: true, took: Time(6_512) }),
+            Response::Loaded(LoadProgress {
+                keys: 5,
+                bytes: (20, 20),
+                is_cleaned: true,
+                done: true,
+                took: Time(6_512),
+            }),
         ),
         ("removenode", Response::Removed { nodes: labels("8083"), pairs: ring_change().pairs, took: Time(6_512) }),
         ("repair", Response::Repaired(repair)),
         ("stats", Response::Stats(stats())),
-        ("metrics", Response::NodeFigures(vec![NodeFigures { id: "8082".to_owned(), hints: 3, ..Default::default() }])),
-        ("help", Response::Help(About::find("kill").unwrap_or(About::Everything))),
+        (
+            "metrics",
+            Response::NodeCounters(vec![NodeCounters { id: "8082".to_owned(), hints: 3, ..Default::default() }]),
+        ),
+        ("help", Response::Help(HelpSubject::find("kill").unwrap_or(HelpSubject::Everything))),
     ];
     answers.into_iter().map(|(name, answer)| (name, Response::Live(Box::new(answer)))).collect()
 }
@@ -435,7 +444,7 @@ fn json_lines() {
 
 #[test]
 fn colour_is_added_around_lines_only() {
-    let colour = Look { color: true, ..TERMINAL };
+    let colour = TextStyle { color: true, ..TERMINAL };
     let put = text::render(&Response::Put(written(b"apple", b"1")), colour);
     insta::assert_snapshot!(lossless(&put));
     for (command, response) in answers() {
@@ -463,7 +472,7 @@ fn nothing_unsafe_reaches_a_terminal() {
 
 #[test]
 fn narrow_windows_shorten_the_bars() {
-    let narrow = Look { width: 40, ..TERMINAL };
+    let narrow = TextStyle { width: 40, ..TERMINAL };
     let show = |look| String::from_utf8(text::render(&Response::Show(stats()), look)).expect("text");
     assert!(show(narrow).matches('█').count() < show(TERMINAL).matches('█').count());
 }
@@ -471,7 +480,7 @@ fn narrow_windows_shorten_the_bars() {
 /// What is longer than a window is broken between words, or leaves out what it has no room for.
 #[test]
 fn nothing_runs_over_the_edge_of_a_narrow_window() {
-    let look = Look { width: 50, ..TERMINAL };
+    let look = TextStyle { width: 50, ..TERMINAL };
     let wide = |name: &str| matches!(name, "put" | "get" | "keys" | "events" | "history");
     for (name, response) in answers().into_iter().filter(|(name, _)| !wide(name)) {
         let text = String::from_utf8(text::render(&response, look)).expect("text");
@@ -480,7 +489,7 @@ fn nothing_runs_over_the_edge_of_a_narrow_window() {
         }
     }
     for spec in kvsim::command::grammar::SPECS {
-        let text = text::render(&Response::Help(About::Command(spec)), look);
+        let text = text::render(&Response::Help(HelpSubject::Command(spec)), look);
         assert!(text.split(|byte| *byte == b'\n').all(|line| line.len() <= 50), "{}", spec.name);
     }
 }

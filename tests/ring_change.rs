@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kvsim::node::{Durability, Replica};
 use kvsim::protocol::message::{Origin, Refusal, Reply, Request};
-use kvsim::protocol::ring_change::{Change, ChangeStep, Ended, Moved, RingChange};
+use kvsim::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange, TransferStats};
 use kvsim::ring::{Member, naive::NaiveRing};
 use kvsim::storage::disk::{Disk, MemoryDisk};
 use kvsim::storage::log::{LogOptions, SyncPolicy};
@@ -72,42 +72,43 @@ impl World {
     }
 
     /// Adds the next node; its ring change must complete.
-    fn grow(&mut self) -> (NodeId, Moved) {
+    fn grow(&mut self) -> (NodeId, TransferStats) {
         let (node, ended) = self.try_grow();
-        let Ended::Complete(moved) = ended else { panic!("{ended:?}") };
+        let ChangeOutcome::Complete(moved) = ended else { panic!("{ended:?}") };
         (node, moved)
     }
 
-    fn try_grow(&mut self) -> (NodeId, Ended) {
+    fn try_grow(&mut self) -> (NodeId, ChangeOutcome) {
         let id = self.topology.record().next_node;
         let member = Member { id, label: format!("n{}", id.0).into(), vnodes: 16 };
         self.open(id, Arc::clone(&self.topology));
         (id, self.change(Change::Add(member)))
     }
 
-    fn shrink(&mut self, node: NodeId) -> Moved {
+    fn shrink(&mut self, node: NodeId) -> TransferStats {
         let ended = self.change(Change::Remove(node));
         self.replicas.remove(&node);
-        let Ended::Complete(moved) = ended else { panic!("{ended:?}") };
+        let ChangeOutcome::Complete(moved) = ended else { panic!("{ended:?}") };
         moved
     }
 
     /// Has the nodes that seemed silent hand over what they lost.
     fn take_back(&mut self) {
-        let is_due = |replica: &Replica| replica.is_owing() || replica.topology().epoch() < self.topology.epoch();
+        let is_due =
+            |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < self.topology.epoch();
         let due = self.replicas.iter().filter(|(node, replica)| !self.down.contains(node) && is_due(replica));
         for node in due.map(|(node, _)| *node).collect::<Vec<NodeId>>() {
-            while self.change(Change::Return(node)) != Ended::Complete(Moved::default()) {}
-            assert!(!self.replicas[&node].is_owing(), "all was handed over");
+            while self.change(Change::HandOff(node)) != ChangeOutcome::Complete(TransferStats::default()) {}
+            assert!(!self.replicas[&node].has_foreign_data(), "all was handed over");
         }
     }
 
-    fn change(&mut self, change: Change) -> Ended {
+    fn change(&mut self, change: Change) -> ChangeOutcome {
         self.drive(RingChange::new(Arc::clone(&self.topology), change, self.now), |_, _| {})
     }
 
     /// Plays messages in random order until the change is over; `between` sees every stage it publishes.
-    fn drive(&mut self, mut change: RingChange, mut between: impl FnMut(&mut World, Option<Stage>)) -> Ended {
+    fn drive(&mut self, mut change: RingChange, mut between: impl FnMut(&mut World, Option<Stage>)) -> ChangeOutcome {
         let mut flights: Vec<Flight> = Vec::new();
         for _ in 0..1_000_000 {
             match change.poll() {
@@ -226,7 +227,7 @@ fn entry(age: u32) -> Entry {
     Entry { value: Some(format!("value-{age}").into_bytes().into()), stamp, expires: None }
 }
 
-fn copied(moved: &Moved) -> u64 {
+fn copied(moved: &TransferStats) -> u64 {
     moved.pairs.values().map(|pair| pair.keys).sum()
 }
 
@@ -279,7 +280,7 @@ fn writes_at_every_stage_arrive_at_the_new_owners() {
         age += 1;
         world.write(0..400, age);
     });
-    assert!(matches!(ended, Ended::Complete(_)));
+    assert!(matches!(ended, ChangeOutcome::Complete(_)));
     world.assert_placed(0..400, age);
 }
 
@@ -306,7 +307,7 @@ fn a_version_that_only_an_old_owner_holds_is_pushed_before_it_is_discarded() {
             }
         }
     });
-    assert!(written && matches!(ended, Ended::Complete(_)));
+    assert!(written && matches!(ended, ChangeOutcome::Complete(_)));
     world.assert_placed(0..300, 2);
 }
 
@@ -318,7 +319,7 @@ fn a_joiner_that_does_not_answer_leaves_the_old_ring() {
     let joiner = world.topology.record().next_node;
     world.down.insert(joiner);
     let (_, ended) = world.try_grow();
-    assert_eq!(ended, Ended::Aborted { silent: joiner });
+    assert_eq!(ended, ChangeOutcome::Aborted { silent: joiner });
     assert_eq!(world.members(), before);
     world.assert_placed(0..300, 1);
 }
@@ -329,7 +330,7 @@ fn a_survivor_that_does_not_answer_leaves_the_old_ring_without_leftovers() {
     world.write(0..300, 1);
     world.down.insert(NodeId(2));
     let ended = world.change(Change::Remove(NodeId(1)));
-    assert_eq!(ended, Ended::Aborted { silent: NodeId(2) });
+    assert_eq!(ended, ChangeOutcome::Aborted { silent: NodeId(2) });
     world.assert_placed(0..300, 1);
 }
 
@@ -352,7 +353,7 @@ fn a_dead_donor_is_replaced_by_a_majority_and_hands_over_when_it_returns() {
     let stale = world.replicas[&NodeId(1)].topology();
     let request = Request::Put { epoch: stale.epoch(), key: lost.clone(), entry: entry(2), origin: Origin::Client };
     world.deliver(NodeId(1), &request).unwrap().unwrap();
-    assert_eq!(world.change(Change::Return(NodeId(1))), Ended::Complete(Moved::default()));
+    assert_eq!(world.change(Change::HandOff(NodeId(1))), ChangeOutcome::Complete(TransferStats::default()));
     assert!(world.topology.replicas(lost.token()).as_slice().iter().all(|n| world.held(*n, &lost) == Some(entry(2))));
     world.write(0..400, 3);
     world.assert_placed(0..400, 3);
@@ -399,7 +400,7 @@ fn a_new_owner_that_has_missed_changes_keeps_what_it_held_when_it_was_one_before
     world.down.clear();
     let fencing = Request::Fence { topology: Arc::new(Topology::new(record)) };
     world.deliver(NodeId(1), &fencing).unwrap().unwrap();
-    assert!(world.held(NodeId(1), &held).is_some() && world.replicas[&NodeId(1)].is_owing());
+    assert!(world.held(NodeId(1), &held).is_some() && world.replicas[&NodeId(1)].has_foreign_data());
 }
 
 #[test]
@@ -408,7 +409,9 @@ fn a_dead_node_is_removed_by_force() {
     world.write(0..400, 1);
     world.down.insert(NodeId(3));
     let before = world.members();
-    let Ended::Complete(moved) = world.change(Change::ForceRemove([NodeId(3)].into())) else { panic!("aborted") };
+    let ChangeOutcome::Complete(moved) = world.change(Change::ForceRemove([NodeId(3)].into())) else {
+        panic!("aborted")
+    };
     assert_eq!(copied(&moved), world.minimum(&before, 0..400));
     world.replicas.remove(&NodeId(3));
     world.assert_placed(0..400, 1);
@@ -427,7 +430,9 @@ fn dead_nodes_are_removed_together_whatever_majorities_they_were() {
             owners.as_slice().iter().any(|node| !world.down.contains(node))
         };
         let (left, lost): (Vec<u32>, Vec<u32>) = (0..300).partition(survives);
-        let Ended::Complete(moved) = world.change(Change::ForceRemove(world.down.clone())) else { panic!("{dead:?}") };
+        let ChangeOutcome::Complete(moved) = world.change(Change::ForceRemove(world.down.clone())) else {
+            panic!("{dead:?}")
+        };
         let minimum: u64 = left.iter().map(|n| world.minimum(&before, *n..n + 1)).sum();
         assert_eq!(copied(&moved), minimum, "{dead:?}");
         left.iter().for_each(|n| world.assert_placed(*n..n + 1, 1));
@@ -458,7 +463,7 @@ fn what_one_survivor_has_all_new_owners_have_afterwards() {
             }
         }
         world.down.clone_from(&dead);
-        assert!(matches!(world.change(Change::ForceRemove(dead)), Ended::Complete(_)));
+        assert!(matches!(world.change(Change::ForceRemove(dead)), ChangeOutcome::Complete(_)));
         assert!(expected.len() > 100);
         expected.into_iter().for_each(|n| world.assert_placed(n..n + 1, 2));
     }
@@ -470,10 +475,10 @@ fn a_dead_node_that_is_not_named_stops_a_removal_where_it_would_take_over() {
     world.write(0..200, 1);
     world.down = BTreeSet::from([NodeId(2), NodeId(4)]);
     let ended = world.change(Change::ForceRemove([NodeId(2)].into()));
-    assert_eq!(ended, Ended::Aborted { silent: NodeId(4) });
+    assert_eq!(ended, ChangeOutcome::Aborted { silent: NodeId(4) });
     assert_eq!(world.members().len(), 5);
     world.assert_placed(0..200, 1);
-    assert!(matches!(world.change(Change::ForceRemove([NodeId(2), NodeId(4)].into())), Ended::Complete(_)));
+    assert!(matches!(world.change(Change::ForceRemove([NodeId(2), NodeId(4)].into())), ChangeOutcome::Complete(_)));
     world.assert_placed(0..200, 1);
 }
 
@@ -483,7 +488,7 @@ fn clearing_drops_everything_and_refuses_what_is_older() {
     world.write(0..100, 1);
     world.down.insert(NodeId(2));
     let before = entry(5).stamp;
-    assert!(matches!(world.change(Change::Clear(before)), Ended::Complete(_)));
+    assert!(matches!(world.change(Change::Clear(before)), ChangeOutcome::Complete(_)));
     world.down.remove(&NodeId(2));
     world.write(0..100, 4);
     for node in [1, 2, 3].map(NodeId) {
@@ -506,7 +511,7 @@ fn a_node_that_lost_data_merges_it_back_before_it_answers_reads() {
     let owned = (0..300).map(key).find(|key| topology.replicas(key.token()).contains(node)).unwrap();
     let read = Request::Get { epoch: topology.epoch(), key: owned };
     assert!(matches!(world.deliver(node, &read), Some(Err(Refusal::Recovering))));
-    let Ended::Complete(moved) = world.change(Change::Restore(node)) else { panic!("aborted") };
+    let ChangeOutcome::Complete(moved) = world.change(Change::Restore(node)) else { panic!("aborted") };
     assert!(!moved.possible_loss);
     assert!(matches!(world.deliver(node, &read), Some(Ok(Reply::Value { entry: Some(_), .. }))));
     world.assert_placed(0..300, 1);
@@ -539,7 +544,7 @@ fn a_change_interrupted_at_any_message_is_resumed_to_its_end() {
         world.topology = known;
         if world.topology.stage().is_some() {
             let resumed = RingChange::resume(Arc::clone(&world.topology), world.now);
-            assert!(matches!(world.drive(resumed, |_, _| {}), Ended::Complete(_)));
+            assert!(matches!(world.drive(resumed, |_, _| {}), ChangeOutcome::Complete(_)));
         }
         let members = world.topology.nodes().into_iter().map(|member| member.id).collect::<BTreeSet<_>>();
         world.replicas.retain(|node, _| members.contains(node));
@@ -581,12 +586,12 @@ fn repair_makes_owners_equal_and_what_was_deleted_does_not_come_back() {
             }
         }
         (world.random, world.lost, world.twice) = (seed, 20, 20);
-        let Ended::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
+        let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
         (world.lost, world.twice) = (0, 0);
         // Who did not answer in time has not raised its floor: the next pass has it do so.
-        let Ended::Complete(next) = world.change(Change::Repair) else { panic!("seed {seed}") };
+        let ChangeOutcome::Complete(next) = world.change(Change::Repair) else { panic!("seed {seed}") };
         assert!(moved.compared.tombstones + next.compared.tombstones > 0, "seed {seed}: {moved:?}, {next:?}");
-        let Ended::Complete(again) = world.change(Change::Repair) else { panic!("seed {seed}") };
+        let ChangeOutcome::Complete(again) = world.change(Change::Repair) else { panic!("seed {seed}") };
         assert_eq!((again.pairs.len(), again.compared.tombstones), (0, 0), "seed {seed}: {again:?}");
         assert_eq!(again.compared.digests, 3 * again.compared.groups);
         world.grow();
@@ -612,7 +617,7 @@ fn a_disk_from_the_past_gives_up_what_was_deleted_since() {
         for (node, n) in [1, 2, 3].map(NodeId).into_iter().flat_map(|node| (0..10).map(move |n| (node, n))) {
             world.ask(node, &key(n), Entry { value: None, ..entry(2) }, Origin::Client).unwrap();
         }
-        let Ended::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
+        let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
         assert_eq!(moved.compared.tombstones, 10);
         // Node 2 was not there when key 20 came, and has what was deleted.
         let old = &world.replicas[&NodeId(2)];
@@ -625,7 +630,7 @@ fn a_disk_from_the_past_gives_up_what_was_deleted_since() {
         let lost = if seed == 0 { 0 } else { 20 };
         let passes = [lost, lost, 0].map(|lost| {
             (world.lost, world.twice) = (lost, lost);
-            let Ended::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
+            let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
             assert_eq!(moved.compared.tombstones, 0);
             (copied(&moved), moved.compared.dropped)
         });
@@ -643,7 +648,7 @@ fn a_disk_from_the_past_gives_up_what_was_deleted_since() {
                 assert!(matches!(refused, Err(Refusal::BelowFloor { .. })), "seed {seed}: {node:?} {refused:?}");
             }
         }
-        let Ended::Complete(again) = world.change(Change::Repair) else { panic!("seed {seed}") };
+        let ChangeOutcome::Complete(again) = world.change(Change::Repair) else { panic!("seed {seed}") };
         assert_eq!((again.pairs.len(), again.compared.dropped, again.compared.digests), (0, 0, 3), "seed {seed}");
     }
 }
@@ -657,10 +662,10 @@ fn no_floor_is_raised_where_an_owner_is_away() {
         world.ask(node, &key(0), deleted.clone(), Origin::Client).unwrap();
     }
     world.down.insert(NodeId(3));
-    let Ended::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
+    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
     assert_eq!((moved.left_out.len(), moved.compared.tombstones), (1, 0));
     world.down.clear();
-    let Ended::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
+    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
     assert_eq!((copied(&moved), moved.compared.tombstones), (1, 1), "one of the two brings it to node 3");
     // A leader of an older epoch raises nothing.
     let (epoch, ranges) = (world.topology.epoch(), Arc::from([TokenRange::ALL]));
@@ -675,7 +680,7 @@ fn no_floor_is_raised_if_an_owner_dies_during_the_repair() {
     let mut world = World::with_nodes(3, 3);
     world.ask(NodeId(1), &key(0), Entry { value: None, ..entry(2) }, Origin::Client).unwrap();
     world.dies_at = Some((NodeId(3), |request| matches!(request, Request::Promise { .. })));
-    let Ended::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
+    let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
     assert_eq!(moved.left_out, [NodeId(3)].into());
     assert!(world.replicas[&NodeId(1)].store().floors(&[TokenRange::ALL]).iter().all(|of| of.floor == Stamp::ZERO));
 }
@@ -684,7 +689,7 @@ fn no_floor_is_raised_if_an_owner_dies_during_the_repair() {
 fn collecting_garbage_raises_floors_without_a_comparison() {
     let mut world = World::with_nodes(3, 3);
     let change = RingChange::collect_garbage(Arc::clone(&world.topology), Time(5), world.now);
-    let Ended::Complete(moved) = world.drive(change, |_, _| {}) else { panic!("not complete") };
+    let ChangeOutcome::Complete(moved) = world.drive(change, |_, _| {}) else { panic!("not complete") };
     assert_eq!(moved.compared.digests, 0);
     assert!(matches!(world.ask(NodeId(1), &key(0), entry(4), Origin::ReadRepair), Err(Refusal::BelowFloor { .. })));
 }
@@ -694,7 +699,7 @@ fn a_joiner_that_dies_while_it_copies_leaves_the_old_ring() {
     let mut world = World::with_nodes(3, 4);
     world.write(0..100, 1);
     world.dies_at = Some((NodeId(5), |request| matches!(request, Request::Absorb { .. })));
-    assert_eq!(world.try_grow().1, Ended::Aborted { silent: NodeId(5) });
+    assert_eq!(world.try_grow().1, ChangeOutcome::Aborted { silent: NodeId(5) });
     world.assert_placed(0..100, 1);
 }
 
@@ -726,7 +731,7 @@ fn an_aborted_change_names_the_silent_node_that_it_needed() {
     let change = RingChange::new(Arc::clone(&world.topology), Change::Add(joiner), world.now);
     let bystander = if change.topology().moves()[0].old.contains(NodeId(1)) { 2 } else { 1 };
     world.down = [bystander, 3].map(NodeId).into();
-    assert_eq!(world.drive(change, |_, _| {}), Ended::Aborted { silent: NodeId(3) });
+    assert_eq!(world.drive(change, |_, _| {}), ChangeOutcome::Aborted { silent: NodeId(3) });
 }
 
 #[test]
@@ -736,7 +741,7 @@ fn a_resumed_change_does_not_count_keys_that_had_arrived() {
     world.topology = Arc::clone(begun.topology());
     world.write(0..100, 1);
     let resumed = RingChange::resume(Arc::clone(&world.topology), world.now);
-    assert_eq!(world.drive(resumed, |_, _| {}), Ended::Complete(Moved::default()));
+    assert_eq!(world.drive(resumed, |_, _| {}), ChangeOutcome::Complete(TransferStats::default()));
 }
 
 #[test]
@@ -749,7 +754,7 @@ fn a_repair_waits_only_once_for_a_node_that_dies() {
     let mut repair = RingChange::new(Arc::clone(&world.topology), Change::Repair, began);
     repair.set_limits(kvsim::types::Limits { streams: 1, ..kvsim::types::Limits::DEFAULT });
     world.drive(repair, |_, _| {});
-    assert_eq!(world.now.since(began).0 / kvsim::protocol::ring_change::PATIENCE.0, 1);
+    assert_eq!(world.now.since(began).0 / kvsim::protocol::ring_change::SILENCE_TIMEOUT.0, 1);
 }
 
 #[test]
@@ -765,7 +770,7 @@ fn the_last_hand_over_goes_on_with_a_node_that_was_left_out_and_is_back() {
             world.down.remove(&NodeId(2));
         }
     });
-    assert!(matches!(ended, Ended::Complete(_)));
+    assert!(matches!(ended, ChangeOutcome::Complete(_)));
     assert_eq!(world.down, [NodeId(1)].into());
 }
 

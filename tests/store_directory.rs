@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use kvsim::storage::directory::{ClockKind, Directory, Format};
+use kvsim::storage::directory::{ClockKind, Directory, Manifest};
 use kvsim::{Error, KeyValueStore, SyncPolicy};
 
 fn open(path: &Path) -> KeyValueStore {
@@ -133,8 +133,8 @@ fn a_directory_keeps_its_tokens_and_copies() {
 fn directories_of_others_are_refused_and_left_alone() {
     let directory = tempfile::tempdir().unwrap();
     let virtual_time = directory.path().join("virtual");
-    let format = Format { clock: ClockKind::Virtual, copies: 3, vnodes: 150, cluster_uid: 1 };
-    Directory::open(&virtual_time, &format).unwrap().0.found().unwrap();
+    let format = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 150, cluster_uid: 1 };
+    Directory::open(&virtual_time, &format).unwrap().0.finish_creation().unwrap();
     assert_eq!(code(KeyValueStore::builder().directory(&virtual_time).build()), "KV-E106");
 
     let foreign = directory.path().join("foreign");

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use kvsim::KeyValueStore;
-use kvsim::sim::checkers::history::{self, Action, Observation};
+use kvsim::sim::checkers::history::{self, HistoryAction, Observation};
 
 const THREADS: u64 = 16;
 /// Keys that all threads read and write; their histories are checked.
@@ -243,7 +243,7 @@ impl Scenario {
     /// What is there now is what was acknowledged last, on all the servers where it belongs and on no other.
     fn judge(&self, store: &KeyValueStore, ticks: &AtomicU64, history: &mut History) {
         for key in 0..CONTENDED {
-            let read = || Action::Read(store.get(contended(key)).unwrap().map(|bytes| parse(&bytes)));
+            let read = || HistoryAction::Read(store.get(contended(key)).unwrap().map(|bytes| parse(&bytes)));
             history.seen.push(observe(ticks, key, read));
         }
         let violations = history::check(&history.seen);
@@ -292,7 +292,7 @@ struct History {
     own: BTreeMap<String, u64>,
 }
 
-fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> Action) -> Observation<u64> {
+fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> HistoryAction) -> Observation<u64> {
     let start = ticks.fetch_add(1, Ordering::SeqCst);
     let action = call();
     let finish = Some(ticks.fetch_add(1, Ordering::SeqCst));
@@ -343,7 +343,7 @@ impl<'a> Worker<'a> {
 
     fn read_contended(&mut self, key: u64) {
         let store = self.run.store;
-        let read = || Action::Read(store.get(contended(key)).unwrap().map(|bytes| parse(&bytes)));
+        let read = || HistoryAction::Read(store.get(contended(key)).unwrap().map(|bytes| parse(&bytes)));
         self.seen.push(observe(self.run.ticks, key, read));
     }
 
@@ -351,7 +351,7 @@ impl<'a> Worker<'a> {
         let value = self.unique();
         let write = || {
             self.run.store.set(contended(key), number(value)).unwrap();
-            Action::Write(value)
+            HistoryAction::Write(value)
         };
         self.seen.push(observe(self.run.ticks, key, write));
     }

@@ -2,12 +2,12 @@
 
 use super::distribution::{Distribution, share_range};
 use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel};
-use super::{Inquiry, compare};
+use super::{QueryContext, compare};
 use crate::command::findings::{Figure, FigureTable, Findings, Plot};
 use crate::command::render::{chance, counted, significant};
 use crate::command::{CommandError, Query, UsageError};
 
-pub(super) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, CommandError> {
+pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let needs = Requirements::read(inquiry.query)?;
     let replicas = inquiry.query.counts("--replicas", 1..=MAX_REPLICAS as u64)?;
     let replicas = replicas.unwrap_or_else(|| (1..=(2 * needs.survive as u64 + 1).max(5)).collect());

@@ -6,7 +6,7 @@ mod hashing;
 mod keys;
 pub(super) mod luck;
 
-use super::Inquiry;
+use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, featured};
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::render::{bytes, chance, counted, grouped, percent, significant};
@@ -15,7 +15,7 @@ use hashing::{HashScheme, KeyLocator};
 use keys::KeySource;
 use luck::{INTERVAL, RandomRings, loads, quantile, sorted, spread};
 
-pub(super) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, CommandError> {
+pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let layouts = read_layouts(inquiry)?;
     let largest = &layouts[layouts.len() - 1];
     let vnodes = largest.vnodes(inquiry, &[1, 16, 64, 256])?;
@@ -71,7 +71,7 @@ pub(super) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, CommandError> {
 }
 
 /// Returns the clusters to compare, at least one, from small to large.
-fn read_layouts(inquiry: &Inquiry<'_>) -> Result<Vec<NodeLayout>, UsageError> {
+fn read_layouts(inquiry: &QueryContext<'_>) -> Result<Vec<NodeLayout>, UsageError> {
     let query = inquiry.query;
     let weight = |text: &str| units::decimal(text).filter(|weight| (0.01..=100.0).contains(weight));
     let list = |text: &str| text.split(',').map(weight).collect::<Option<Vec<_>>>();
@@ -93,7 +93,7 @@ fn read_layouts(inquiry: &Inquiry<'_>) -> Result<Vec<NodeLayout>, UsageError> {
 
 /// Returns for each cluster its rings, then the other schemes.
 fn build_cases<'a>(
-    inquiry: &Inquiry<'_>,
+    inquiry: &QueryContext<'_>,
     layouts: &'a [NodeLayout],
     vnodes: &[u64],
 ) -> Result<Vec<BalanceCase<'a>>, CommandError> {
@@ -113,7 +113,7 @@ fn build_cases<'a>(
 
 /// Replaces the shares of all hashes by those of the keys, and returns the number of keys.
 fn count_keys(
-    inquiry: &Inquiry<'_>,
+    inquiry: &QueryContext<'_>,
     keys: &KeySource,
     cases: &mut Vec<BalanceCase<'_>>,
     remarks: &mut Vec<String>,
@@ -184,7 +184,7 @@ impl BalanceCase<'_> {
         ]
     }
 
-    fn load_row(&self, inquiry: &Inquiry<'_>) -> Result<Vec<Figure>, CommandError> {
+    fn load_row(&self, inquiry: &QueryContext<'_>) -> Result<Vec<Figure>, CommandError> {
         let rings =
             self.vnodes().map(|vnodes| RandomRings::draw(inquiry, self.layout, vnodes, RANDOM_RINGS)).transpose()?;
         let interval = |field, heading, of: fn(&RandomRings) -> &[f64]| {

@@ -2,12 +2,12 @@
 
 use super::distribution::Distribution;
 use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel};
-use super::{Inquiry, measure};
+use super::{QueryContext, measure};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::render::{chance, counted, significant};
 
-pub(super) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, CommandError> {
+pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let query = inquiry.query;
     let copies = inquiry
         .cluster

@@ -5,7 +5,7 @@
 
 pub(super) mod sets;
 
-use super::Inquiry;
+use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, default_copies, featured};
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::render::{chance, counted, grouped, significant};
@@ -13,7 +13,7 @@ use crate::command::{CommandError, Query, UsageError, units};
 use crate::types::MAX_COPIES;
 use sets::ReplicaSets;
 
-pub(super) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, CommandError> {
+pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let query = inquiry.query;
     let layout = NodeLayout::of(inquiry, query.count("--nodes", 1..=MAX_DESCRIBED_NODES)?, 100)?;
     let nodes = layout.len() as u64;
@@ -107,7 +107,7 @@ impl FailureModel {
 
     fn risk(
         &self,
-        inquiry: &Inquiry<'_>,
+        inquiry: &QueryContext<'_>,
         layout: &NodeLayout,
         rule: SetRule,
         copies: u64,

@@ -15,10 +15,10 @@ use std::sync::atomic::Ordering;
 use super::Pool;
 use crate::cluster::{Branch, Cluster, Fork, Mishap, MishapKind};
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
-use crate::command::render::{counted, lasted};
+use crate::command::render::{counted, timespan};
 use crate::command::{CommandError, Query, escape};
 use crate::types::Time;
-use crate::types::rng::Streams;
+use crate::types::rng::RngStreams;
 use curve::{ChanceCurve, ChanceJump, HitRate};
 pub(super) use seed::answer;
 pub use session::{PastCommand, SessionHistory, answer_session};
@@ -27,7 +27,7 @@ pub use session::{PastCommand, SessionHistory, answer_session};
 type Replayer<'a> = &'a (dyn Fn(Branch, &dyn Fn(&Cluster) -> bool) -> Result<Branch, CommandError> + Sync);
 
 /// The study of one bad ending.
-struct Study<'a> {
+struct CauseSearch<'a> {
     pool: &'a Pool,
     seed: u64,
     trials: u64,
@@ -37,11 +37,12 @@ struct Study<'a> {
     name: String,
 }
 
-impl Study<'_> {
+impl CauseSearch<'_> {
     /// Measures the chance of the ending at a moment. Measurements of one `round` use the same random numbers.
     fn measure(&self, replay: Replayer<'_>, moment: u64, round: u64) -> Result<HitRate, CommandError> {
         let hits = self.pool.map(&format!("replays from moment {moment}"), self.trials as usize, |trial| {
-            let streams = Streams::new(Streams::new(self.seed).number(&format!("replay {trial} of round {round}")));
+            let streams =
+                RngStreams::new(RngStreams::new(self.seed).number(&format!("replay {trial} of round {round}")));
             let branch = replay(Branch::at(Fork { moment, streams }), &|cluster| self.is_done(cluster))?;
             Ok(u64::from(branch.mishaps.contains_key(self.mishap)))
         })?;
@@ -66,7 +67,7 @@ impl Study<'_> {
         let cause = curve.cause().map(|jump| (jump, &moments[&jump.moment]));
         let headline = match cause {
             Some((ChanceJump { before, after, .. }, (time, what))) => {
-                format!("The chance of {name} jumps from {before} to {after} at {}: {what}.", lasted(*time))
+                format!("The chance of {name} jumps from {before} to {after} at {}: {what}.", timespan(*time))
             }
             None if start.hits == start.trials => {
                 format!("From the start, {name} was inevitable: it happens in {0} of {0} replays.", start.trials)
@@ -107,7 +108,7 @@ impl Study<'_> {
             Some(jump) => format!("{} before the jump and {} after it", jump.before.range(), jump.after.range()),
             None => format!("{} at the start", curve.points[&0].range()),
         };
-        let (replays, ended) = (counted(self.trials, "replay"), lasted(ended));
+        let (replays, ended) = (counted(self.trials, "replay"), timespan(ended));
         let mut remarks = vec![format!(
             "The ending came at {ended}. Each chance counts {replays} (--trials). With 95 % confidence it is {error}."
         )];
@@ -120,7 +121,7 @@ impl Study<'_> {
 
 fn jump_row(ChanceJump { before, after, .. }: &ChanceJump, (time, what): &(Time, String)) -> Vec<Figure> {
     vec![
-        Figure::new("virtual_us", "at", time.0, lasted(*time)),
+        Figure::new("virtual_us", "at", time.0, timespan(*time)),
         Figure::new("before", "before", before.share(), before.to_string()),
         Figure::new("after", "after", after.share(), after.to_string()),
         Figure::words("event", "what happened", what),
@@ -174,7 +175,7 @@ fn name(kind: MishapKind, subject: &str) -> String {
 }
 
 fn quoted(command: &str) -> String {
-    format!("'{}'", escape::shown(command.as_bytes()))
+    format!("'{}'", escape::abbreviated(command.as_bytes()))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Inquiry;
+use super::QueryContext;
 use crate::command::UsageError;
 use crate::command::render::grouped;
 use crate::ring::Member;
@@ -23,7 +23,7 @@ impl NodeLayout {
     }
 
     /// Returns `count` nodes if that is given, else the session's nodes, else `default` nodes.
-    pub(super) fn of(inquiry: &Inquiry<'_>, count: Option<u64>, default: u64) -> Result<NodeLayout, UsageError> {
+    pub(super) fn of(inquiry: &QueryContext<'_>, count: Option<u64>, default: u64) -> Result<NodeLayout, UsageError> {
         let (None, Some(cluster)) = (count, inquiry.cluster) else {
             return Ok(NodeLayout::numbered(count.unwrap_or(default)));
         };
@@ -71,7 +71,7 @@ impl NodeLayout {
     }
 
     /// Returns the numbers of virtual nodes to compare, at least one: `--vnodes`, or the defaults and the session's.
-    pub(super) fn vnodes(&self, inquiry: &Inquiry<'_>, defaults: &[u64]) -> Result<Vec<u64>, UsageError> {
+    pub(super) fn vnodes(&self, inquiry: &QueryContext<'_>, defaults: &[u64]) -> Result<Vec<u64>, UsageError> {
         let fits = |vnodes: &u64| {
             self.tokens(*vnodes).all(|tokens| tokens <= MAX_VNODES.into())
                 && self.tokens(*vnodes).sum::<u64>() <= MAX_TOKENS
@@ -92,12 +92,12 @@ impl NodeLayout {
 }
 
 /// Returns the position of the number of virtual nodes that a headline is about: the session's, else the last.
-pub(super) fn featured(inquiry: &Inquiry<'_>, vnodes: &[u64]) -> usize {
+pub(super) fn featured(inquiry: &QueryContext<'_>, vnodes: &[u64]) -> usize {
     vnodes.iter().position(|count| Some(*count) == session_vnodes(inquiry)).unwrap_or(vnodes.len() - 1)
 }
 
 /// Returns the copies of a key where `--replicas` is not given.
-pub(super) fn default_copies(inquiry: &Inquiry<'_>) -> u64 {
+pub(super) fn default_copies(inquiry: &QueryContext<'_>) -> u64 {
     inquiry.cluster.map_or(3, |cluster| cluster.config().copies.into())
 }
 
@@ -112,7 +112,7 @@ pub(super) fn normalized(amounts: &[f64]) -> Vec<f64> {
     amounts.iter().map(|amount| amount / total).collect()
 }
 
-fn session_vnodes(inquiry: &Inquiry<'_>) -> Option<u64> {
+fn session_vnodes(inquiry: &QueryContext<'_>) -> Option<u64> {
     inquiry.cluster.map(|cluster| cluster.config().vnodes.into())
 }
 

@@ -10,20 +10,20 @@ use std::sync::{Mutex, PoisonError};
 use super::compare::percentiles;
 use super::distribution::{Distribution, TimeCounter, share_range};
 use super::staleness::{QuorumTimes, Quorums, StalenessModel};
-use super::{Inquiry, Pool};
-use crate::cluster::{Answer, Backing, Cluster, ClusterConfig, RequestOptions};
+use super::{Pool, QueryContext};
+use crate::cluster::{Backing, Cluster, ClusterConfig, OpReport, RequestOptions};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot};
-use crate::command::render::{chance, grouped, lasted, significant};
+use crate::command::render::{chance, grouped, significant, timespan};
 use crate::error::Error;
 use crate::protocol::operation::{RETRY_EVERY, WIDEN_AFTER};
 use crate::ring::{Member, Ring};
-use crate::types::rng::Streams;
+use crate::types::rng::RngStreams;
 use crate::types::{Key, Level, Levels, MAX_COPIES, NodeId, Time};
 
 /// Measures the rows of a prediction, and adds the results to its findings.
 pub(super) fn add(
-    inquiry: &Inquiry<'_>,
+    inquiry: &QueryContext<'_>,
     model: &StalenessModel,
     rows: &[QuorumTimes<'_>],
     within: Option<f64>,
@@ -103,7 +103,7 @@ pub(super) fn add(
 }
 
 fn remarks(later: f64) -> [String; 4] {
-    let (widen, retry) = (lasted(WIDEN_AFTER), lasted(RETRY_EVERY));
+    let (widen, retry) = (timespan(WIDEN_AFTER), timespan(RETRY_EVERY));
     [
         format!("low, high: the model with {ERRORS} standard errors of the sample. later: {later} ms after the write (--within)."),
         "cluster: set up as the model assumes. A coordinator without a copy asks all N replicas, once. Its figures must lie between low and high.".to_owned(),
@@ -205,7 +205,7 @@ impl Experiment<'_> {
     /// writes, and the number of fresh reads in each half.
     fn run_part(&self, part: usize, labels: &[String], keys: &[Key]) -> Result<([Vec<u64>; 2], [u64; 2]), Error> {
         let Experiment { n, levels, asks_all_once, .. } = *self;
-        let seed = Streams::new(self.model.seed).number(&format!("measure {n} {levels} {part}"));
+        let seed = RngStreams::new(self.model.seed).number(&format!("measure {n} {levels} {part}"));
         let shape =
             ClusterConfig { nodes: 2 * n, copies: n as u8, vnodes: 1, table_shards: 1, ..ClusterConfig::default() };
         let (mut cluster, _) =
@@ -213,7 +213,7 @@ impl Experiment<'_> {
         cluster.keep_only_counts();
         let centres: Vec<_> = labels.iter().map(String::as_str).zip((0..n).cycle()).collect();
         cluster.set_delays(self.model.delays.clone(), &centres)?;
-        let mut rng = Streams::new(seed).stream("coordinators");
+        let mut rng = RngStreams::new(seed).stream("coordinators");
         let mut via =
             || RequestOptions { via: Some(labels[rng.below(n as u64) as usize].clone()), ..Default::default() };
         let (mut open, mut waiting) = (BTreeMap::new(), VecDeque::new());
@@ -232,7 +232,7 @@ impl Experiment<'_> {
             for (id, answer) in cluster.take_answers(|_| true) {
                 let Some(trial) = open.remove(&id) else { continue };
                 let is_fresh = match answer {
-                    Ok(Answer::Written(report)) => {
+                    Ok(OpReport::Written(report)) => {
                         writes.push(report.took.0);
                         match trial % 2 {
                             0 => waiting.push_front((cluster.now(), trial)),
@@ -242,7 +242,7 @@ impl Experiment<'_> {
                         }
                         continue;
                     }
-                    Ok(Answer::Read(report)) => {
+                    Ok(OpReport::Read(report)) => {
                         reads.push(report.took.0);
                         report.value.is_some()
                     }

@@ -1,6 +1,6 @@
 //! Answers for choosing a store: which quorums, how many virtual nodes, how much moves, how much is lost.
 //!
-//! Each command is a module with one function, from an `Inquiry` to [`Findings`]. Its flags are in the grammar.
+//! Each command is a module with one function, from an `QueryContext` to [`Findings`]. Its flags are in the grammar.
 //! The same seed gives the same figures on every machine and with any number of threads: work is cut into numbered
 //! parts, each with its own random numbers, and all functions are `libm`'s.
 //!
@@ -32,7 +32,7 @@ pub use inevitable::{PastCommand, SessionHistory, answer_session};
 use pool::Pool;
 
 /// A query and the means to answer it.
-struct Inquiry<'a> {
+struct QueryContext<'a> {
     query: &'a Query,
     /// The session's cluster. Its settings count where no flag is given.
     cluster: Option<&'a Cluster>,
@@ -40,10 +40,10 @@ struct Inquiry<'a> {
     pool: Pool,
 }
 
-impl<'a> Inquiry<'a> {
+impl<'a> QueryContext<'a> {
     fn new(query: &'a Query, cluster: Option<&'a Cluster>, interrupt: Arc<AtomicBool>) -> Result<Self, CommandError> {
         let seed = query.count("--seed", 0..=u64::MAX)?.or(cluster.map(|cluster| cluster.config().seed)).unwrap_or(1);
-        Ok(Inquiry { query, cluster, seed, pool: Pool::new(query, interrupt)? })
+        Ok(QueryContext { query, cluster, seed, pool: Pool::new(query, interrupt)? })
     }
 }
 
@@ -51,7 +51,7 @@ impl<'a> Inquiry<'a> {
 ///
 /// Errors are E401 for a wrong value, E402 for a file, and [`CommandError::Stopped`] once `interrupt` is set.
 pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBool>) -> Result<Findings, CommandError> {
-    let inquiry = Inquiry::new(query, cluster, interrupt)?;
+    let inquiry = QueryContext::new(query, cluster, interrupt)?;
     match query.spec.name {
         "compare" => compare::answer(&inquiry),
         "advise" => advise::answer(&inquiry),

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Inquiry;
+use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, NodeLayout, default_copies, featured, width};
 use crate::cluster::transfers;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot};
@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::ring::Ring;
 use crate::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label};
 
-pub(super) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, CommandError> {
+pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let change = DescribedChange::read(inquiry)?;
     let bandwidth = read_bandwidth(inquiry.query)?;
     let data = DataVolume::read(inquiry)?;
@@ -95,7 +95,7 @@ struct ChangeCost {
 }
 
 impl DescribedChange {
-    fn read(inquiry: &Inquiry<'_>) -> Result<DescribedChange, CommandError> {
+    fn read(inquiry: &QueryContext<'_>) -> Result<DescribedChange, CommandError> {
         let query = inquiry.query;
         let refuse = |problem: &str| Err(query.error(problem).into());
         let joins = match query.arguments.first().and_then(|word| grammar::find(word)).map(|spec| spec.name) {
@@ -108,9 +108,9 @@ impl DescribedChange {
         let mut layout = NodeLayout::of(inquiry, count, 12)?;
         let is_weight = |weight: &f64| *weight > 0.0 && *weight <= MAX_VNODES.into();
         let weight =
-            query.value("--weight", grammar::Kind::Weight.name(), |text| text.parse().ok().filter(is_weight))?;
+            query.value("--weight", grammar::ArgKind::Weight.name(), |text| text.parse().ok().filter(is_weight))?;
         for id in ids {
-            check_label(&escape::shown(id.as_bytes())).map_err(Error::from)?;
+            check_label(&escape::abbreviated(id.as_bytes())).map_err(Error::from)?;
             if joins && layout.has(id) {
                 return refuse(&format!("{id} is a member already; choose another name"));
             } else if !joins && !layout.labels.contains(&id.as_str().into()) {
@@ -198,7 +198,7 @@ enum DataVolume {
 }
 
 impl DataVolume {
-    fn read(inquiry: &Inquiry<'_>) -> Result<DataVolume, CommandError> {
+    fn read(inquiry: &QueryContext<'_>) -> Result<DataVolume, CommandError> {
         let size = |text: &str| {
             units::size(text)
                 .or_else(|| units::size(&format!("{text}B")))

@@ -9,13 +9,13 @@ use std::sync::{Mutex, PoisonError};
 use serde_json::Value;
 
 use super::distribution::{Distribution, TimeCounter};
-use super::{Inquiry, Pool};
+use super::{Pool, QueryContext};
 use crate::command::findings::Figure;
 use crate::command::render::{counted, grouped};
 use crate::command::{CommandError, Query, UsageError, latency};
 use crate::sim::delays::Delays;
 use crate::sim::latency::Latency;
-use crate::types::rng::{Rng, Streams};
+use crate::types::rng::{Rng, RngStreams};
 
 /// The number of replicas, and how many of them answer a read and a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,7 +59,7 @@ pub(super) struct StalenessModel {
 
 impl StalenessModel {
     /// Reads `--preset`, `--latency`, `--round-trips`, `--delays` and `--trials`.
-    pub(super) fn read(inquiry: &Inquiry<'_>) -> Result<StalenessModel, CommandError> {
+    pub(super) fn read(inquiry: &QueryContext<'_>) -> Result<StalenessModel, CommandError> {
         let query = inquiry.query;
         let presets = format!("one of {}", Delays::PRESETS.join(", "));
         let preset = query.value("--preset", &presets, |name| Delays::preset(&name.to_ascii_lowercase()))?;
@@ -124,7 +124,7 @@ impl StalenessModel {
         let counters: Vec<_> = (0..series).map(|_| Mutex::new(TimeCounter::new())).collect();
         let counter = |index: usize| counters[index].lock().unwrap_or_else(PoisonError::into_inner);
         pool.for_each(&format!("trials for N={n}"), self.trials.div_ceil(PART_TRIALS) as usize, &|part| {
-            let mut rng = Streams::new(self.seed).stream(&format!("staleness {n} {part}"));
+            let mut rng = RngStreams::new(self.seed).stream(&format!("staleness {n} {part}"));
             let mut times = vec![Vec::new(); series];
             for _ in 0..PART_TRIALS.min(self.trials - part as u64 * PART_TRIALS) {
                 trial(&self.delays, n, &mut rng, &mut times);

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Inquiry, answer};
+use super::{QueryContext, answer};
 use crate::cluster::{Backing, Cluster, ClusterConfig, RequestOptions};
 use crate::command::findings::{FigureTable, Findings};
 use crate::command::{Command, CommandError, Query, parse, split};
@@ -23,7 +23,7 @@ pub(super) fn ask_about(cluster: &Cluster, line: &str) -> Findings {
     answer(&parsed(line).unwrap(), Some(cluster), Default::default()).unwrap()
 }
 
-pub(super) fn with_seed<T>(seed: u64, work: impl FnOnce(&Inquiry<'_>) -> T) -> T {
+pub(super) fn with_seed<T>(seed: u64, work: impl FnOnce(&QueryContext<'_>) -> T) -> T {
     with_inquiry(&format!("balance --seed {seed}"), work)
 }
 
@@ -57,8 +57,8 @@ pub(super) fn ask_json(line: &str) -> serde_json::Value {
     serde_json::from_slice(&crate::command::render::json::render("", &response)).unwrap()
 }
 
-pub(super) fn with_inquiry<T>(line: &str, act: impl FnOnce(&Inquiry<'_>) -> T) -> T {
-    act(&Inquiry::new(&parsed(line).unwrap(), None, Default::default()).unwrap())
+pub(super) fn with_inquiry<T>(line: &str, act: impl FnOnce(&QueryContext<'_>) -> T) -> T {
+    act(&QueryContext::new(&parsed(line).unwrap(), None, Default::default()).unwrap())
 }
 
 fn parsed(line: &str) -> Result<Query, CommandError> {

@@ -3,7 +3,7 @@
 mod latency;
 mod placement;
 
-use super::Inquiry;
+use super::QueryContext;
 use crate::command::CommandError;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot};
 use crate::command::render::counted;
@@ -35,7 +35,7 @@ enum Method {
     Cluster,
 }
 
-type Claims = fn(&Inquiry<'_>) -> Result<Vec<Claim>, CommandError>;
+type Claims = fn(&QueryContext<'_>) -> Result<Vec<Claim>, CommandError>;
 
 /// The publications, by the names that `validate` takes.
 const SOURCES: &[(&str, Claims)] = &[
@@ -47,11 +47,11 @@ const SOURCES: &[(&str, Claims)] = &[
     ("backblaze", |_| Ok(placement::backblaze())),
 ];
 
-pub(super) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, CommandError> {
+pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
     claims(inquiry).map(|claims| judge(&claims))
 }
 
-fn claims(inquiry: &Inquiry<'_>) -> Result<Vec<Claim>, CommandError> {
+fn claims(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     let mut claims = Vec::new();
     for (name, compute) in SOURCES {
         if inquiry.query.arguments.iter().all(|wanted| wanted.eq_ignore_ascii_case(name)) {

@@ -1,5 +1,5 @@
 //! The program's arguments: their definitions, which the parser, `--help`, the completions and the man page share, and
-//! the [`Task`] they ask for.
+//! the [`CliTask`] they ask for.
 //!
 //! A shared flag stands before or after the command, and means the same wherever it means something. A command that
 //! does without one neither lists nor takes it.
@@ -17,23 +17,23 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 pub use clap_complete::Shell;
 pub use generate::{completions, man};
-use shared::{Shared, shared};
-use vain::{given_in_vain, is_vain};
+use shared::{SharedFlags, shared};
+use vain::{is_unsupported, unsupported_flag};
 use values::guide_page;
 
 use crate::bench;
 use crate::campaign;
-use crate::command::shape::Shape;
+use crate::command::shape::ScriptHeader;
 use crate::command::{Query, escape, grammar};
 use crate::serve::{client, node, redis};
 use crate::shell::{DemoOptions, LessonOptions, LiveOptions, UiOptions};
-use crate::shell::{Format, Input, Options};
+use crate::shell::{LineSource, OutputFormat, SessionOptions};
 
 /// What the arguments ask for.
 #[derive(Debug)]
-pub enum Task {
+pub enum CliTask {
     /// A prompt or a script.
-    Session(Options),
+    Session(SessionOptions),
     /// The walkthrough, or a script that is shown in its way.
     Demo(DemoOptions),
     /// A lesson.
@@ -41,15 +41,15 @@ pub enum Task {
     /// A session in the browser.
     Ui(UiOptions),
     /// `compare`, `balance` or another answer for choosing a store.
-    Query(Query, Format),
+    Query(Query, OutputFormat),
     /// A benchmark.
     Benchmark(bench::Settings),
     /// A campaign over seeds, and the file that its seed is saved in.
-    Simulate(campaign::Settings, Option<PathBuf>),
+    Simulate(campaign::CampaignConfig, Option<PathBuf>),
     /// A node of a cluster.
-    Node(Box<node::Settings>),
+    Node(Box<node::NodeSettings>),
     /// A cluster behind the Redis protocol.
-    Serve(Box<redis::Settings>),
+    Serve(Box<redis::ServeSettings>),
     /// A prompt or a script on live nodes.
     Client(Box<LiveOptions>),
     /// The completions of a shell, on standard output.
@@ -62,7 +62,7 @@ pub enum Task {
 
 /// The task that `arguments` ask for; the first is the program's name. The error prints itself: it is also how help
 /// and version come back.
-pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task, clap::Error> {
+pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<CliTask, clap::Error> {
     let typed: Vec<OsString> = arguments.into_iter().collect();
     let matches = command().try_get_matches_from(&typed).map_err(|error| with_hint(error, &typed))?;
     if let Some(problem) = conflict(&matches) {
@@ -72,11 +72,15 @@ pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<Task, clap:
         && let Some(spec) = queries::find(name)
     {
         let is_json = matches.get_one("format") == Some(&bench::Format::Json);
-        return Ok(Task::Query(queries::read(spec, inner), if is_json { Format::Json } else { Format::Text }));
+        return Ok(CliTask::Query(
+            queries::read(spec, inner),
+            if is_json { OutputFormat::Json } else { OutputFormat::Text },
+        ));
     }
-    let mut arguments = Arguments::from_arg_matches(&matches)?;
-    if let Some(Action::Run { file, .. } | Action::Ui { script: Some(file), .. }) = &arguments.action {
-        let shape = Shape::of_file(file).map_err(|problem| command().error(ErrorKind::InvalidValue, problem))?;
+    let mut arguments = Cli::from_arg_matches(&matches)?;
+    if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &arguments.action {
+        let shape =
+            ScriptHeader::from_file(file).map_err(|problem| command().error(ErrorKind::InvalidValue, problem))?;
         arguments.shared.default_to(shape);
     }
     match arguments.problem() {
@@ -95,7 +99,7 @@ fn conflict(matches: &ArgMatches) -> Option<String> {
         return Some("-c stands instead of a command: give one of the two".to_owned());
     }
     let lacks_csv = matches.get_one("format") == Some(&bench::Format::Csv) && subcommand != Some("benchmark");
-    given_in_vain(matches).or_else(|| lacks_csv.then(|| "only benchmark has --format csv".to_owned()))
+    unsupported_flag(matches).or_else(|| lacks_csv.then(|| "only benchmark has --format csv".to_owned()))
 }
 
 /// Says what to type instead of `kvsim put a 1`, `kvsim help quorum` or `kvsim FILE`.
@@ -115,9 +119,9 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
 
 /// Every argument, as clap knows it.
 pub fn command() -> Command {
-    Arguments::command().subcommands(queries::specs().map(queries::subcommand)).mut_subcommands(|action| {
+    Cli::command().subcommands(queries::specs().map(queries::subcommand)).mut_subcommands(|action| {
         let name = action.get_name().to_owned();
-        let vain = shared().into_iter().filter(|flag| is_vain(&name, flag.get_id().as_str()));
+        let vain = shared().into_iter().filter(|flag| is_unsupported(&name, flag.get_id().as_str()));
         // A hidden flag of the command's own stands in for the shared one, which would be listed.
         vain.fold(action, |action, flag| action.arg(flag.hide(true)))
     })
@@ -128,9 +132,9 @@ pub fn command() -> Command {
 /// Without a command it opens the prompt, on the cluster in ./kvsim-data.
 #[derive(Parser, Debug)]
 #[command(name = "kvsim", version, max_term_width = 100, after_long_help = AFTER_HELP)]
-struct Arguments {
+struct Cli {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<CliCommand>,
 
     /// Run these commands and end. In memory, unless --data-dir is given
     #[arg(short = 'c', value_name = "COMMANDS", allow_hyphen_values = true)]
@@ -145,11 +149,11 @@ struct Arguments {
     no_pause: bool,
 
     #[command(flatten)]
-    shared: Shared,
+    shared: SharedFlags,
 }
 
 #[derive(Subcommand, Debug)]
-enum Action {
+enum CliCommand {
     /// Run a script. In memory, unless --data-dir is given
     Run {
         /// The script; - reads standard input
@@ -192,13 +196,13 @@ enum Action {
     /// Measure throughput and latency, on real files in a temporary directory
     Benchmark(bench::Flags),
     /// Play clusters under random faults, seed by seed, and check every invariant
-    Simulate(campaign::Flags),
+    Simulate(campaign::CampaignFlags),
     /// Run one node of a cluster as a process, with HTTP on this machine. Its files are in ./kvsim-node-PORT
-    Node(node::Flags),
+    Node(node::NodeFlags),
     /// Serve a cluster over the Redis protocol on this machine. In memory, unless --data-dir is given
-    Serve(redis::Flags),
+    Serve(redis::ServeFlags),
     /// Open the prompt on live nodes
-    Client(client::Flags),
+    Client(client::ClientFlags),
     /// Print the completions for a shell
     Completions {
         /// The shell
@@ -218,39 +222,39 @@ enum Action {
     },
 }
 
-impl Arguments {
+impl Cli {
     /// Returns why the values of the flags do not go together.
     fn problem(&self) -> Option<(ErrorKind, String)> {
         let is_script = self.commands.is_some() || self.action.is_some();
         match &self.action {
-            Some(Action::Benchmark(flags)) => {
+            Some(CliCommand::Benchmark(flags)) => {
                 let invalid = self.shared.settings(flags.clone()).validate().err()?;
                 Some((ErrorKind::InvalidValue, invalid))
             }
-            Some(Action::Simulate(flags)) if self.shared.seed.is_some() && flags.says_which_seeds() => {
+            Some(CliCommand::Simulate(flags)) if self.shared.seed.is_some() && flags.selects_seeds() => {
                 let problem = "--seed plays one seed: give it, --seeds, --for, --minutes or --gate";
                 Some((ErrorKind::ArgumentConflict, problem.to_owned()))
             }
-            Some(Action::Simulate(_)) if self.shared.save.is_some() && self.shared.seed.is_none() => {
+            Some(CliCommand::Simulate(_)) if self.shared.save.is_some() && self.shared.seed.is_none() => {
                 Some((ErrorKind::MissingRequiredArgument, "--save records one seed: give --seed too".to_owned()))
             }
-            Some(Action::Lesson { name, answer })
+            Some(CliCommand::Lesson { name, answer })
                 if self.shared.save.is_some() && (name.is_none() || answer.is_some()) =>
             {
                 Some((ErrorKind::ArgumentConflict, "--save takes one lesson, without --answer".to_owned()))
             }
-            Some(Action::Simulate(_)) if self.shared.nodes == Some(0) => {
+            Some(CliCommand::Simulate(_)) if self.shared.nodes == Some(0) => {
                 Some((ErrorKind::InvalidValue, "a campaign needs nodes: --nodes from 1 on".to_owned()))
             }
-            Some(Action::Node(flags)) => {
+            Some(CliCommand::Node(flags)) => {
                 let is_given = self.shared.replicas.is_some() || self.shared.vnodes.is_some();
                 let problem = "--replicas and --vnodes are the cluster's that is joined: leave them out, or --join";
                 (flags.join.is_some() && is_given).then(|| (ErrorKind::ArgumentConflict, problem.to_owned()))
             }
-            Some(Action::Client(flags)) if let Some(twin) = flags.twin() => {
+            Some(CliCommand::Client(flags)) if let Some(twin) = flags.twin() => {
                 Some((ErrorKind::InvalidValue, format!("--peers names {twin} twice: name each node once")))
             }
-            Some(Action::Client(flags)) => {
+            Some(CliCommand::Client(flags)) => {
                 let problem = "--vnodes is the nodes' own: leave it out, or take the peers for the ring with --static";
                 let is_vain = self.shared.vnodes.is_some() && !flags.is_static;
                 is_vain.then(|| (ErrorKind::ArgumentConflict, problem.to_owned()))
@@ -262,37 +266,37 @@ impl Arguments {
         }
     }
 
-    fn task(self) -> Task {
+    fn task(self) -> CliTask {
         let shared = self.shared;
         let (seed, save) = (shared.seed(), shared.save.clone());
         let demo = |script, chapter, no_pause: bool| {
-            Task::Demo(DemoOptions { script, chapter, seed, pauses: !no_pause, save: save.clone() })
+            CliTask::Demo(DemoOptions { script, chapter, seed, pauses: !no_pause, save: save.clone() })
         };
         match (self.action, self.commands) {
             _ if self.demo => demo(None, None, self.no_pause),
-            (_, Some(commands)) => Task::Session(shared.options(Input::Text(commands))),
-            (None, None) => Task::Session(shared.options(Input::Standard)),
-            (Some(Action::Run { file, demo: true, no_pause }), None) => demo(Some(file), None, no_pause),
-            (Some(Action::Run { file, .. }), None) if file.as_os_str() == "-" => {
-                Task::Session(shared.options(Input::Piped))
+            (_, Some(commands)) => CliTask::Session(shared.options(LineSource::Text(commands))),
+            (None, None) => CliTask::Session(shared.options(LineSource::Standard)),
+            (Some(CliCommand::Run { file, demo: true, no_pause }), None) => demo(Some(file), None, no_pause),
+            (Some(CliCommand::Run { file, .. }), None) if file.as_os_str() == "-" => {
+                CliTask::Session(shared.options(LineSource::Piped))
             }
-            (Some(Action::Run { file, .. }), None) => Task::Session(shared.options(Input::File(file))),
-            (Some(Action::Demo { chapter, no_pause }), None) => demo(None, chapter, no_pause),
-            (Some(Action::Lesson { name, answer }), None) => {
-                Task::Lesson(LessonOptions { name, answer, save, format: shared.text_or_json() })
+            (Some(CliCommand::Run { file, .. }), None) => CliTask::Session(shared.options(LineSource::File(file))),
+            (Some(CliCommand::Demo { chapter, no_pause }), None) => demo(None, chapter, no_pause),
+            (Some(CliCommand::Lesson { name, answer }), None) => {
+                CliTask::Lesson(LessonOptions { name, answer, save, format: shared.text_or_json() })
             }
-            (Some(Action::Ui { script, port, no_open }), None) => {
-                let session = shared.options(script.map_or(Input::Text(String::new()), Input::File));
-                Task::Ui(UiOptions { session, port: port.unwrap_or(0), opens_browser: !no_open })
+            (Some(CliCommand::Ui { script, port, no_open }), None) => {
+                let session = shared.options(script.map_or(LineSource::Text(String::new()), LineSource::File));
+                CliTask::Ui(UiOptions { session, port: port.unwrap_or(0), opens_browser: !no_open })
             }
-            (Some(Action::Benchmark(flags)), None) => Task::Benchmark(shared.settings(flags)),
-            (Some(Action::Simulate(flags)), None) => Task::Simulate(shared.campaign(&flags), save),
-            (Some(Action::Node(flags)), None) => Task::Node(Box::new(shared.node(flags))),
-            (Some(Action::Serve(flags)), None) => Task::Serve(Box::new(shared.serve(&flags))),
-            (Some(Action::Client(flags)), None) => Task::Client(Box::new(shared.client(flags))),
-            (Some(Action::Completions { shell }), None) => Task::Completions(shell),
-            (Some(Action::Guide { page }), None) => Task::Guide(page),
-            (Some(Action::Man { command }), None) => Task::Man(command),
+            (Some(CliCommand::Benchmark(flags)), None) => CliTask::Benchmark(shared.settings(flags)),
+            (Some(CliCommand::Simulate(flags)), None) => CliTask::Simulate(shared.campaign(&flags), save),
+            (Some(CliCommand::Node(flags)), None) => CliTask::Node(Box::new(shared.node(flags))),
+            (Some(CliCommand::Serve(flags)), None) => CliTask::Serve(Box::new(shared.serve(&flags))),
+            (Some(CliCommand::Client(flags)), None) => CliTask::Client(Box::new(shared.client(flags))),
+            (Some(CliCommand::Completions { shell }), None) => CliTask::Completions(shell),
+            (Some(CliCommand::Guide { page }), None) => CliTask::Guide(page),
+            (Some(CliCommand::Man { command }), None) => CliTask::Man(command),
         }
     }
 }

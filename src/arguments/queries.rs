@@ -4,10 +4,10 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use crate::command::Query;
-use crate::command::grammar::{Flag, Group, Kind, SPECS, Spec};
+use crate::command::grammar::{ArgKind, Flag, HelpGroup, SPECS, Spec};
 
 pub(super) fn specs() -> impl Iterator<Item = &'static Spec> {
-    SPECS.iter().filter(|spec| spec.group == Group::Choose || spec.name == "plan")
+    SPECS.iter().filter(|spec| spec.group == HelpGroup::Choose || spec.name == "plan")
 }
 
 pub(super) fn find(name: &str) -> Option<&'static Spec> {
@@ -23,7 +23,7 @@ pub(super) fn subcommand(spec: &'static Spec) -> Command {
         let (first, rest) = flag.summary.split_at(1);
         let arg = Arg::new(id(flag)).long(id(flag)).help(first.to_uppercase() + rest);
         match flag.value {
-            Some(value) if value.kind == Kind::Path => arg.value_name(value.name).value_hint(ValueHint::FilePath),
+            Some(value) if value.kind == ArgKind::Path => arg.value_name(value.name).value_hint(ValueHint::FilePath),
             Some(value) => arg.value_name(value.name).allow_negative_numbers(true),
             None => arg.action(ArgAction::SetTrue),
         }

@@ -6,9 +6,9 @@ use clap::{Arg, Args, Command, value_parser};
 
 use super::values::{format, latency, level, max_value, one_of, sync_policy, timeout};
 use crate::cluster::ClusterConfig;
-use crate::command::shape::Shape;
+use crate::command::shape::ScriptHeader;
 use crate::serve::{client, node, redis};
-use crate::shell::{Format, Input, LiveOptions, Options};
+use crate::shell::{LineSource, LiveOptions, OutputFormat, SessionOptions};
 use crate::sim::latency::Latency;
 use crate::storage::log::SyncPolicy;
 use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VNODES, Time};
@@ -16,7 +16,7 @@ use crate::{bench, campaign};
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Shared options")]
-pub(super) struct Shared {
+pub(super) struct SharedFlags {
     /// Keep the data in this directory, and recover what is there
     #[arg(long, value_name = "DIR", global = true)]
     pub(super) data_dir: Option<PathBuf>,
@@ -90,13 +90,13 @@ pub(super) struct Shared {
     pub(super) save: Option<PathBuf>,
 }
 
-impl Shared {
+impl SharedFlags {
     /// What a session is to be.
-    pub(super) fn options(self, input: Input) -> Options {
+    pub(super) fn options(self, input: LineSource) -> SessionOptions {
         let (seed, format, levels) = (self.seed(), self.text_or_json(), self.levels());
         let directory = match input {
             _ if self.ephemeral => None,
-            Input::Standard => self.data_dir.or_else(|| Some(default_directory())),
+            LineSource::Standard => self.data_dir.or_else(|| Some(default_directory())),
             _ => self.data_dir,
         };
         let defaults = ClusterConfig::default();
@@ -113,7 +113,7 @@ impl Shared {
             latency: self.latency.unwrap_or(Latency::NETWORK),
             ..defaults
         };
-        Options {
+        SessionOptions {
             config,
             copies: self.replicas,
             vnodes: self.vnodes,
@@ -127,7 +127,7 @@ impl Shared {
     }
 
     /// What a script says of its cluster counts where no flag does.
-    pub(super) fn default_to(&mut self, shape: Shape) {
+    pub(super) fn default_to(&mut self, shape: ScriptHeader) {
         self.nodes = self.nodes.or(shape.nodes);
         self.replicas = self.replicas.or(shape.replicas);
         self.vnodes = self.vnodes.or(shape.vnodes);
@@ -143,11 +143,11 @@ impl Shared {
         Levels { read: self.read.unwrap_or(self.consistency), write: self.write.unwrap_or(self.consistency) }
     }
 
-    pub(super) fn node(self, flags: node::Flags) -> node::Settings {
+    pub(super) fn node(self, flags: node::NodeFlags) -> node::NodeSettings {
         let levels = self.levels();
-        let node::Flags { port, id, join } = flags;
+        let node::NodeFlags { port, id, join } = flags;
         let directory = || PathBuf::from(format!("./kvsim-node-{port}"));
-        node::Settings {
+        node::NodeSettings {
             port,
             label: id,
             join,
@@ -163,9 +163,9 @@ impl Shared {
         }
     }
 
-    pub(super) fn serve(self, flags: &redis::Flags) -> redis::Settings {
+    pub(super) fn serve(self, flags: &redis::ServeFlags) -> redis::ServeSettings {
         let (seed, levels) = (self.seed(), self.levels());
-        redis::Settings {
+        redis::ServeSettings {
             is_fast: flags.fast,
             redis: flags.redis,
             http: flags.http,
@@ -185,23 +185,23 @@ impl Shared {
         }
     }
 
-    pub(super) fn client(self, flags: client::Flags) -> LiveOptions {
-        let client::Flags { peers, is_static, commands } = flags;
+    pub(super) fn client(self, flags: client::ClientFlags) -> LiveOptions {
+        let client::ClientFlags { peers, is_static, commands } = flags;
         let vnodes = self.vnodes.unwrap_or(ClusterConfig::default().vnodes);
         LiveOptions {
-            settings: client::Settings { peers, is_static, vnodes, levels: self.levels(), timeout: self.timeout },
+            settings: client::ClientSettings { peers, is_static, vnodes, levels: self.levels(), timeout: self.timeout },
             format: self.text_or_json(),
             bail: self.bail,
-            input: commands.map_or(Input::Standard, Input::Text),
+            input: commands.map_or(LineSource::Standard, LineSource::Text),
         }
     }
 
-    pub(super) fn text_or_json(&self) -> Format {
-        if self.format == bench::Format::Json { Format::Json } else { Format::Text }
+    pub(super) fn text_or_json(&self) -> OutputFormat {
+        if self.format == bench::Format::Json { OutputFormat::Json } else { OutputFormat::Text }
     }
 
-    pub(super) fn campaign(&self, flags: &campaign::Flags) -> campaign::Settings {
-        campaign::Settings::new(flags, self.seed, self.nodes, self.format == bench::Format::Json)
+    pub(super) fn campaign(&self, flags: &campaign::CampaignFlags) -> campaign::CampaignConfig {
+        campaign::CampaignConfig::new(flags, self.seed, self.nodes, self.format == bench::Format::Json)
     }
 
     /// The settings of a benchmark: those of the shared flags that it takes.
@@ -222,7 +222,7 @@ impl Shared {
 
 /// The shared flags' definitions.
 pub(super) fn shared() -> Vec<Arg> {
-    Shared::augment_args(Command::new("shared")).get_arguments().cloned().collect()
+    SharedFlags::augment_args(Command::new("shared")).get_arguments().cloned().collect()
 }
 
 /// Only the prompt, or what is piped into it, looks at the environment: a script says where its data is.

@@ -6,7 +6,7 @@ use clap::{Arg, ArgMatches};
 use super::shared;
 
 /// Whether the command does without that shared flag.
-pub(super) fn is_vain(action: &str, flag: &str) -> bool {
+pub(super) fn is_unsupported(action: &str, flag: &str) -> bool {
     match action {
         _ if let Some(spec) = super::queries::find(action) => {
             flag != "format" && spec.flag(&format!("--{flag}")).is_none()
@@ -28,7 +28,7 @@ pub(super) fn is_vain(action: &str, flag: &str) -> bool {
 }
 
 /// What to say about a shared flag that was given to a command for which it means nothing.
-pub(super) fn given_in_vain(matches: &ArgMatches) -> Option<String> {
+pub(super) fn unsupported_flag(matches: &ArgMatches) -> Option<String> {
     let demo = matches.get_flag("demo").then_some((DEMO, matches));
     let (action, inner) = matches.subcommand().or(demo)?;
     let action = match action {
@@ -37,7 +37,7 @@ pub(super) fn given_in_vain(matches: &ArgMatches) -> Option<String> {
         action => action,
     };
     let given = |id: &str| [matches, inner].iter().any(|from| from.value_source(id) == Some(ValueSource::CommandLine));
-    let vain = |flag: &Arg| is_vain(action, flag.get_id().as_str()) && given(flag.get_id().as_str());
+    let vain = |flag: &Arg| is_unsupported(action, flag.get_id().as_str()) && given(flag.get_id().as_str());
     let flag = shared().into_iter().find(vain)?;
     Some(format!("{action} does not take --{}", flag.get_long().unwrap_or_default()))
 }

@@ -4,7 +4,7 @@
 //! choose, so making one costs a copy and checking one a comparison; no two rounds of a key look alike.
 
 use super::flags::Settings;
-use crate::types::rng::{Rng, Streams};
+use crate::types::rng::{Rng, RngStreams};
 
 /// Keys by number, and their values by round. See the module's page.
 #[derive(Debug)]
@@ -12,12 +12,12 @@ pub(super) struct Data {
     keys: Vec<[u8; KEY_BYTES]>,
     noise: Vec<u8>,
     value_bytes: usize,
-    streams: Streams,
+    streams: RngStreams,
 }
 
 impl Data {
     pub(super) fn new(settings: &Settings) -> Data {
-        let streams = Streams::new(settings.seed);
+        let streams = RngStreams::new(settings.seed);
         let mut rng = streams.stream("noise");
         let words = (settings.value_bytes + PLACES).div_ceil(8);
         Data {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::workers::{self, Measured};
 use super::{BenchError, Task, embedded};
 use crate::error::Error;
-use crate::storage::directory::{ClockKind, Directory, Format, node_uid};
+use crate::storage::directory::{ClockKind, Directory, Manifest, node_uid};
 use crate::storage::log::{Log, LogIdentity, LogOptions};
 use crate::types::NodeId;
 
@@ -19,7 +19,7 @@ pub(super) fn measure(task: &Task<'_>) -> Result<Measured, BenchError> {
     let store = embedded::open(task, None)?;
     embedded::write_rounds(&store, task, puts)?;
     if task.is_stopped() {
-        store.make_scratch();
+        store.skip_final_sync();
         return Ok(Measured::one(0, std::time::Duration::ZERO));
     }
     drop(store);
@@ -28,7 +28,7 @@ pub(super) fn measure(task: &Task<'_>) -> Result<Measured, BenchError> {
     let begin = workers::now();
     let store = embedded::open(task, None)?;
     let mut measured = Measured::one(records, workers::now().duration_since(begin));
-    store.make_scratch();
+    store.skip_final_sync();
     let (keys, data) = (u64::from(task.data.len()), task.data);
     // A key that there were too few records for has no value to look for.
     if puts >= keys {
@@ -42,7 +42,7 @@ pub(super) fn measure(task: &Task<'_>) -> Result<Measured, BenchError> {
 fn count(path: &Path, task: &Task<'_>) -> Result<u64, Error> {
     // What it says is for a new directory, and this one is not.
     let copies = task.settings.copies;
-    let fresh = Format { clock: ClockKind::Wall, copies, vnodes: task.settings.vnodes, cluster_uid: 0 };
+    let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes: task.settings.vnodes, cluster_uid: 0 };
     let (directory, labels) = Directory::open(path, &fresh)?;
     let mut records = 0;
     for label in labels {

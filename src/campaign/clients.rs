@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::plan::{Ask, Wish, value_of};
-use crate::cluster::{Answer, Cluster, OperationId, ReadReport, RequestOptions};
+use super::plan::{PlanOp, PlanRequest, value_of};
+use crate::cluster::{Cluster, OpReport, OperationId, ReadReport, RequestOptions};
 use crate::error::Error;
-use crate::sim::checkers::history::{self, Action, Observation};
+use crate::sim::checkers::history::{self, HistoryAction, Observation};
 use crate::types::{Time, Value};
 
 /// What is waited for, and what was answered.
 #[derive(Debug, Default)]
-pub(super) struct Clients {
-    open: BTreeMap<OperationId, Open>,
+pub(super) struct PlanClients {
+    open: BTreeMap<OperationId, OpenRequest>,
     /// Of the keys without deletes that are read and written at quorum.
     history: Vec<Observation<String>>,
     /// Every key that was asked for.
@@ -25,28 +25,28 @@ pub(super) struct Clients {
 }
 
 #[derive(Debug)]
-struct Open {
-    ask: Ask,
+struct OpenRequest {
+    ask: PlanRequest,
     start: Time,
 }
 
-impl Clients {
+impl PlanClients {
     /// A client asks.
-    pub(super) fn ask(&mut self, cluster: &mut Cluster, ask: &Ask) {
+    pub(super) fn ask(&mut self, cluster: &mut Cluster, ask: &PlanRequest) {
         let options = RequestOptions { level: Some(ask.level), via: ask.via.clone(), ttl: None };
         let key = ask.key.as_bytes();
         if !self.keys.contains(&ask.key) {
             self.keys.insert(ask.key.clone());
         }
-        let started = match ask.wish {
-            Wish::Put(number, ttl) => {
+        let started = match ask.op {
+            PlanOp::Put(number, ttl) => {
                 cluster.start_put(key, value_of(number).as_bytes(), &RequestOptions { ttl, ..options })
             }
-            Wish::Get => cluster.start_get(key, &options),
-            Wish::Delete => cluster.start_delete(key, &options),
+            PlanOp::Get => cluster.start_get(key, &options),
+            PlanOp::Delete => cluster.start_delete(key, &options),
         };
         match started {
-            Ok(id) => drop(self.open.insert(id, Open { ask: ask.clone(), start: cluster.now() })),
+            Ok(id) => drop(self.open.insert(id, OpenRequest { ask: ask.clone(), start: cluster.now() })),
             Err(error) => self.count(error.code()),
         }
     }
@@ -56,7 +56,7 @@ impl Clients {
         let now = cluster.now();
         for (id, answer) in cluster.take_answers(|_| true) {
             if let Some(open) = self.open.remove(&id) {
-                if matches!(&answer, Ok(Answer::Read(read)) if self.ignores_expiry(read, open.start)) {
+                if matches!(&answer, Ok(OpReport::Read(read)) if self.ignores_expiry(read, open.start)) {
                     return Some(format!(
                         "KV-4 {}: a read shows an expired value, or hides one too early",
                         open.ask.key
@@ -85,16 +85,16 @@ impl Clients {
     /// not have given: when it was answered, and why.
     pub(super) fn judge(&self) -> Option<(Time, String)> {
         // What has no answer yet may have been read.
-        let open = self.open.values().filter_map(|Open { ask, start }| match ask.wish {
-            Wish::Put(value, _) if ask.is_judged() => {
+        let open = self.open.values().filter_map(|OpenRequest { ask, start }| match ask.op {
+            PlanOp::Put(value, _) if ask.is_in_history() => {
                 let key = ask.key.clone();
-                Some(Observation { key, start: start.0, finish: None, action: Action::Write(value) })
+                Some(Observation { key, start: start.0, finish: None, action: HistoryAction::Write(value) })
             }
             _ => None,
         });
         let history: Vec<Observation<String>> = self.history.iter().cloned().chain(open).collect();
         history::check(&history).first()?;
-        let is_read = |observation: &Observation<String>| matches!(observation.action, Action::Read(_));
+        let is_read = |observation: &Observation<String>| matches!(observation.action, HistoryAction::Read(_));
         let until = |time: u64| {
             let earlier =
                 history.iter().filter(|observation| !is_read(observation) || observation.finish <= Some(time));
@@ -113,20 +113,20 @@ impl Clients {
         })
     }
 
-    fn note(&mut self, open: Open, answer: Result<Answer, Error>, now: Time) {
+    fn note(&mut self, open: OpenRequest, answer: Result<OpReport, Error>, now: Time) {
         self.count(answer.as_ref().map_or_else(Error::code, |_| "ok"));
-        let Open { ask, start } = open;
-        if !ask.is_judged() {
+        let OpenRequest { ask, start } = open;
+        if !ask.is_in_history() {
             return;
         }
-        let (action, finish) = match (ask.wish, answer) {
-            (Wish::Put(value, _), Ok(_)) => (Action::Write(value), Some(now.0)),
+        let (action, finish) = match (ask.op, answer) {
+            (PlanOp::Put(value, _), Ok(_)) => (HistoryAction::Write(value), Some(now.0)),
             // It may have taken effect, or will.
-            (Wish::Put(value, _), Err(Error::WriteTimeout { .. })) => (Action::Write(value), None),
-            (Wish::Get, Ok(Answer::Read(report))) if !self.is_history_over => {
+            (PlanOp::Put(value, _), Err(Error::WriteTimeout { .. })) => (HistoryAction::Write(value), None),
+            (PlanOp::Get, Ok(OpReport::Read(report))) if !self.is_history_over => {
                 let number = |value: Value| std::str::from_utf8(&value).ok()?.trim_end_matches('.').parse().ok();
                 // What is no number nobody wrote.
-                (Action::Read(report.value.map(|value| number(value).unwrap_or(u64::MAX))), Some(now.0))
+                (HistoryAction::Read(report.value.map(|value| number(value).unwrap_or(u64::MAX))), Some(now.0))
             }
             _ => return,
         };

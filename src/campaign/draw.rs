@@ -1,29 +1,30 @@
 //! Draws the plan of a seed.
 
-use super::plan::{Ask, Disturbance, Outage, Plan, Step, Wish};
-use super::profile::{Kind, Profile};
-use crate::cluster::{Damage, DiskFault, DoomedAt, Fault, HealScope, Trap, TrapEffect};
+use super::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use super::profile::{NemesisKind, Profile};
+use crate::cluster::{DiskCorruption, DiskFault, Fault, HealScope, KillStage, Trap, TrapEffect};
 use crate::sim::latency::Latency;
-use crate::types::rng::{Rng, Streams};
+use crate::types::rng::{Rng, RngStreams};
 use crate::types::{Level, Limits, Time};
 
-impl Plan {
+impl SeedPlan {
     /// The plan of a seed: `ops` questions, and what is done to the cluster between them.
-    pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> Plan {
-        Plan::draw_with_state(seed, profile, nodes, ops).0
+    pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
+        SeedPlan::draw_with_state(seed, profile, nodes, ops).0
     }
 
     /// Returns this plan with the same requests, and with faults from `rng` after the first `kept` steps. `profile` and
     /// `nodes` are those that it was drawn with. The healing counts as one more step.
-    pub fn with_other_faults(&self, profile: Profile, nodes: Option<u32>, kept: usize, rng: Rng) -> Plan {
+    pub fn with_other_faults(&self, profile: Profile, nodes: Option<u32>, kept: usize, rng: Rng) -> SeedPlan {
         // A request has at most one fault before it, so the request after a kept fault is kept too.
-        let ends_in_fault = matches!(self.steps.iter().take(kept).next_back(), Some(Step::Disturb(_)));
+        let ends_in_fault = matches!(self.steps.iter().take(kept).next_back(), Some(PlanStep::Nemesis(_)));
         let mut plan = self.clone();
         let later = plan.steps.split_off(self.steps.len().min(kept + usize::from(ends_in_fault)));
-        let mut drawing = Drawing { rng, ..Plan::draw_with_state(self.seed, profile, nodes, plan.ops() as u64).1 };
-        for mut step in later.into_iter().filter(|step| !matches!(step, Step::Disturb(_))) {
-            if let Step::Ask(ask) = &mut step {
-                plan.steps.extend(drawing.disturbance().map(Step::Disturb));
+        let mut drawing =
+            PlanGenerator { rng, ..SeedPlan::draw_with_state(self.seed, profile, nodes, plan.ops() as u64).1 };
+        for mut step in later.into_iter().filter(|step| !matches!(step, PlanStep::Nemesis(_))) {
+            if let PlanStep::Request(ask) = &mut step {
+                plan.steps.extend(drawing.disturbance().map(PlanStep::Nemesis));
                 ask.via.take_if(|node| drawing.down.contains(node) || !drawing.members.contains(node));
             }
             plan.steps.push(step);
@@ -34,8 +35,8 @@ impl Plan {
         plan
     }
 
-    fn draw_with_state(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> (Plan, Drawing) {
-        let streams = Streams::new(seed);
+    fn draw_with_state(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> (SeedPlan, PlanGenerator) {
+        let streams = RngStreams::new(seed);
         let mut rng = streams.stream("swarm");
         let nodes = nodes.unwrap_or(3 + rng.below(4) as u32);
         let copies = [3, 3, 3, 3, 2, 5][rng.below(6) as usize];
@@ -46,11 +47,11 @@ impl Plan {
         let repair_every = Time(if rng.below(8) == 0 { 12_000_000 } else { 3_000_000 });
         let segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
         let recover_prefix = rng.below(2) == 0;
-        let mut drawing = Drawing::new(rng, profile, nodes);
+        let mut drawing = PlanGenerator::new(rng, profile, nodes);
         drawing.spares_disks = !recover_prefix && drawing.changes_the_ring();
         let steps = drawing.steps(ops);
         let rng = &mut streams.stream("limits");
-        let plan = Plan {
+        let plan = SeedPlan {
             seed,
             nodes,
             copies,
@@ -66,7 +67,7 @@ impl Plan {
             rare_branches: rng.below(4) == 0,
             steps,
             outage: outage(rng),
-            damages_all: drawing.kinds.iter().any(|(kind, _)| *kind == Kind::Rot) && rng.below(2) == 0,
+            damages_all: drawing.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0,
         };
         (plan, drawing)
     }
@@ -96,10 +97,10 @@ fn tiny(rng: &mut Rng) -> usize {
 }
 
 /// A plan on its way, with a guess at what the cluster will be like.
-struct Drawing {
+struct PlanGenerator {
     rng: Rng,
     /// What this seed turns on, with its weight.
-    kinds: Vec<(Kind, u64)>,
+    kinds: Vec<(NemesisKind, u64)>,
     /// Questions between two disturbances, on the average.
     calm: u64,
     /// Microseconds between two questions, on the average.
@@ -122,8 +123,8 @@ struct Drawing {
     paused: Vec<String>,
 }
 
-impl Drawing {
-    fn new(mut rng: Rng, profile: Profile, nodes: u32) -> Drawing {
+impl PlanGenerator {
+    fn new(mut rng: Rng, profile: Profile, nodes: u32) -> PlanGenerator {
         let kinds = profile.swarm(&mut rng);
         let level_sets: [&[Level]; 4] = [
             &[Level::Quorum],
@@ -131,7 +132,7 @@ impl Drawing {
             &[Level::Quorum],
             &[Level::One, Level::All, Level::Quorum],
         ];
-        Drawing {
+        PlanGenerator {
             calm: pick(&mut rng, &[4, 8, 16]),
             gap: pick(&mut rng, &[200, 1_000, 5_000, 20_000]),
             levels: pick(&mut rng, &level_sets).to_vec(),
@@ -152,21 +153,23 @@ impl Drawing {
     }
 
     fn changes_the_ring(&self) -> bool {
-        self.kinds.iter().any(|(kind, _)| matches!(kind, Kind::Join | Kind::Leave | Kind::ForcedRemoval))
+        self.kinds
+            .iter()
+            .any(|(kind, _)| matches!(kind, NemesisKind::Join | NemesisKind::Leave | NemesisKind::ForcedRemoval))
     }
 
-    fn steps(&mut self, ops: u64) -> Vec<Step> {
+    fn steps(&mut self, ops: u64) -> Vec<PlanStep> {
         let mut steps = Vec::new();
         for op in 0..ops {
-            steps.extend(self.disturbance().map(Step::Disturb));
-            steps.push(Step::Ask(self.ask()));
+            steps.extend(self.disturbance().map(PlanStep::Nemesis));
+            steps.push(PlanStep::Request(self.ask()));
             // Some questions come together.
             if self.rng.below(4) > 0 {
-                steps.push(Step::Pass(self.pause()));
+                steps.push(PlanStep::Advance(self.pause()));
             }
             // The last comes with the end of the plan.
             if (op + 1).is_multiple_of((ops / CHECKS).max(1)) && op + 1 < ops {
-                steps.push(Step::Check);
+                steps.push(PlanStep::Check);
             }
         }
         steps
@@ -180,7 +183,7 @@ impl Drawing {
         }
     }
 
-    fn ask(&mut self) -> Ask {
+    fn ask(&mut self) -> PlanRequest {
         let number = self.rng.below(self.keys);
         let level = self.levels[number as usize % self.levels.len()];
         let is_read = self.rng.below(100) < self.reads;
@@ -188,19 +191,22 @@ impl Drawing {
         let has_deletes = self.deletes + self.expiring > 0 && number % 5 < 2;
         let key = format!("{}{}{number}", if has_deletes { "d" } else { "" }, level.name());
         let wish = match is_read {
-            true => Wish::Get,
-            false if has_deletes && self.rng.below(100) < self.deletes => Wish::Delete,
+            true => PlanOp::Get,
+            false if has_deletes && self.rng.below(100) < self.deletes => PlanOp::Delete,
             false => {
                 self.next_value += 1;
                 let expires = has_deletes && self.rng.below(100) < self.expiring;
-                Wish::Put(self.next_value, expires.then(|| Time(pick(&mut self.rng, &[1, 50, 1_000, 60_000]) * 1_000)))
+                PlanOp::Put(
+                    self.next_value,
+                    expires.then(|| Time(pick(&mut self.rng, &[1, 50, 1_000, 60_000]) * 1_000)),
+                )
             }
         };
         let via = if self.rng.below(100) < self.routed { pick_any(&mut self.rng, &self.members) } else { None };
-        Ask { key, level, via: via.filter(|node| !self.down.contains(node)), wish }
+        PlanRequest { key, level, via: via.filter(|node| !self.down.contains(node)), op: wish }
     }
 
-    fn disturbance(&mut self) -> Option<Disturbance> {
+    fn disturbance(&mut self) -> Option<NemesisOp> {
         if self.rng.below(self.calm) > 0 || self.kinds.is_empty() {
             return None;
         }
@@ -213,82 +219,87 @@ impl Drawing {
         });
         let kind = kind.map(|(kind, _)| *kind)?;
         // With too many down nothing could be learned any more.
-        let is_deadly = matches!(kind, Kind::Kill | Kind::PowerLoss | Kind::Doom);
+        let is_deadly = matches!(kind, NemesisKind::Kill | NemesisKind::PowerLoss | NemesisKind::Doom);
         if is_deadly && self.down.len() * 2 >= self.members.len() && self.rng.below(4) > 0 {
-            return self.draw(Kind::Restart);
+            return self.draw(NemesisKind::Restart);
         }
         self.draw(kind)
     }
 
-    fn draw(&mut self, kind: Kind) -> Option<Disturbance> {
+    fn draw(&mut self, kind: NemesisKind) -> Option<NemesisOp> {
         let node = pick_any(&mut self.rng, &self.members)?;
         let fault = match kind {
-            Kind::Partition | Kind::OneWay => {
-                Fault::Partition { sides: self.sides()?, is_one_way: kind == Kind::OneWay }
+            NemesisKind::Partition | NemesisKind::OneWay => {
+                Fault::Partition { sides: self.sides()?, is_one_way: kind == NemesisKind::OneWay }
             }
-            Kind::Drop => Fault::Drop { percent: 1.0 + self.rng.below(25) as f64 },
-            Kind::Duplicate => Fault::Duplicate { percent: 1.0 + self.rng.below(25) as f64 },
-            Kind::Latency => Fault::Latency(self.latency()),
-            Kind::Slow => Fault::Slow { node, factor: 2.0 + self.rng.below(50) as f64 },
-            Kind::Skew => Fault::Skew { node, us: self.rng.below(800_000) as i64 - 400_000 },
-            Kind::DiskFull => Fault::Disk { node, fault: Some(DiskFault::Full) },
-            Kind::DiskFailing => Fault::Disk { node, fault: Some(DiskFault::Failing) },
-            Kind::DiskSlow => Fault::Disk { node, fault: Some(DiskFault::Slow) },
-            Kind::Pause => {
+            NemesisKind::Drop => Fault::Drop { percent: 1.0 + self.rng.below(25) as f64 },
+            NemesisKind::Duplicate => Fault::Duplicate { percent: 1.0 + self.rng.below(25) as f64 },
+            NemesisKind::Latency => Fault::Latency(self.latency()),
+            NemesisKind::Slow => Fault::Slow { node, factor: 2.0 + self.rng.below(50) as f64 },
+            NemesisKind::Skew => Fault::Skew { node, us: self.rng.below(800_000) as i64 - 400_000 },
+            NemesisKind::DiskFull => Fault::Disk { node, fault: Some(DiskFault::Full) },
+            NemesisKind::DiskFailing => Fault::Disk { node, fault: Some(DiskFault::Failing) },
+            NemesisKind::DiskSlow => Fault::Disk { node, fault: Some(DiskFault::Slow) },
+            NemesisKind::Pause => {
                 self.paused.push(node.clone());
                 Fault::Pause { node }
             }
-            Kind::Doom => {
-                let at = pick(&mut self.rng, &DoomedAt::ALL);
-                Fault::Doom { node, at, power_loss: self.rng.below(2) == 0 }
+            NemesisKind::Doom => {
+                let at = pick(&mut self.rng, &KillStage::ALL);
+                Fault::ScheduledKill { node, at, power_loss: self.rng.below(2) == 0 }
             }
             _ => return self.draw_other(kind, node),
         };
-        Some(Disturbance::Fault(fault))
+        Some(NemesisOp::Fault(fault))
     }
 
-    fn draw_other(&mut self, kind: Kind, node: String) -> Option<Disturbance> {
+    fn draw_other(&mut self, kind: NemesisKind, node: String) -> Option<NemesisOp> {
         Some(match kind {
-            Kind::Corrupt => Disturbance::Corrupt(self.rng.below(40) as f64),
-            Kind::Kill | Kind::PowerLoss => {
+            NemesisKind::Corrupt => NemesisOp::Corrupt(self.rng.below(40) as f64),
+            NemesisKind::Kill | NemesisKind::PowerLoss => {
                 self.down.push(node.clone());
-                Disturbance::Kill { node, power_loss: kind == Kind::PowerLoss }
+                NemesisOp::Kill { node, power_loss: kind == NemesisKind::PowerLoss }
             }
-            Kind::Rot | Kind::Wipe if !self.spares_disks && self.members.len() >= FEWEST_MEMBERS => {
+            NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && self.members.len() >= FEWEST_MEMBERS => {
                 self.spares_disks = true;
                 self.down.push(node.clone());
-                Disturbance::Damage { node, damage: if kind == Kind::Rot { Damage::Rot } else { Damage::Wiped } }
+                NemesisOp::Damage {
+                    node,
+                    damage: if kind == NemesisKind::Rot { DiskCorruption::Rot } else { DiskCorruption::Wiped },
+                }
             }
-            Kind::Restart => {
+            NemesisKind::Restart => {
                 let node = pick_any(&mut self.rng, &self.down)?;
                 self.down.retain(|down| *down != node);
-                Disturbance::Restart(node)
+                NemesisOp::Restart(node)
             }
-            Kind::Resume => {
+            NemesisKind::Resume => {
                 let node = pick_any(&mut self.rng, &self.paused)?;
                 self.paused.retain(|paused| *paused != node);
-                Disturbance::Resume(node)
+                NemesisOp::Resume(node)
             }
-            Kind::Join if self.members.len() < MOST_MEMBERS => {
+            NemesisKind::Join if self.members.len() < MOST_MEMBERS => {
                 let label = format!("node{}", self.next_node);
                 self.next_node += 1;
                 self.members.push(label.clone());
-                Disturbance::Join(label, pick(&mut self.rng, &[1.0, 1.0, 0.25, 2.0]))
+                NemesisOp::Join(label, pick(&mut self.rng, &[1.0, 1.0, 0.25, 2.0]))
             }
-            Kind::Leave | Kind::ForcedRemoval if self.members.len() > FEWEST_MEMBERS => {
-                let force = kind == Kind::ForcedRemoval;
+            NemesisKind::Leave | NemesisKind::ForcedRemoval if self.members.len() > FEWEST_MEMBERS => {
+                let force = kind == NemesisKind::ForcedRemoval;
                 let node = if force { pick_any(&mut self.rng, &self.down)? } else { node };
                 self.members.retain(|member| *member != node);
                 self.down.retain(|down| *down != node);
-                Disturbance::Leave { node, force }
+                NemesisOp::Leave { node, force }
             }
-            Kind::MessageTrap | Kind::KillTrap => Disturbance::Trap(self.trap(node, kind == Kind::KillTrap)),
+            NemesisKind::MessageTrap | NemesisKind::KillTrap => {
+                NemesisOp::Trap(self.trap(node, kind == NemesisKind::KillTrap))
+            }
             // Rare, for it takes with it what other faults have done to the data.
-            Kind::Clear if self.rng.below(4) == 0 => Disturbance::Clear,
-            Kind::Repair => Disturbance::Repair,
-            Kind::Heal => {
+            NemesisKind::Clear if self.rng.below(4) == 0 => NemesisOp::Clear,
+            NemesisKind::Repair => NemesisOp::Repair,
+            NemesisKind::Heal => {
                 let scopes = [HealScope::Network, HealScope::All, HealScope::Disk, HealScope::Clock];
-                Disturbance::Heal(pick(&mut self.rng, &scopes))
+                NemesisOp::Heal(pick(&mut self.rng, &scopes))
             }
             _ => return None,
         })

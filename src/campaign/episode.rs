@@ -12,14 +12,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use branch::play_branch;
 
-use super::clients::Clients;
-use super::plan::{Disturbance, Plan, Step};
+use super::clients::PlanClients;
+use super::plan::{NemesisOp, PlanStep, SeedPlan};
 use super::story::key_of;
-use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, Message, Probe, Trap, TrapEffect};
+use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, Probe, TracedMessage, Trap, TrapEffect};
 use crate::error::Error;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
-use crate::sim::network::Struck;
+use crate::sim::network::RandomFaults;
 use crate::sim::recording::RecordedEvent;
 use crate::storage::disk::{Disk, MemoryDisk};
 use crate::storage::log::SyncPolicy;
@@ -27,7 +27,7 @@ use crate::types::Time;
 
 /// What came of a run.
 #[derive(Clone, Debug, Default)]
-pub struct Outcome {
+pub struct SeedOutcome {
     /// Answers that clients were given, by their code; `ok` for those without.
     pub answers: BTreeMap<&'static str, u64>,
     /// Disturbances that took place, by name, and what became of messages.
@@ -47,13 +47,13 @@ pub struct Outcome {
     /// The hash of every event.
     pub hash: u64,
     /// When each step was taken.
-    pub moments: Vec<Time>,
+    pub step_times: Vec<Time>,
     /// The steps of the healing, and when each was taken.
     pub healing: Vec<(Time, String)>,
     /// What must never happen, and did.
     pub violation: Option<Violation>,
-    /// Of a run that is [told](recount), for the key that the violation names: the messages that are still in the trace.
-    pub messages_about: Option<(String, Vec<Message>)>,
+    /// Of a run that is [told](play_with_trace), for the key that the violation names: the messages that are still in the trace.
+    pub messages_about: Option<(String, Vec<TracedMessage>)>,
 }
 
 /// What must never happen, and did.
@@ -75,18 +75,18 @@ impl Violation {
 }
 
 /// Plays a plan to its end, or to the first violation. A panic is one, too.
-pub fn play(plan: &Plan) -> Outcome {
+pub fn play(plan: &SeedPlan) -> SeedOutcome {
     play_or_catch(plan, Cluster::keep_only_counts)
 }
 
-/// The same, and what is to be told of it: [`Outcome::messages_about`]. Slower.
-pub fn recount(plan: &Plan) -> Outcome {
+/// The same, and what is to be told of it: [`SeedOutcome::messages_about`]. Slower.
+pub fn play_with_trace(plan: &SeedPlan) -> SeedOutcome {
     play_or_catch(plan, |_| {})
 }
 
 /// Plays a plan with a recorder, and returns its cluster; `None` if that does not start.
-pub(super) fn record(plan: &Plan) -> Option<Cluster> {
-    let mut episode = Episode::new(plan).ok()?;
+pub(super) fn record(plan: &SeedPlan) -> Option<Cluster> {
+    let mut episode = SeedRun::new(plan).ok()?;
     episode.cluster.start_recording();
     let (text, ok) = match episode.run() {
         Ok(()) => ("every invariant holds".to_owned(), true),
@@ -96,11 +96,11 @@ pub(super) fn record(plan: &Plan) -> Option<Cluster> {
     Some(episode.cluster)
 }
 
-fn play_or_catch(plan: &Plan, prepare: fn(&mut Cluster)) -> Outcome {
+fn play_or_catch(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
     let played = panic::catch_unwind(|| play_through(plan, prepare));
     played.unwrap_or_else(|panic| {
         let violation = Violation { what: panic_text(&*panic), at: Time(0), steps: plan.steps.len() };
-        Outcome { violation: Some(violation), ..Outcome::default() }
+        SeedOutcome { violation: Some(violation), ..SeedOutcome::default() }
     })
 }
 
@@ -109,10 +109,10 @@ fn panic_text(panic: &dyn Any) -> String {
     format!("PANIC {}", text.unwrap_or("without a word"))
 }
 
-fn play_through(plan: &Plan, prepare: fn(&mut Cluster)) -> Outcome {
-    let mut episode = match Episode::new(plan) {
+fn play_through(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
+    let mut episode = match SeedRun::new(plan) {
         Ok(episode) => episode,
-        Err(error) => return Outcome { violation: Some(refused(&error)), ..Outcome::default() },
+        Err(error) => return SeedOutcome { violation: Some(refused(&error)), ..SeedOutcome::default() },
     };
     prepare(&mut episode.cluster);
     let ended = episode.run();
@@ -123,12 +123,12 @@ fn refused(error: &Error) -> Violation {
     Violation { what: format!("MOVE-4 the cluster does not start: {error}"), at: Time(0), steps: 0 }
 }
 
-struct Episode<'a> {
-    plan: &'a Plan,
+struct SeedRun<'a> {
+    plan: &'a SeedPlan,
     cluster: Cluster,
     /// The files of all nodes.
     disk: Arc<dyn Disk>,
-    clients: Clients,
+    clients: PlanClients,
     faults: BTreeMap<&'static str, u64>,
     mended: BTreeMap<&'static str, u64>,
     checks: u64,
@@ -144,10 +144,10 @@ struct Episode<'a> {
     is_done: &'a dyn Fn(&Cluster) -> bool,
 }
 
-type Sound = Result<(), Violation>;
+type RunResult = Result<(), Violation>;
 
-impl Episode<'_> {
-    fn new(plan: &Plan) -> Result<Episode<'_>, Error> {
+impl SeedRun<'_> {
+    fn new(plan: &SeedPlan) -> Result<SeedRun<'_>, Error> {
         let config = ClusterConfig {
             nodes: plan.nodes as usize,
             seed: plan.seed,
@@ -161,7 +161,7 @@ impl Episode<'_> {
             // Few keys; two, so that what spans shards is tried.
             table_shards: 2,
             recover_prefix: plan.recover_prefix,
-            hints: HintOptions { keep_for: plan.hints_for, most: plan.max_hints },
+            hints: HintOptions { ttl: plan.hints_for, capacity: plan.max_hints },
             agents: AgentOptions { repair_every: plan.repair_every, ..AgentOptions::default() },
             ..ClusterConfig::default()
         };
@@ -170,11 +170,11 @@ impl Episode<'_> {
         cluster.watch(true);
         let impatient = Arc::new(AtomicBool::new(false));
         cluster.set_interrupt(Arc::clone(&impatient));
-        Ok(Episode {
+        Ok(SeedRun {
             plan,
             cluster,
             disk,
-            clients: Clients::default(),
+            clients: PlanClients::default(),
             faults: BTreeMap::new(),
             mended: BTreeMap::new(),
             checks: 0,
@@ -188,32 +188,32 @@ impl Episode<'_> {
     }
 
     /// Plays the steps and the healing.
-    fn run(&mut self) -> Sound {
+    fn run(&mut self) -> RunResult {
         self.catch_panic(|episode| {
             episode.plan.steps.iter().try_for_each(|step| episode.take_step(step))?;
             episode.check().and_then(|()| episode.heal())
         })
     }
 
-    fn catch_panic(&mut self, play: impl FnOnce(&mut Self) -> Sound) -> Sound {
+    fn catch_panic(&mut self, play: impl FnOnce(&mut Self) -> RunResult) -> RunResult {
         let ended = panic::catch_unwind(panic::AssertUnwindSafe(|| play(self)));
         ended.unwrap_or_else(|panic| self.violated(&panic_text(&*panic)))
     }
 
-    fn take_step(&mut self, step: &Step) -> Sound {
+    fn take_step(&mut self, step: &PlanStep) -> RunResult {
         self.moments.push(self.cluster.now());
-        if !matches!(step, Step::Pass(_)) {
+        if !matches!(step, PlanStep::Advance(_)) {
             self.cluster.narrate(|| RecordedEvent::Command { text: step.to_string() });
         }
         match step {
-            Step::Ask(ask) => self.clients.ask(&mut self.cluster, ask),
-            Step::Pass(time) => {
+            PlanStep::Request(ask) => self.clients.ask(&mut self.cluster, ask),
+            PlanStep::Advance(time) => {
                 self.cluster.advance(*time);
                 self.collect()?;
             }
-            Step::Disturb(disturbance) => {
+            PlanStep::Nemesis(disturbance) => {
                 self.clients.is_history_over |= self.ends_history(disturbance);
-                if let Disturbance::Fault(Fault::Skew { us, .. }) = disturbance {
+                if let NemesisOp::Fault(Fault::Skew { us, .. }) = disturbance {
                     self.clients.max_skew = self.clients.max_skew.max(Time(us.unsigned_abs()));
                 }
                 let done = self.disturb(disturbance);
@@ -222,42 +222,42 @@ impl Episode<'_> {
                 let counts = if disturbance.mends() { &mut self.mended } else { &mut self.faults };
                 *counts.entry(disturbance.name()).or_default() += u64::from(is_done);
             }
-            Step::Check => self.check()?,
+            PlanStep::Check => self.check()?,
         }
         Ok(())
     }
 
     /// Begins a disturbance, and does not wait for its end.
-    fn disturb(&mut self, disturbance: &Disturbance) -> Result<(), Error> {
+    fn disturb(&mut self, disturbance: &NemesisOp) -> Result<(), Error> {
         self.impatient.store(true, Ordering::Relaxed);
         let cluster = &mut self.cluster;
         let done = match disturbance {
-            Disturbance::Fault(fault) => turn_on(cluster, fault),
-            Disturbance::Corrupt(percent) => {
+            NemesisOp::Fault(fault) => turn_on(cluster, fault),
+            NemesisOp::Corrupt(percent) => {
                 cluster.corrupt_gossip(*percent);
                 Ok(())
             }
-            Disturbance::Kill { node, power_loss: false } => cluster.kill(node),
-            Disturbance::Kill { node, .. } => cluster.power_loss(node).map(drop),
-            Disturbance::Damage { node, damage } => cluster.damage_disk(node, *damage),
-            Disturbance::Restart(node) => cluster.restart(node).map(drop),
-            Disturbance::Resume(node) => cluster.resume(node).map(drop),
-            Disturbance::Heal(scope) => {
+            NemesisOp::Kill { node, power_loss: false } => cluster.kill(node),
+            NemesisOp::Kill { node, .. } => cluster.power_loss(node).map(drop),
+            NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage),
+            NemesisOp::Restart(node) => cluster.restart(node).map(drop),
+            NemesisOp::Resume(node) => cluster.resume(node).map(drop),
+            NemesisOp::Heal(scope) => {
                 cluster.heal(*scope);
                 Ok(())
             }
-            Disturbance::Join(node, weight) => cluster.start_add_node(node, *weight),
-            Disturbance::Trap(trap) => cluster.set_trap(trap.clone()),
-            Disturbance::Clear => cluster.start_clear_data(),
-            Disturbance::Leave { node, force } => cluster.start_remove_node(node, *force),
-            Disturbance::Repair => cluster.repair().map(drop),
+            NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight),
+            NemesisOp::Trap(trap) => cluster.set_trap(trap.clone()),
+            NemesisOp::Clear => cluster.start_clear_data(),
+            NemesisOp::Leave { node, force } => cluster.start_remove_node(node, *force),
+            NemesisOp::Repair => cluster.repair().map(drop),
         };
         self.impatient.store(false, Ordering::Relaxed);
         done
     }
 
     /// Takes the answers that are there, and stops at the first violation that was seen.
-    fn collect(&mut self) -> Sound {
+    fn collect(&mut self) -> RunResult {
         let late = self.clients.collect(&mut self.cluster);
         if let Some((at, what)) = self.cluster.first_violation() {
             return self.violated_at(*at, what);
@@ -266,7 +266,7 @@ impl Episode<'_> {
         self.stop_if_done()
     }
 
-    fn check(&mut self) -> Sound {
+    fn check(&mut self) -> RunResult {
         self.collect()?;
         let report = self.cluster.check();
         self.checks += report.checked.iter().map(|(_, things)| things).sum::<u64>();
@@ -276,42 +276,42 @@ impl Episode<'_> {
         Ok(())
     }
 
-    fn check_history(&self) -> Sound {
+    fn check_history(&self) -> RunResult {
         self.clients.judge().map_or(Ok(()), |(at, what)| self.violated_at(at, &what))
     }
 
     /// KV-5 is promised without skew; and what a clear, a power loss or a damaged disk took from all who had it is gone, not
     /// unread.
-    fn ends_history(&self, disturbance: &Disturbance) -> bool {
+    fn ends_history(&self, disturbance: &NemesisOp) -> bool {
         match disturbance {
-            Disturbance::Fault(Fault::Skew { .. }) | Disturbance::Damage { .. } | Disturbance::Clear => true,
-            Disturbance::Kill { power_loss: true, .. }
-            | Disturbance::Fault(Fault::Doom { power_loss: true, .. })
-            | Disturbance::Trap(Trap { effect: TrapEffect::Kill { power_loss: true, .. }, .. })
-            | Disturbance::Leave { force: true, .. } => self.plan.sync != SyncPolicy::Always,
+            NemesisOp::Fault(Fault::Skew { .. }) | NemesisOp::Damage { .. } | NemesisOp::Clear => true,
+            NemesisOp::Kill { power_loss: true, .. }
+            | NemesisOp::Fault(Fault::ScheduledKill { power_loss: true, .. })
+            | NemesisOp::Trap(Trap { effect: TrapEffect::Kill { power_loss: true, .. }, .. })
+            | NemesisOp::Leave { force: true, .. } => self.plan.sync != SyncPolicy::Always,
             _ => false,
         }
     }
 
-    fn violated(&self, what: &str) -> Sound {
+    fn violated(&self, what: &str) -> RunResult {
         self.violated_at(self.cluster.now(), what)
     }
 
-    fn violated_at(&self, at: Time, what: &str) -> Sound {
+    fn violated_at(&self, at: Time, what: &str) -> RunResult {
         Err(Violation { what: what.to_owned(), at, steps: self.moments.len() })
     }
 
-    fn outcome(self, violation: Option<Violation>) -> Outcome {
+    fn outcome(self, violation: Option<Violation>) -> SeedOutcome {
         let messages_about = violation.as_ref().and_then(|violation| {
             let key = key_of(violation, self.clients.keys())?;
             let messages = self.cluster.messages_about(key.as_bytes());
             Some((key, messages))
         });
-        let Struck { dropped, duplicated, corrupted } = self.cluster.struck();
+        let RandomFaults { dropped, duplicated, corrupted } = self.cluster.random_faults();
         let struck = [("message lost", dropped), ("message repeated", duplicated), ("message damaged", corrupted)];
-        Outcome {
+        SeedOutcome {
             messages_about,
-            moments: self.moments,
+            step_times: self.moments,
             healing: self.healing,
             messages: self.cluster.messages_sent(),
             answers: self.clients.answers,
@@ -336,7 +336,7 @@ fn turn_on(cluster: &mut Cluster, fault: &Fault) -> Result<(), Error> {
         Fault::Slow { node, factor } => cluster.slow(node, *factor),
         Fault::Skew { node, us } => cluster.skew(node, *us),
         Fault::Pause { node } => cluster.pause(node),
-        Fault::Doom { node, at, power_loss } => cluster.kill_at(node, *at, *power_loss),
+        Fault::ScheduledKill { node, at, power_loss } => cluster.kill_at(node, *at, *power_loss),
         Fault::Disk { node, fault } => cluster.set_disk(node, *fault),
     };
     report.map(drop)

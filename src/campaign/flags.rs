@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use clap::value_parser;
 
-use super::gate::Gate;
+use super::gate::CoverageGate;
 use super::profile::Profile;
-use crate::command::{grammar::Kind, units};
+use crate::command::{grammar::ArgKind, units};
 
 /// The flags of `kvsim simulate` itself.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Flags {
+pub struct CampaignFlags {
     /// Seeds from A up to, but without, B; --seed N plays one alone [default: 1..1001]
     #[arg(long, value_name = "A..B", value_parser = seeds, conflicts_with_all = ["duration", "minutes"])]
     pub seeds: Option<(u64, u64)>,
@@ -27,7 +27,7 @@ pub struct Flags {
 
     /// Fail unless the campaign was large and met enough dangerous situations
     #[arg(long, value_enum, value_name = "GATE", conflicts_with_all = ["seeds", "duration", "minutes"])]
-    pub gate: Option<Gate>,
+    pub gate: Option<CoverageGate>,
 
     /// Which faults there are
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t = Profile::Default)]
@@ -42,22 +42,22 @@ pub struct Flags {
     pub threads: Option<u16>,
 }
 
-impl Flags {
+impl CampaignFlags {
     /// Whether they say which seeds are played.
-    pub fn says_which_seeds(&self) -> bool {
+    pub fn selects_seeds(&self) -> bool {
         self.seeds.is_some() || self.duration.is_some() || self.minutes.is_some() || self.gate.is_some()
     }
 }
 
 /// A campaign.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct CampaignConfig {
     /// The seeds.
     pub seeds: RangeInclusive<u64>,
     /// When no further seed is begun.
     pub duration: Option<Duration>,
     /// What the campaign has to have done.
-    pub gate: Option<Gate>,
+    pub gate: Option<CoverageGate>,
     /// What may go wrong.
     pub profile: Profile,
     /// Nodes at the start; each seed's own choice if not said.
@@ -70,19 +70,19 @@ pub struct Settings {
     pub json: bool,
 }
 
-impl Settings {
+impl CampaignConfig {
     /// The settings that `flags` make, with those of the shared flags that mean something here.
-    pub fn new(flags: &Flags, seed: Option<u64>, nodes: Option<u16>, json: bool) -> Settings {
+    pub fn new(flags: &CampaignFlags, seed: Option<u64>, nodes: Option<u16>, json: bool) -> CampaignConfig {
         let duration = flags.duration.or(flags.minutes.map(|minutes| Duration::from_mins(minutes.into())));
         let seeds = match (seed, flags.seeds, duration) {
             (Some(seed), ..) => seed..=seed,
             (None, Some((first, end)), _) => first..=end - 1,
             (None, None, Some(_)) => 1..=u64::MAX,
-            (None, None, None) => 1..=flags.gate.map_or(DEFAULT_SEEDS, Gate::seeds),
+            (None, None, None) => 1..=flags.gate.map_or(DEFAULT_SEEDS, CoverageGate::seeds),
         };
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let Flags { gate, profile, ops, threads, .. } = *flags;
-        Settings { seeds, duration, gate, profile, nodes, ops, threads: threads.map_or(cores, usize::from), json }
+        let CampaignFlags { gate, profile, ops, threads, .. } = *flags;
+        CampaignConfig { seeds, duration, gate, profile, nodes, ops, threads: threads.map_or(cores, usize::from), json }
     }
 }
 
@@ -95,7 +95,7 @@ fn seeds(text: &str) -> Result<(u64, u64), String> {
 
 fn duration(text: &str) -> Result<Duration, String> {
     let time = units::duration(text).filter(|time| time.0 > 0);
-    time.map(|time| Duration::from_micros(time.0)).ok_or_else(|| format!("it is {}", Kind::Lifetime.name()))
+    time.map(|time| Duration::from_micros(time.0)).ok_or_else(|| format!("it is {}", ArgKind::Lifetime.name()))
 }
 
 const DEFAULT_SEEDS: u64 = 1_000;

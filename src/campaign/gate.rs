@@ -5,34 +5,34 @@ use crate::cluster::Probe;
 
 /// How much a campaign has to have done.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Gate {
+pub enum CoverageGate {
     /// 2,000 seeds, 300,000 faults, four probes in five: minutes
     Ci,
     /// 80,000 seeds, 13,000,000 faults, every probe: most of an hour
     Hour,
 }
 
-impl Gate {
+impl CoverageGate {
     /// How many seeds are played.
     pub fn seeds(self) -> u64 {
         match self {
-            Gate::Ci => 2_000,
-            Gate::Hour => 80_000,
+            CoverageGate::Ci => 2_000,
+            CoverageGate::Hour => 80_000,
         }
     }
 
     fn faults(self) -> u64 {
         match self {
-            Gate::Ci => 300_000,
-            Gate::Hour => 13_000_000,
+            CoverageGate::Ci => 300_000,
+            CoverageGate::Hour => 13_000_000,
         }
     }
 
     /// Of 100 probes.
     fn probes(self) -> usize {
         match self {
-            Gate::Ci => 80,
-            Gate::Hour => 100,
+            CoverageGate::Ci => 80,
+            CoverageGate::Hour => 100,
         }
     }
 

@@ -28,17 +28,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+pub use flags::{CampaignConfig, CampaignFlags};
 pub(crate) use flags::{DEFAULT_OPS, MAX_OPS};
-pub use flags::{Flags, Settings};
-pub use gate::Gate;
+pub use gate::CoverageGate;
 
 use crate::cluster::Cluster;
-use crate::command::render::{Look, Page, grouped};
+use crate::command::render::{TextStyle, TextWriter, grouped};
 use report::Totals;
 
 /// How a campaign ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ending {
+pub enum CampaignStatus {
     /// No seed failed.
     Clean,
     /// One did.
@@ -52,20 +52,20 @@ pub enum Ending {
 /// Plays a campaign. The summary, and the story of a failing seed, go to `results`; in JSON the story goes to `asides`. A
 /// progress line is on standard error if that is a terminal. `stop` ends it after the seeds under way.
 pub fn run(
-    settings: &Settings,
-    look: Look,
+    settings: &CampaignConfig,
+    look: TextStyle,
     stop: &AtomicBool,
     results: &mut dyn Write,
     asides: &mut dyn Write,
-) -> io::Result<Ending> {
+) -> io::Result<CampaignStatus> {
     let bar = progress_bar(settings);
     let campaign = run::play_all(settings, stop, &mut |totals| advance(&bar, totals));
-    let mut page = Page::new(look);
+    let mut page = TextWriter::new(look);
     if let Some((_, plan, violation)) = &campaign.failed {
         bar.set_message("a seed has failed: looking for a smaller run that fails in the same way");
         let small = shrink::shrink(plan, violation, &episode::play, &|| stop.load(Ordering::Relaxed));
         bar.finish_and_clear();
-        story::tell(&mut page, look, settings, plan, &small, &episode::recount(&small));
+        story::tell(&mut page, look, settings, plan, &small, &episode::play_with_trace(&small));
     }
     bar.finish_and_clear();
     if settings.json {
@@ -80,19 +80,19 @@ pub fn run(
     }
     results.flush()?;
     Ok(match &campaign.failed {
-        Some(_) => Ending::Violated,
-        None if campaign.is_stopped => Ending::Stopped,
-        None if !campaign.lacks(settings).is_empty() => Ending::BelowFloor,
-        None => Ending::Clean,
+        Some(_) => CampaignStatus::Violated,
+        None if campaign.is_stopped => CampaignStatus::Stopped,
+        None if !campaign.lacks(settings).is_empty() => CampaignStatus::BelowFloor,
+        None => CampaignStatus::Clean,
     })
 }
 
 /// Plays the first seed with a recorder, and returns its cluster; `None` if that does not start.
-pub fn record(settings: &Settings) -> Option<Cluster> {
+pub fn record(settings: &CampaignConfig) -> Option<Cluster> {
     episode::record(&settings.plan(*settings.seeds.start()))
 }
 
-fn progress_bar(settings: &Settings) -> ProgressBar {
+fn progress_bar(settings: &CampaignConfig) -> ProgressBar {
     let bar = match settings.duration {
         Some(_) => ProgressBar::new_spinner(),
         None => ProgressBar::new(settings.seeds.end() - settings.seeds.start() + 1),

@@ -8,13 +8,13 @@
 
 use std::fmt;
 
-use crate::cluster::{Damage, DiskFault, Fault, HealScope, Trap};
+use crate::cluster::{DiskCorruption, DiskFault, Fault, HealScope, Trap};
 use crate::storage::log::SyncPolicy;
 use crate::types::{Level, Limits, Time};
 
 /// One seed's run.
 #[derive(Clone, Debug)]
-pub struct Plan {
+pub struct SeedPlan {
     /// Where the cluster's own randomness comes from.
     pub seed: u64,
     /// Nodes at the start, `node1` and so on.
@@ -42,7 +42,7 @@ pub struct Plan {
     /// Whether nodes take rare branches on purpose.
     pub rare_branches: bool,
     /// What happens, in order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<PlanStep>,
     /// If set, only a quorum is healed after the steps, and this becomes of the other nodes.
     pub outage: Option<Outage>,
     /// Whether the logs of all nodes are damaged at the very end.
@@ -62,20 +62,20 @@ pub enum Outage {
 
 /// One thing that happens.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Step {
+pub enum PlanStep {
     /// A client asks; nobody waits for its answer.
-    Ask(Ask),
+    Request(PlanRequest),
     /// Virtual time goes on.
-    Pass(Time),
+    Advance(Time),
     /// Something breaks, heals or changes.
-    Disturb(Disturbance),
+    Nemesis(NemesisOp),
     /// Every invariant is checked.
     Check,
 }
 
 /// What a client asks.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Ask {
+pub struct PlanRequest {
     /// The key. Keys of different levels have different names.
     pub key: String,
     /// Its level.
@@ -83,12 +83,12 @@ pub struct Ask {
     /// Its coordinator, if not the first replica.
     pub via: Option<String>,
     /// What it wants.
-    pub wish: Wish,
+    pub op: PlanOp,
 }
 
 /// What a client wants.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Wish {
+pub enum PlanOp {
     /// To write the [value](value_of) of this number, which no other put writes, perhaps with a time to live.
     Put(u64, Option<Time>),
     /// To read.
@@ -99,7 +99,7 @@ pub enum Wish {
 
 /// What an operator or bad luck does. Displayed as what is typed for it.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Disturbance {
+pub enum NemesisOp {
     /// A fault is turned on, and stays on.
     Fault(Fault),
     /// A bit of so many of 100 gossip messages is flipped.
@@ -116,7 +116,7 @@ pub enum Disturbance {
         /// The node.
         node: String,
         /// How.
-        damage: Damage,
+        damage: DiskCorruption,
     },
     /// A process starts again.
     Restart(String),
@@ -146,18 +146,18 @@ pub fn value_of(number: u64) -> String {
     format!("{number}{}", ".".repeat((number * 7 % 23) as usize))
 }
 
-impl Ask {
+impl PlanRequest {
     /// Whether its key has a history that can be judged: at quorum, and without deletes and expiry.
-    pub(super) fn is_judged(&self) -> bool {
+    pub(super) fn is_in_history(&self) -> bool {
         self.level == Level::Quorum && !self.key.starts_with('d')
     }
 }
 
-impl Disturbance {
+impl NemesisOp {
     /// One word, for counts.
     pub fn name(&self) -> &'static str {
         match self {
-            Disturbance::Fault(fault) => match fault {
+            NemesisOp::Fault(fault) => match fault {
                 Fault::Partition { is_one_way: true, .. } => "partition one way",
                 Fault::Partition { .. } => "partition",
                 Fault::Drop { .. } => "drop",
@@ -166,89 +166,89 @@ impl Disturbance {
                 Fault::Slow { .. } => "slow",
                 Fault::Skew { .. } => "skew",
                 Fault::Pause { .. } => "pause",
-                Fault::Doom { .. } => "kill at a stage",
+                Fault::ScheduledKill { .. } => "kill at a stage",
                 Fault::Disk { fault: Some(DiskFault::Full), .. } => "disk full",
                 Fault::Disk { fault: Some(DiskFault::Slow), .. } => "disk slow",
                 Fault::Disk { .. } => "disk failing",
             },
-            Disturbance::Corrupt(_) => "corrupt gossip",
-            Disturbance::Kill { power_loss: true, .. } => "power loss",
-            Disturbance::Kill { .. } => "kill",
-            Disturbance::Damage { damage, .. } => damage.name(),
-            Disturbance::Restart(_) => "restart",
-            Disturbance::Resume(_) => "resume",
-            Disturbance::Heal(_) => "heal",
-            Disturbance::Join(..) => "join",
-            Disturbance::Trap(_) => "trap",
-            Disturbance::Clear => "clear",
-            Disturbance::Leave { force: true, .. } => "forced removal",
-            Disturbance::Leave { .. } => "removal",
-            Disturbance::Repair => "repair",
+            NemesisOp::Corrupt(_) => "corrupt gossip",
+            NemesisOp::Kill { power_loss: true, .. } => "power loss",
+            NemesisOp::Kill { .. } => "kill",
+            NemesisOp::Damage { damage, .. } => damage.name(),
+            NemesisOp::Restart(_) => "restart",
+            NemesisOp::Resume(_) => "resume",
+            NemesisOp::Heal(_) => "heal",
+            NemesisOp::Join(..) => "join",
+            NemesisOp::Trap(_) => "trap",
+            NemesisOp::Clear => "clear",
+            NemesisOp::Leave { force: true, .. } => "forced removal",
+            NemesisOp::Leave { .. } => "removal",
+            NemesisOp::Repair => "repair",
         }
     }
 
     /// Whether it is no fault, but ends or mends some.
     pub fn mends(&self) -> bool {
-        matches!(self, Disturbance::Restart(_) | Disturbance::Resume(_) | Disturbance::Heal(_) | Disturbance::Repair)
+        matches!(self, NemesisOp::Restart(_) | NemesisOp::Resume(_) | NemesisOp::Heal(_) | NemesisOp::Repair)
     }
 }
 
-impl fmt::Display for Disturbance {
+impl fmt::Display for NemesisOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Disturbance::Fault(fault) => write!(f, "{fault}"),
-            Disturbance::Corrupt(percent) => write!(f, "flip a bit in {percent}% of gossip"),
-            Disturbance::Kill { node, power_loss: true } => write!(f, "kill {node} --power-loss"),
-            Disturbance::Kill { node, .. } => write!(f, "kill {node}"),
-            Disturbance::Damage { node, damage: Damage::Rot } => {
+            NemesisOp::Fault(fault) => write!(f, "{fault}"),
+            NemesisOp::Corrupt(percent) => write!(f, "flip a bit in {percent}% of gossip"),
+            NemesisOp::Kill { node, power_loss: true } => write!(f, "kill {node} --power-loss"),
+            NemesisOp::Kill { node, .. } => write!(f, "kill {node}"),
+            NemesisOp::Damage { node, damage: DiskCorruption::Rot } => {
                 write!(f, "kill {node} --power-loss, and flip a bit in its log")
             }
-            Disturbance::Damage { node, damage: Damage::Wiped } => {
+            NemesisOp::Damage { node, damage: DiskCorruption::Wiped } => {
                 write!(f, "kill {node} --power-loss, and remove its files")
             }
-            Disturbance::Restart(node) => write!(f, "restart {node}"),
-            Disturbance::Resume(node) => write!(f, "resume {node}"),
-            Disturbance::Heal(scope) => write!(f, "heal {}", scope.name()),
-            Disturbance::Join(node, weight) => write!(f, "addnode {node} --weight {weight}"),
-            Disturbance::Trap(trap) => write!(f, "{trap}"),
-            Disturbance::Clear => write!(f, "clear --data"),
-            Disturbance::Leave { node, force: true } => write!(f, "removenode {node} --force"),
-            Disturbance::Leave { node, .. } => write!(f, "removenode {node}"),
-            Disturbance::Repair => write!(f, "repair"),
+            NemesisOp::Restart(node) => write!(f, "restart {node}"),
+            NemesisOp::Resume(node) => write!(f, "resume {node}"),
+            NemesisOp::Heal(scope) => write!(f, "heal {}", scope.name()),
+            NemesisOp::Join(node, weight) => write!(f, "addnode {node} --weight {weight}"),
+            NemesisOp::Trap(trap) => write!(f, "{trap}"),
+            NemesisOp::Clear => write!(f, "clear --data"),
+            NemesisOp::Leave { node, force: true } => write!(f, "removenode {node} --force"),
+            NemesisOp::Leave { node, .. } => write!(f, "removenode {node}"),
+            NemesisOp::Repair => write!(f, "repair"),
         }
     }
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for PlanStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Step::Ask(Ask { key, level, via, wish }) => {
+            PlanStep::Request(PlanRequest { key, level, via, op: wish }) => {
                 match wish {
-                    Wish::Put(number, None) => write!(f, "put {key} {}", value_of(*number)),
-                    Wish::Put(number, Some(ttl)) => {
+                    PlanOp::Put(number, None) => write!(f, "put {key} {}", value_of(*number)),
+                    PlanOp::Put(number, Some(ttl)) => {
                         write!(f, "put {key} {} --ttl {}ms", value_of(*number), ttl.0 / 1_000)
                     }
-                    Wish::Get => write!(f, "get {key}"),
-                    Wish::Delete => write!(f, "del {key}"),
+                    PlanOp::Get => write!(f, "get {key}"),
+                    PlanOp::Delete => write!(f, "del {key}"),
                 }?;
                 write!(f, " --consistency {}", level.name())?;
                 via.iter().try_for_each(|node| write!(f, " --via {node}"))
             }
-            Step::Pass(time) => write!(f, "advance {}us", time.0),
-            Step::Disturb(disturbance) => write!(f, "{disturbance}"),
-            Step::Check => write!(f, "check"),
+            PlanStep::Advance(time) => write!(f, "advance {}us", time.0),
+            PlanStep::Nemesis(disturbance) => write!(f, "{disturbance}"),
+            PlanStep::Check => write!(f, "check"),
         }
     }
 }
 
-impl Plan {
+impl SeedPlan {
     /// How many questions it has.
     pub fn ops(&self) -> usize {
-        self.steps.iter().filter(|step| matches!(step, Step::Ask(_))).count()
+        self.steps.iter().filter(|step| matches!(step, PlanStep::Request(_))).count()
     }
 
     /// How many disturbances it has.
-    pub fn disturbances(&self) -> usize {
-        self.steps.iter().filter(|step| matches!(step, Step::Disturb(_))).count()
+    pub fn nemesis_ops(&self) -> usize {
+        self.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count()
     }
 }

@@ -27,7 +27,7 @@ named_enum! {
 
 /// What a disturbance is drawn from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum NemesisKind {
     Partition,
     OneWay,
     Drop,
@@ -59,7 +59,7 @@ pub(super) enum Kind {
 
 impl Profile {
     /// The kinds it may turn on, each with its weight.
-    fn kinds(self) -> &'static [(Kind, u64)] {
+    fn kinds(self) -> &'static [(NemesisKind, u64)] {
         match self {
             Profile::Default => &DEFAULT,
             Profile::Network => &NETWORK,
@@ -71,10 +71,10 @@ impl Profile {
     }
 
     /// The part of it that one seed turns on. What ends a fault is always there.
-    pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(Kind, u64)> {
+    pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
         let mut swarm = Vec::new();
         for (kind, weight) in self.kinds() {
-            let ends_one = matches!(kind, Kind::Heal | Kind::Restart | Kind::Resume);
+            let ends_one = matches!(kind, NemesisKind::Heal | NemesisKind::Restart | NemesisKind::Resume);
             if ends_one || rng.below(2) == 0 {
                 swarm.push((*kind, *weight));
             }
@@ -91,102 +91,102 @@ impl Profile {
     }
 }
 
-const DEFAULT: [(Kind, u64); 27] = [
-    (Kind::MessageTrap, 2),
-    (Kind::KillTrap, 2),
-    (Kind::Clear, 1),
-    (Kind::Partition, 3),
-    (Kind::OneWay, 2),
-    (Kind::Drop, 2),
-    (Kind::Duplicate, 2),
-    (Kind::Corrupt, 1),
-    (Kind::Latency, 1),
-    (Kind::Slow, 1),
-    (Kind::Pause, 2),
-    (Kind::Resume, 2),
-    (Kind::Skew, 1),
-    (Kind::DiskFull, 1),
-    (Kind::DiskFailing, 1),
-    (Kind::DiskSlow, 1),
-    (Kind::Kill, 4),
-    (Kind::PowerLoss, 2),
-    (Kind::Doom, 1),
-    (Kind::Rot, 1),
-    (Kind::Wipe, 1),
-    (Kind::Restart, 6),
-    (Kind::Join, 2),
-    (Kind::Leave, 2),
-    (Kind::ForcedRemoval, 1),
-    (Kind::Repair, 1),
-    (Kind::Heal, 5),
+const DEFAULT: [(NemesisKind, u64); 27] = [
+    (NemesisKind::MessageTrap, 2),
+    (NemesisKind::KillTrap, 2),
+    (NemesisKind::Clear, 1),
+    (NemesisKind::Partition, 3),
+    (NemesisKind::OneWay, 2),
+    (NemesisKind::Drop, 2),
+    (NemesisKind::Duplicate, 2),
+    (NemesisKind::Corrupt, 1),
+    (NemesisKind::Latency, 1),
+    (NemesisKind::Slow, 1),
+    (NemesisKind::Pause, 2),
+    (NemesisKind::Resume, 2),
+    (NemesisKind::Skew, 1),
+    (NemesisKind::DiskFull, 1),
+    (NemesisKind::DiskFailing, 1),
+    (NemesisKind::DiskSlow, 1),
+    (NemesisKind::Kill, 4),
+    (NemesisKind::PowerLoss, 2),
+    (NemesisKind::Doom, 1),
+    (NemesisKind::Rot, 1),
+    (NemesisKind::Wipe, 1),
+    (NemesisKind::Restart, 6),
+    (NemesisKind::Join, 2),
+    (NemesisKind::Leave, 2),
+    (NemesisKind::ForcedRemoval, 1),
+    (NemesisKind::Repair, 1),
+    (NemesisKind::Heal, 5),
 ];
 
-const NETWORK: [(Kind, u64); 12] = [
-    (Kind::MessageTrap, 4),
-    (Kind::Partition, 4),
-    (Kind::OneWay, 3),
-    (Kind::Drop, 3),
-    (Kind::Duplicate, 3),
-    (Kind::Corrupt, 2),
-    (Kind::Latency, 2),
-    (Kind::Slow, 2),
-    (Kind::Pause, 3),
-    (Kind::Resume, 3),
-    (Kind::Repair, 1),
-    (Kind::Heal, 6),
+const NETWORK: [(NemesisKind, u64); 12] = [
+    (NemesisKind::MessageTrap, 4),
+    (NemesisKind::Partition, 4),
+    (NemesisKind::OneWay, 3),
+    (NemesisKind::Drop, 3),
+    (NemesisKind::Duplicate, 3),
+    (NemesisKind::Corrupt, 2),
+    (NemesisKind::Latency, 2),
+    (NemesisKind::Slow, 2),
+    (NemesisKind::Pause, 3),
+    (NemesisKind::Resume, 3),
+    (NemesisKind::Repair, 1),
+    (NemesisKind::Heal, 6),
 ];
 
-const DISK: [(Kind, u64); 13] = [
-    (Kind::KillTrap, 3),
-    (Kind::Clear, 1),
-    (Kind::DiskFull, 3),
-    (Kind::DiskFailing, 3),
-    (Kind::DiskSlow, 2),
-    (Kind::Kill, 4),
-    (Kind::PowerLoss, 4),
-    (Kind::Rot, 2),
-    (Kind::Wipe, 1),
-    (Kind::Restart, 8),
-    (Kind::Repair, 1),
-    (Kind::Drop, 1),
-    (Kind::Heal, 5),
+const DISK: [(NemesisKind, u64); 13] = [
+    (NemesisKind::KillTrap, 3),
+    (NemesisKind::Clear, 1),
+    (NemesisKind::DiskFull, 3),
+    (NemesisKind::DiskFailing, 3),
+    (NemesisKind::DiskSlow, 2),
+    (NemesisKind::Kill, 4),
+    (NemesisKind::PowerLoss, 4),
+    (NemesisKind::Rot, 2),
+    (NemesisKind::Wipe, 1),
+    (NemesisKind::Restart, 8),
+    (NemesisKind::Repair, 1),
+    (NemesisKind::Drop, 1),
+    (NemesisKind::Heal, 5),
 ];
 
-const MEMBERSHIP: [(Kind, u64); 15] = [
-    (Kind::MessageTrap, 4),
-    (Kind::KillTrap, 4),
-    (Kind::Clear, 1),
-    (Kind::Join, 5),
-    (Kind::Leave, 5),
-    (Kind::ForcedRemoval, 2),
-    (Kind::Doom, 5),
-    (Kind::Kill, 3),
-    (Kind::PowerLoss, 2),
-    (Kind::Restart, 6),
-    (Kind::Partition, 2),
-    (Kind::OneWay, 1),
-    (Kind::Pause, 1),
-    (Kind::Resume, 1),
-    (Kind::Heal, 4),
+const MEMBERSHIP: [(NemesisKind, u64); 15] = [
+    (NemesisKind::MessageTrap, 4),
+    (NemesisKind::KillTrap, 4),
+    (NemesisKind::Clear, 1),
+    (NemesisKind::Join, 5),
+    (NemesisKind::Leave, 5),
+    (NemesisKind::ForcedRemoval, 2),
+    (NemesisKind::Doom, 5),
+    (NemesisKind::Kill, 3),
+    (NemesisKind::PowerLoss, 2),
+    (NemesisKind::Restart, 6),
+    (NemesisKind::Partition, 2),
+    (NemesisKind::OneWay, 1),
+    (NemesisKind::Pause, 1),
+    (NemesisKind::Resume, 1),
+    (NemesisKind::Heal, 4),
 ];
 
-const SKEW: [(Kind, u64); 8] = [
-    (Kind::Clear, 1),
-    (Kind::Skew, 6),
-    (Kind::Partition, 2),
-    (Kind::Drop, 1),
-    (Kind::Kill, 2),
-    (Kind::Restart, 3),
-    (Kind::Repair, 1),
-    (Kind::Heal, 3),
+const SKEW: [(NemesisKind, u64); 8] = [
+    (NemesisKind::Clear, 1),
+    (NemesisKind::Skew, 6),
+    (NemesisKind::Partition, 2),
+    (NemesisKind::Drop, 1),
+    (NemesisKind::Kill, 2),
+    (NemesisKind::Restart, 3),
+    (NemesisKind::Repair, 1),
+    (NemesisKind::Heal, 3),
 ];
 
-const BEYOND_BUDGET: [(Kind, u64); 7] = [
-    (Kind::PowerLoss, 8),
-    (Kind::Kill, 3),
-    (Kind::Restart, 9),
-    (Kind::ForcedRemoval, 3),
-    (Kind::Join, 2),
-    (Kind::Partition, 2),
-    (Kind::Heal, 4),
+const BEYOND_BUDGET: [(NemesisKind, u64); 7] = [
+    (NemesisKind::PowerLoss, 8),
+    (NemesisKind::Kill, 3),
+    (NemesisKind::Restart, 9),
+    (NemesisKind::ForcedRemoval, 3),
+    (NemesisKind::Join, 2),
+    (NemesisKind::Partition, 2),
+    (NemesisKind::Heal, 4),
 ];

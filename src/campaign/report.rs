@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::episode::Outcome;
-use super::flags::Settings;
+use super::episode::SeedOutcome;
+use super::flags::CampaignConfig;
 use super::run::Campaign;
 use crate::cluster::Probe;
 use crate::command::render::json::Object;
-use crate::command::render::{Page, grouped, lasted};
+use crate::command::render::{TextWriter, grouped, timespan};
 use crate::types::Time;
 
 /// Sums over seeds.
@@ -33,7 +33,7 @@ pub(super) struct Totals {
 
 impl Totals {
     /// Adds the next seed.
-    pub(super) fn add(&mut self, outcome: &Outcome) {
+    pub(super) fn add(&mut self, outcome: &SeedOutcome) {
         self.seeds += 1;
         add(&mut self.answers, &outcome.answers);
         add(&mut self.faults, &outcome.faults);
@@ -67,7 +67,7 @@ fn add<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, counts: &BTreeMap<K, u64>) {
 }
 
 /// The summary for people.
-pub(super) fn text(page: &mut Page, settings: &Settings, campaign: &Campaign) {
+pub(super) fn text(page: &mut TextWriter, settings: &CampaignConfig, campaign: &Campaign) {
     let totals = &campaign.totals;
     let seeds = match (totals.seeds, settings.seeds.start()) {
         (0, _) => "no seed".to_owned(),
@@ -94,8 +94,8 @@ pub(super) fn text(page: &mut Page, settings: &Settings, campaign: &Campaign) {
     let per_second = totals.seeds as f64 / campaign.elapsed.as_secs_f64().max(f64::EPSILON);
     page.line(&format!(
         "{} virtual, {} by the wall clock on {} {}, {per_second:.1} seeds a second",
-        lasted(Time(totals.virtual_us)),
-        lasted(Time(micros(campaign.elapsed))),
+        timespan(Time(totals.virtual_us)),
+        timespan(Time(micros(campaign.elapsed))),
         settings.threads,
         if settings.threads == 1 { "thread" } else { "threads" },
     ));
@@ -111,7 +111,7 @@ pub(super) fn text(page: &mut Page, settings: &Settings, campaign: &Campaign) {
 }
 
 /// The summary for programs.
-pub(super) fn json(settings: &Settings, campaign: &Campaign) -> Vec<u8> {
+pub(super) fn json(settings: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
     let totals = &campaign.totals;
     let counts = |counts: &BTreeMap<&'static str, u64>| {
         counts.iter().fold(Object::new(), |object, (name, count)| object.with(name, count))

@@ -10,9 +10,9 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::episode::{Outcome, Violation, play};
-use super::flags::Settings;
-use super::plan::Plan;
+use super::episode::{SeedOutcome, Violation, play};
+use super::flags::CampaignConfig;
+use super::plan::SeedPlan;
 use super::report::Totals;
 
 /// What a campaign came to.
@@ -21,7 +21,7 @@ pub(super) struct Campaign {
     /// Of all seeds from the first on, up to the failing one or to where it was stopped.
     pub(super) totals: Totals,
     /// The first seed that failed.
-    pub(super) failed: Option<(u64, Plan, Violation)>,
+    pub(super) failed: Option<(u64, SeedPlan, Violation)>,
     /// By the wall clock.
     pub(super) elapsed: Duration,
     /// Whether it was stopped before its last seed.
@@ -30,9 +30,9 @@ pub(super) struct Campaign {
 
 /// Plays the seeds of `settings`. `stop` ends it after the seeds under way; `progress` hears of each that is done.
 #[expect(clippy::disallowed_methods, reason = "how long a campaign goes on is the user's time")]
-pub(super) fn play_all(settings: &Settings, stop: &AtomicBool, progress: &mut dyn FnMut(&Totals)) -> Campaign {
+pub(super) fn play_all(settings: &CampaignConfig, stop: &AtomicBool, progress: &mut dyn FnMut(&Totals)) -> Campaign {
     let started = Instant::now();
-    let work = Work {
+    let work = SeedQueue {
         settings,
         first: *settings.seeds.start(),
         taken: AtomicU64::new(0),
@@ -55,8 +55,8 @@ pub(super) fn play_all(settings: &Settings, stop: &AtomicBool, progress: &mut dy
 }
 
 /// What the threads share.
-struct Work<'a> {
-    settings: &'a Settings,
+struct SeedQueue<'a> {
+    settings: &'a CampaignConfig,
     first: u64,
     /// How many seeds were taken.
     taken: AtomicU64,
@@ -65,8 +65,8 @@ struct Work<'a> {
     is_over: &'a (dyn Fn() -> bool + Sync),
 }
 
-impl Work<'_> {
-    fn play_some(&self, sender: &Sender<(u64, Outcome)>) {
+impl SeedQueue<'_> {
+    fn play_some(&self, sender: &Sender<(u64, SeedOutcome)>) {
         while !(self.is_over)() {
             let seed = self.first.checked_add(self.taken.fetch_add(1, Ordering::Relaxed));
             let Some(seed) = seed.filter(|seed| *seed <= self.last.load(Ordering::Relaxed)) else { return };
@@ -81,13 +81,13 @@ impl Work<'_> {
     }
 }
 
-impl Settings {
+impl CampaignConfig {
     /// The plan of a seed.
-    pub(super) fn plan(&self, seed: u64) -> Plan {
-        Plan::draw(seed, self.profile, self.nodes.map(u32::from), u64::from(self.ops))
+    pub(super) fn plan(&self, seed: u64) -> SeedPlan {
+        SeedPlan::draw(seed, self.profile, self.nodes.map(u32::from), u64::from(self.ops))
     }
 
-    fn play_seed(&self, seed: u64) -> Outcome {
+    fn play_seed(&self, seed: u64) -> SeedOutcome {
         let plan = self.plan(seed);
         let mut outcome = play(&plan);
         if outcome.violation.is_none() && seed.is_multiple_of(TWICE_EVERY) {
@@ -104,13 +104,18 @@ impl Settings {
 
 impl Campaign {
     /// What the gate misses, if there is one, and the campaign came to its end.
-    pub(super) fn lacks(&self, settings: &Settings) -> Vec<String> {
+    pub(super) fn lacks(&self, settings: &CampaignConfig) -> Vec<String> {
         settings.gate.filter(|_| !self.is_stopped).map_or_else(Vec::new, |gate| gate.lacks(&self.totals))
     }
 
     /// Takes outcomes in the order of their seeds.
-    fn collect(&mut self, settings: &Settings, receiver: &Receiver<(u64, Outcome)>, progress: &mut dyn FnMut(&Totals)) {
-        let mut early: BTreeMap<u64, Outcome> = BTreeMap::new();
+    fn collect(
+        &mut self,
+        settings: &CampaignConfig,
+        receiver: &Receiver<(u64, SeedOutcome)>,
+        progress: &mut dyn FnMut(&Totals),
+    ) {
+        let mut early: BTreeMap<u64, SeedOutcome> = BTreeMap::new();
         let mut next = *settings.seeds.start();
         for (seed, outcome) in receiver {
             early.insert(seed, outcome);

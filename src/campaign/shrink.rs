@@ -5,16 +5,21 @@
 
 use std::collections::BTreeSet;
 
-use super::episode::{Outcome, Violation};
-use super::plan::{Plan, Step};
+use super::episode::{SeedOutcome, Violation};
+use super::plan::{PlanStep, SeedPlan};
 
 /// A smaller plan with a violation of the same invariant, as [`play`](super::episode::play) finds it. No single step of it
 /// can be left out, unless `stop` has ended the search early.
-pub fn shrink(plan: &Plan, violation: &Violation, play: &dyn Fn(&Plan) -> Outcome, stop: &dyn Fn() -> bool) -> Plan {
-    let mut shrinking = Shrinking { best: plan.clone(), violation: violation.clone(), play, stop };
+pub fn shrink(
+    plan: &SeedPlan,
+    violation: &Violation,
+    play: &dyn Fn(&SeedPlan) -> SeedOutcome,
+    stop: &dyn Fn() -> bool,
+) -> SeedPlan {
+    let mut shrinking = Shrinker { best: plan.clone(), violation: violation.clone(), play, stop };
     shrinking.try_plan(plan.clone());
-    shrinking.try_plan(Plan { rare_branches: false, ..shrinking.best.clone() });
-    shrinking.try_plan(Plan { outage: None, ..shrinking.best.clone() });
+    shrinking.try_plan(SeedPlan { rare_branches: false, ..shrinking.best.clone() });
+    shrinking.try_plan(SeedPlan { outage: None, ..shrinking.best.clone() });
     shrinking.leave_out_kinds();
     shrinking.leave_out_runs();
     shrinking.leave_out_nodes();
@@ -22,16 +27,16 @@ pub fn shrink(plan: &Plan, violation: &Violation, play: &dyn Fn(&Plan) -> Outcom
     shrinking.best
 }
 
-struct Shrinking<'a> {
-    best: Plan,
+struct Shrinker<'a> {
+    best: SeedPlan,
     violation: Violation,
-    play: &'a dyn Fn(&Plan) -> Outcome,
+    play: &'a dyn Fn(&SeedPlan) -> SeedOutcome,
     stop: &'a dyn Fn() -> bool,
 }
 
-impl Shrinking<'_> {
+impl Shrinker<'_> {
     /// Takes `plan` if it still fails in the same way.
-    fn try_plan(&mut self, plan: Plan) -> bool {
+    fn try_plan(&mut self, plan: SeedPlan) -> bool {
         if (self.stop)() {
             return false;
         }
@@ -48,10 +53,10 @@ impl Shrinking<'_> {
 
     /// All disturbances of a kind at once, then all questions about a key.
     fn leave_out_kinds(&mut self) {
-        let name = |step: &Step| match step {
-            Step::Ask(ask) => Some(ask.key.clone()),
-            Step::Disturb(disturbance) => Some(disturbance.name().to_owned()),
-            Step::Pass(_) | Step::Check => None,
+        let name = |step: &PlanStep| match step {
+            PlanStep::Request(ask) => Some(ask.key.clone()),
+            PlanStep::Nemesis(disturbance) => Some(disturbance.name().to_owned()),
+            PlanStep::Advance(_) | PlanStep::Check => None,
         };
         let names: BTreeSet<String> = self.best.steps.iter().filter_map(name).collect();
         for left_out in names {
@@ -69,9 +74,9 @@ impl Shrinking<'_> {
             while start < self.best.steps.len() {
                 let end = (start + length).min(self.best.steps.len());
                 let mut plan = self.best.clone();
-                let left_out: Vec<Step> = plan.steps.drain(start..end).collect();
+                let left_out: Vec<PlanStep> = plan.steps.drain(start..end).collect();
                 // Without the check that found it nothing would be found.
-                let is_kept = |step: &&Step| matches!(step, Step::Check);
+                let is_kept = |step: &&PlanStep| matches!(step, PlanStep::Check);
                 let checks = left_out.iter().filter(is_kept).take(1).cloned();
                 if length > 1 {
                     plan.steps.splice(start..start, checks);
@@ -90,7 +95,7 @@ impl Shrinking<'_> {
 
     fn leave_out_nodes(&mut self) {
         while self.best.nodes > 1 {
-            let plan = Plan { nodes: self.best.nodes - 1, ..self.best.clone() };
+            let plan = SeedPlan { nodes: self.best.nodes - 1, ..self.best.clone() };
             if !self.try_plan(plan) {
                 return;
             }

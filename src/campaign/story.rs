@@ -1,15 +1,22 @@
 //! A failing seed as people can read it: what was violated, the fewest steps that still do it, the messages about the key, and
 //! the command that plays it again.
 
-use super::episode::{Outcome, Violation};
-use super::flags::Settings;
-use super::plan::{Plan, Step};
-use crate::cluster::Message;
-use crate::command::render::{self, Look, Page, counted, lasted};
+use super::episode::{SeedOutcome, Violation};
+use super::flags::CampaignConfig;
+use super::plan::{PlanStep, SeedPlan};
+use crate::cluster::TracedMessage;
+use crate::command::render::{self, TextStyle, TextWriter, counted, timespan};
 use crate::types::Time;
 
 /// The story of `plan`, which was shrunk to `small`.
-pub(super) fn tell(page: &mut Page, look: Look, settings: &Settings, plan: &Plan, small: &Plan, outcome: &Outcome) {
+pub(super) fn tell(
+    page: &mut TextWriter,
+    look: TextStyle,
+    settings: &CampaignConfig,
+    plan: &SeedPlan,
+    small: &SeedPlan,
+    outcome: &SeedOutcome,
+) {
     let Some(violation) = &outcome.violation else { return };
     page.error(&violation.what);
     page.line(&format!(
@@ -36,18 +43,18 @@ pub(super) fn tell(page: &mut Page, look: Look, settings: &Settings, plan: &Plan
 }
 
 /// Lists the steps up to the violation, with those of the healing and without those that only let time pass.
-fn steps(page: &mut Page, plan: &Plan, outcome: &Outcome, violation: &Violation, width: usize) {
-    let planned = outcome.moments.iter().zip(&plan.steps).filter(|(_, step)| !matches!(step, Step::Pass(_)));
+fn steps(page: &mut TextWriter, plan: &SeedPlan, outcome: &SeedOutcome, violation: &Violation, width: usize) {
+    let planned = outcome.step_times.iter().zip(&plan.steps).filter(|(_, step)| !matches!(step, PlanStep::Advance(_)));
     let all = planned.map(|(at, step)| (*at, step.to_string())).chain(outcome.healing.iter().cloned());
     for (at, text) in all.filter(|(at, _)| *at <= violation.at).chain([(violation.at, violation.what.clone())]) {
-        let mut time = lasted(at);
+        let mut time = timespan(at);
         for line in render::fold(&text, width.saturating_sub(TIME_WIDTH + 2).max(TIME_WIDTH), 0) {
             page.row(&format!("{:>TIME_WIDTH$}  {line}", std::mem::take(&mut time)));
         }
     }
 }
 
-fn diagram(page: &mut Page, look: Look, messages: &[Message]) {
+fn diagram(page: &mut TextWriter, look: TextStyle, messages: &[TracedMessage]) {
     let shown = &messages[messages.len().saturating_sub(MOST_MESSAGES)..];
     let mut nodes: Vec<&str> = shown.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
     nodes.sort_unstable();
@@ -56,7 +63,7 @@ fn diagram(page: &mut Page, look: Look, messages: &[Message]) {
 }
 
 /// Returns the flags that name the run, on any machine.
-fn flags(settings: &Settings, plan: &Plan) -> String {
+fn flags(settings: &CampaignConfig, plan: &SeedPlan) -> String {
     let mut flags = format!("--seed {} --profile {}", plan.seed, settings.profile.name());
     if let Some(nodes) = settings.nodes {
         flags += &format!(" --nodes {nodes}");
@@ -64,8 +71,8 @@ fn flags(settings: &Settings, plan: &Plan) -> String {
     flags + &format!(" --ops {}", settings.ops)
 }
 
-fn size(plan: &Plan) -> String {
-    let (operations, faults) = (plan.ops() as u64, plan.disturbances() as u64);
+fn size(plan: &SeedPlan) -> String {
+    let (operations, faults) = (plan.ops() as u64, plan.nemesis_ops() as u64);
     format!("{} and {}", counted(operations, "operation"), counted(faults, "fault"))
 }
 

@@ -1,40 +1,47 @@
-use super::plan::{Disturbance, Plan, Step};
+use super::plan::{NemesisOp, PlanStep, SeedPlan};
 use super::profile::Profile;
 use super::*;
-use crate::cluster::{Damage, Message, MessageEnd, Probe};
+use crate::cluster::{DiskCorruption, MessageEnd, Probe, TracedMessage};
 use crate::storage::log::SyncPolicy;
 use crate::types::{Level, Time};
 
 const PROFILES: [Profile; 6] =
     [Profile::Default, Profile::Network, Profile::Disk, Profile::Membership, Profile::Skew, Profile::BeyondBudget];
 
-fn settings(seeds: (u64, u64), profile: Profile, ops: u32, threads: u16) -> Settings {
-    let flags =
-        Flags { seeds: Some(seeds), duration: None, minutes: None, gate: None, profile, ops, threads: Some(threads) };
-    Settings::new(&flags, None, None, true)
+fn settings(seeds: (u64, u64), profile: Profile, ops: u32, threads: u16) -> CampaignConfig {
+    let flags = CampaignFlags {
+        seeds: Some(seeds),
+        duration: None,
+        minutes: None,
+        gate: None,
+        profile,
+        ops,
+        threads: Some(threads),
+    };
+    CampaignConfig::new(&flags, None, None, true)
 }
 
-fn summary(settings: &Settings) -> (Ending, serde_json::Value, String) {
+fn summary(settings: &CampaignConfig) -> (CampaignStatus, serde_json::Value, String) {
     let (mut results, mut asides) = (Vec::new(), Vec::new());
-    let ending = run(settings, Look::default(), &AtomicBool::new(false), &mut results, &mut asides).unwrap();
+    let ending = run(settings, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides).unwrap();
     (ending, serde_json::from_slice(&results).unwrap(), String::from_utf8(asides).unwrap())
 }
 
 #[test]
 fn a_seed_has_one_plan() {
-    let draw = |seed| Plan::draw(seed, Profile::Default, None, 300);
+    let draw = |seed| SeedPlan::draw(seed, Profile::Default, None, 300);
     assert_eq!(format!("{:?}", draw(7)), format!("{:?}", draw(7)));
     assert_ne!(draw(7).steps, draw(8).steps);
     assert_eq!(draw(7).ops(), 300);
-    assert_eq!(Plan::draw(7, Profile::Default, Some(9), 300).nodes, 9);
+    assert_eq!(SeedPlan::draw(7, Profile::Default, Some(9), 300).nodes, 9);
 }
 
 #[test]
 fn a_profile_turns_on_its_own_faults_and_each_seed_a_part_of_them() {
     let names = |profile, seeds: std::ops::Range<u64>| {
-        let plans = seeds.map(|seed| Plan::draw(seed, profile, None, 400));
+        let plans = seeds.map(|seed| SeedPlan::draw(seed, profile, None, 400));
         let steps = plans.flat_map(|plan| plan.steps);
-        let of = |step| if let Step::Disturb(disturbance) = step { Some(disturbance.name()) } else { None };
+        let of = |step| if let PlanStep::Nemesis(disturbance) = step { Some(disturbance.name()) } else { None };
         steps.filter_map(of).collect::<std::collections::BTreeSet<_>>()
     };
     let all = names(Profile::Default, 1..200);
@@ -51,7 +58,7 @@ fn nothing_is_found_under_any_profile() {
     let mut met = std::collections::BTreeSet::new();
     for profile in PROFILES {
         let (ending, summary, story) = summary(&settings((1, 25), profile, 400, 2));
-        assert_eq!((ending, &summary["ok"]), (Ending::Clean, &true.into()), "{} {story}", profile.name());
+        assert_eq!((ending, &summary["ok"]), (CampaignStatus::Clean, &true.into()), "{} {story}", profile.name());
         assert_eq!((&summary["seeds"], &summary["ops"]), (&24.into(), &9_600.into()));
         let [faults, checks] = ["faults", "checks"].map(|name| summary[name].as_u64().unwrap());
         assert!(faults > 240 && checks > 100_000, "{summary}");
@@ -93,7 +100,7 @@ fn ten_seeds_have_the_hashes_they_ever_had() {
     let hashes: Vec<String> = (1..=10)
         .map(|seed| {
             let profile = PROFILES[seed as usize % PROFILES.len()];
-            format!("{:016x}", episode::play(&Plan::draw(seed, profile, None, 200)).hash)
+            format!("{:016x}", episode::play(&SeedPlan::draw(seed, profile, None, 200)).hash)
         })
         .collect();
     assert_eq!(hashes, PINNED);
@@ -114,17 +121,17 @@ const PINNED: [&str; 10] = [
 
 #[test]
 fn a_campaign_below_its_floor_has_failed() {
-    let flags = Flags {
+    let flags = CampaignFlags {
         seeds: None,
-        gate: Some(Gate::Ci),
+        gate: Some(CoverageGate::Ci),
         ops: 1,
         duration: None,
         minutes: None,
         profile: Profile::Network,
         threads: None,
     };
-    let (ending, summary, _) = summary(&Settings::new(&flags, None, Some(1), true));
-    assert_eq!((ending, &summary["ok"], &summary["seeds"]), (Ending::BelowFloor, &false.into(), &2_000.into()));
+    let (ending, summary, _) = summary(&CampaignConfig::new(&flags, None, Some(1), true));
+    assert_eq!((ending, &summary["ok"], &summary["seeds"]), (CampaignStatus::BelowFloor, &false.into(), &2_000.into()));
     assert_eq!(summary["below_floor"].as_array().unwrap().len(), 3, "{summary}");
 }
 
@@ -132,12 +139,12 @@ fn a_campaign_below_its_floor_has_failed() {
 fn a_campaign_that_is_stopped_says_how_far_it_came() {
     let (mut results, mut asides) = (Vec::new(), Vec::new());
     let settings = settings((1, 1_000_000), Profile::Default, 60, 2);
-    let ending = run(&settings, Look::default(), &AtomicBool::new(true), &mut results, &mut asides).unwrap();
+    let ending = run(&settings, TextStyle::default(), &AtomicBool::new(true), &mut results, &mut asides).unwrap();
     let summary: serde_json::Value = serde_json::from_slice(&results).unwrap();
-    assert_eq!((ending, &summary["seeds"], &summary["ok"]), (Ending::Stopped, &0.into(), &false.into()));
+    assert_eq!((ending, &summary["seeds"], &summary["ok"]), (CampaignStatus::Stopped, &0.into(), &false.into()));
     assert_eq!(summary["stopped"], true);
-    let (mut told, settings) = (Vec::new(), Settings { json: false, ..settings });
-    run(&settings, Look::default(), &AtomicBool::new(true), &mut told, &mut asides).unwrap();
+    let (mut told, settings) = (Vec::new(), CampaignConfig { json: false, ..settings });
+    run(&settings, TextStyle::default(), &AtomicBool::new(true), &mut told, &mut asides).unwrap();
     assert!(String::from_utf8(told).unwrap().contains("stopped: no violation so far"));
 }
 
@@ -146,8 +153,8 @@ fn a_campaign_that_is_stopped_says_how_far_it_came() {
 fn the_last_seed_is_played_like_any_other() {
     for threads in [1, 3] {
         let (ending, summary, _) = summary(&settings((u64::MAX - 1, u64::MAX), Profile::Network, 10, threads));
-        assert_eq!((ending, &summary["seeds"]), (Ending::Clean, &1.into()));
-        let flags = Flags {
+        assert_eq!((ending, &summary["seeds"]), (CampaignStatus::Clean, &1.into()));
+        let flags = CampaignFlags {
             seeds: None,
             duration: None,
             minutes: None,
@@ -156,16 +163,17 @@ fn the_last_seed_is_played_like_any_other() {
             ops: 10,
             threads: None,
         };
-        let last = Settings { threads: threads.into(), ..Settings::new(&flags, Some(u64::MAX), None, true) };
+        let last =
+            CampaignConfig { threads: threads.into(), ..CampaignConfig::new(&flags, Some(u64::MAX), None, true) };
         let (mut results, mut asides) = (Vec::new(), Vec::new());
-        run(&last, Look::default(), &AtomicBool::new(false), &mut results, &mut asides).unwrap();
+        run(&last, TextStyle::default(), &AtomicBool::new(false), &mut results, &mut asides).unwrap();
         assert_eq!(serde_json::from_slice::<serde_json::Value>(&results).unwrap()["seeds"], 1);
     }
 }
 
 #[test]
 fn a_cluster_that_cannot_be_is_a_violation() {
-    let plan = Plan { copies: 0, ..Plan::draw(1, Profile::Network, None, 10) };
+    let plan = SeedPlan { copies: 0, ..SeedPlan::draw(1, Profile::Network, None, 10) };
     let outcome = episode::play(&plan);
     assert!(outcome.violation.is_some(), "{outcome:?}");
 }
@@ -177,15 +185,15 @@ fn a_ring_change_that_waits_for_ever_is_no_violation() {
     let stranded = |nodes| {
         let played = (0..40).map(|moment| {
             let steps = vec![
-                Step::Pass(Time::SECOND),
-                Step::Disturb(Disturbance::Leave { node: "node1".to_owned(), force: false }),
-                Step::Pass(Time(moment * 1_000)),
-                Step::Disturb(Disturbance::Damage { node: "node2".to_owned(), damage: Damage::Wiped }),
+                PlanStep::Advance(Time::SECOND),
+                PlanStep::Nemesis(NemesisOp::Leave { node: "node1".to_owned(), force: false }),
+                PlanStep::Advance(Time(moment * 1_000)),
+                PlanStep::Nemesis(NemesisOp::Damage { node: "node2".to_owned(), damage: DiskCorruption::Wiped }),
             ];
-            let drawn = Plan::draw(7, Profile::Default, Some(nodes), 1);
-            episode::play(&Plan { vnodes: 8, copies: 3, recover_prefix: true, steps, ..drawn })
+            let drawn = SeedPlan::draw(7, Profile::Default, Some(nodes), 1);
+            episode::play(&SeedPlan { vnodes: 8, copies: 3, recover_prefix: true, steps, ..drawn })
         });
-        let outcomes: Vec<episode::Outcome> = played.collect();
+        let outcomes: Vec<episode::SeedOutcome> = played.collect();
         let found: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.violation.as_ref()).collect();
         assert!(found.is_empty(), "{found:?}");
         outcomes.iter().filter(|outcome| outcome.is_stranded).count()
@@ -198,20 +206,23 @@ fn a_ring_change_that_waits_for_ever_is_no_violation() {
 
 #[test]
 fn a_failing_seed_is_told_as_a_story() {
-    let plan = Plan::draw(5, Profile::Network, Some(3), 30);
-    let ask = |wish| Step::Ask(plan::Ask { key: "quorum1".to_owned(), level: Level::Quorum, via: None, wish });
+    let plan = SeedPlan::draw(5, Profile::Network, Some(3), 30);
+    let ask = |wish| {
+        PlanStep::Request(plan::PlanRequest { key: "quorum1".to_owned(), level: Level::Quorum, via: None, op: wish })
+    };
     let steps = vec![
-        ask(plan::Wish::Put(7, None)),
-        Step::Pass(Time(1_500)),
-        Step::Disturb(plan::Disturbance::Kill { node: "node2".to_owned(), power_loss: true }),
-        ask(plan::Wish::Get),
+        ask(plan::PlanOp::Put(7, None)),
+        PlanStep::Advance(Time(1_500)),
+        PlanStep::Nemesis(plan::NemesisOp::Kill { node: "node2".to_owned(), power_loss: true }),
+        ask(plan::PlanOp::Get),
     ];
-    let small = Plan { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, copies: 3, steps, ..plan.clone() };
+    let small =
+        SeedPlan { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, copies: 3, steps, ..plan.clone() };
     let mut outcome = episode::play(&small);
     assert_eq!(outcome.violation, None);
     let what = "KV-1 quorum1: acknowledged version 5.1.0 is gone".to_owned();
     outcome.violation = Some(episode::Violation { what, at: outcome.healing[3].0, steps: 4 });
-    let message = Message {
+    let message = TracedMessage {
         sent: Time(10),
         end: MessageEnd::Arrived(Time(900)),
         from: "node1".to_owned(),
@@ -220,9 +231,9 @@ fn a_failing_seed_is_told_as_a_story() {
         version: None,
     };
     outcome.messages_about = Some(("quorum1".to_owned(), vec![message]));
-    let mut page = Page::new(Look::default());
+    let mut page = TextWriter::new(TextStyle::default());
     let settings = settings((1, 9), Profile::Network, 30, 1);
-    story::tell(&mut page, Look::default(), &settings, &plan, &small, &outcome);
+    story::tell(&mut page, TextStyle::default(), &settings, &plan, &small, &outcome);
     insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
     KV-1 quorum1: acknowledged version 5.1.0 is gone
     shrunk from 30 operations and 5 faults to 2 operations and 1 fault: 3 nodes, 3 copies, 8 tokens a node, --sync never

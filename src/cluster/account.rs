@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 
-use super::look::Holdings;
+use super::look::StoredKeys;
 use super::report::{NewPrimaries, PairReport, RingChangeReport};
 use super::{Cluster, NodeId, Simulation};
 use crate::protocol::message::Request;
-use crate::protocol::ring_change::{Change, Moved};
+use crate::protocol::ring_change::{Change, TransferStats};
 use crate::ring::Member;
 use crate::ring::naive::NaiveRing;
 use crate::topology::Topology;
@@ -18,7 +18,7 @@ use crate::types::{Key, MAX_COPIES, Replicas, Time};
 
 /// What a change from one set of members to another has to move.
 #[derive(Debug)]
-pub(super) struct Account {
+pub(super) struct ExpectedMoves {
     before: NaiveRing,
     after: NaiveRing,
     /// The nodes that come or go.
@@ -30,20 +30,20 @@ pub(super) struct Account {
     /// The same pairs under `hash mod N` placement.
     pub(super) modulo_moved: u64,
     pub(super) new_primaries: Option<NewPrimaries>,
-    modulo_before: Modulo,
-    modulo_after: Modulo,
+    modulo_before: ModuloPlacement,
+    modulo_after: ModuloPlacement,
     /// Copies received by a node that is not to have the key, or is and has it from nobody who came or went.
     between_others: BTreeSet<(Key, NodeId)>,
     /// Copies received by a replica that was one before.
     caught_up: BTreeSet<(Key, NodeId)>,
 }
 
-impl Account {
+impl ExpectedMoves {
     /// Counts what must move when `before` becomes `after`. O(keys x tokens) at worst, a few steps a key in practice.
-    pub(super) fn new(before: &[Member], after: &[Member], copies: u8, keys: &[Key]) -> Account {
+    pub(super) fn new(before: &[Member], after: &[Member], copies: u8, keys: &[Key]) -> ExpectedMoves {
         let nodes = before.iter().filter(|member| !after.contains(member));
         let nodes = nodes.chain(after.iter().filter(|member| !before.contains(member)));
-        let mut account = Account {
+        let mut account = ExpectedMoves {
             before: NaiveRing::new(before, copies),
             after: NaiveRing::new(after, copies),
             nodes: nodes.map(|member| member.id).collect(),
@@ -51,8 +51,8 @@ impl Account {
             minimum: 0,
             modulo_moved: 0,
             new_primaries: None,
-            modulo_before: Modulo::new(before, copies),
-            modulo_after: Modulo::new(after, copies),
+            modulo_before: ModuloPlacement::new(before, copies),
+            modulo_after: ModuloPlacement::new(after, copies),
             between_others: BTreeSet::new(),
             caught_up: BTreeSet::new(),
         };
@@ -67,7 +67,7 @@ impl Account {
         // Beside one node, or where each holds every key before and after, no placement is better than another.
         let (fewest, most) = (before.len().min(after.len()), before.len().max(after.len()));
         if keys.len() >= FEWEST_KEYS && fewest > 1 && most > usize::from(copies) {
-            let Account { modulo_before, modulo_after, .. } = &account;
+            let ExpectedMoves { modulo_before, modulo_after, .. } = &account;
             let is_moved = |key: &&Key| first(&modulo_before.owners(key)) != first(&modulo_after.owners(key));
             let by_modulo = keys.iter().filter(is_moved).count() as u64;
             account.new_primaries = Some(NewPrimaries { keys: keys.len() as u64, on_ring, by_modulo });
@@ -108,8 +108,8 @@ impl Account {
 
 /// What is known of a change of the ring before it begins.
 #[derive(Debug)]
-pub struct RingAccount {
-    pub(super) counts: Account,
+pub struct MoveTracker {
+    pub(super) counts: ExpectedMoves,
     /// Who comes or goes.
     pub(super) members: Vec<Member>,
     pub(super) copies: u64,
@@ -118,9 +118,9 @@ pub struct RingAccount {
     pub(super) fair_share: f64,
 }
 
-impl RingAccount {
+impl MoveTracker {
     /// Of a change of the ring of `topology`, whose nodes hold this; there is none where the ring stays as it is.
-    pub fn open(topology: &Topology, change: &Change, holdings: &Holdings) -> Option<RingAccount> {
+    pub fn open(topology: &Topology, change: &Change, holdings: &StoredKeys) -> Option<MoveTracker> {
         let record = topology.record();
         let before = &record.members;
         let is_named = |member: &Member| match change {
@@ -131,9 +131,9 @@ impl RingAccount {
         let (after, members): (Vec<Member>, Vec<Member>) = match change {
             Change::Add(member) => (before.iter().chain([member]).cloned().collect(), vec![member.clone()]),
             Change::Remove(_) | Change::ForceRemove(_) => before.iter().cloned().partition(|member| !is_named(member)),
-            Change::Clear(_) | Change::Return(_) | Change::Restore(_) | Change::Repair => return None,
+            Change::Clear(_) | Change::HandOff(_) | Change::Restore(_) | Change::Repair => return None,
         };
-        let Holdings { keys, copies } = holdings;
+        let StoredKeys { keys, copies } = holdings;
         let larger = if before.len() > after.len() { before } else { &after };
         let all: f64 = larger.iter().map(|member| f64::from(member.vnodes)).sum();
         let own = f64::from(tokens(&members));
@@ -142,8 +142,8 @@ impl RingAccount {
         let everyone_has_all = most <= usize::from(record.copies);
         let held: u64 = copies.values().sum();
         let to_be_held = keys.len() * after.len().min(usize::from(record.copies));
-        Some(RingAccount {
-            counts: Account::new(before, &after, record.copies, keys),
+        Some(MoveTracker {
+            counts: ExpectedMoves::new(before, &after, record.copies, keys),
             copies: held.max(to_be_held as u64),
             keys: keys.len(),
             fair_share: if everyone_has_all { members.len() as f64 / most as f64 } else { own / all },
@@ -167,7 +167,7 @@ impl RingAccount {
         topology: &Topology,
         pairs: Vec<PairReport>,
         lost: &[Key],
-        held: &Holdings,
+        held: &StoredKeys,
         took: Time,
     ) -> RingChangeReport {
         let record = topology.record();
@@ -221,10 +221,10 @@ impl RingAccount {
 impl Cluster {
     /// What only removed nodes held, in order: the operator is told, once. One of them may have been started again meanwhile.
     pub(super) fn write_off(&mut self, nodes: &[NodeId]) -> Vec<Key> {
-        let held = self.newest_stamps(nodes);
-        self.checkers.watch_written_off(&self.simulation, nodes, &held);
+        let held = self.newest_versions(nodes);
+        self.checkers.on_forced_removal(&self.simulation, nodes, &held);
         let mut lost: Vec<Key> =
-            nodes.iter().flat_map(|node| self.checkers.ledger.destroyed(*node, &held, self.simulation.now)).collect();
+            nodes.iter().flat_map(|node| self.checkers.acks.destroyed(*node, &held, self.simulation.now)).collect();
         lost.sort_unstable();
         self.note_lost_writes(nodes, &lost);
         lost
@@ -233,20 +233,32 @@ impl Cluster {
 
 impl Simulation {
     /// Opens the account of a change; there is none where the ring stays as it is.
-    pub(super) fn account(&self, change: &Change) -> Option<RingAccount> {
+    pub(super) fn account(&self, change: &Change) -> Option<MoveTracker> {
         let changes_the_ring = matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_));
-        RingAccount::open(&self.topology, change, &changes_the_ring.then(|| self.holdings())?)
+        MoveTracker::open(&self.topology, change, &changes_the_ring.then(|| self.stored_keys())?)
     }
 
     /// What is told of a change that is complete, and of the keys `lost` in it.
-    pub(super) fn report(&self, account: &RingAccount, moved: &Moved, lost: Vec<Key>, took: Time) -> RingChangeReport {
-        account.report(&self.topology, PairReport::all(moved, |node| self.label(node)), &lost, &self.holdings(), took)
+    pub(super) fn report(
+        &self,
+        account: &MoveTracker,
+        moved: &TransferStats,
+        lost: Vec<Key>,
+        took: Time,
+    ) -> RingChangeReport {
+        account.report(
+            &self.topology,
+            PairReport::all(moved, |node| self.label(node)),
+            &lost,
+            &self.stored_keys(),
+            took,
+        )
     }
 }
 
 impl PairReport {
     /// Lists what each donor gave each receiver, with the nodes' names.
-    pub fn all(moved: &Moved, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
+    pub fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
         let pairs = moved.pairs.iter().map(|((from, to), pair)| PairReport {
             from: label(*from),
             to: label(*to),
@@ -268,7 +280,7 @@ pub(super) fn tokens(members: &[Member]) -> u32 {
 }
 
 /// The copies before a change or now, whichever is more, and how many of them `hash mod N` would have moved.
-fn most_copies(account: &RingAccount, now: &Holdings) -> (u64, u64) {
+fn most_copies(account: &MoveTracker, now: &StoredKeys) -> (u64, u64) {
     let held: u64 = now.copies.values().sum();
     if held > account.copies {
         return (held, account.counts.modulo_moves(&now.keys));
@@ -288,16 +300,19 @@ fn lost_note(nodes: &[String], lost: &[Key]) -> Option<String> {
 
 /// The placement that consistent hashing replaced: node `hash mod n` and the ones after it, nodes by label.
 #[derive(Debug)]
-struct Modulo {
+struct ModuloPlacement {
     nodes: Vec<NodeId>,
     copies: usize,
 }
 
-impl Modulo {
-    fn new(members: &[Member], copies: u8) -> Modulo {
+impl ModuloPlacement {
+    fn new(members: &[Member], copies: u8) -> ModuloPlacement {
         let mut members: Vec<&Member> = members.iter().collect();
         members.sort_by(|one, other| one.label.cmp(&other.label));
-        Modulo { nodes: members.iter().map(|member| member.id).collect(), copies: usize::from(copies).min(MAX_COPIES) }
+        ModuloPlacement {
+            nodes: members.iter().map(|member| member.id).collect(),
+            copies: usize::from(copies).min(MAX_COPIES),
+        }
     }
 
     fn owners(&self, key: &Key) -> Replicas {

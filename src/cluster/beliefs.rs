@@ -7,29 +7,29 @@
 
 use std::collections::BTreeMap;
 
-use super::host::Process;
+use super::host::HostProcess;
 use super::look::down_note;
 use super::plan::effective_shares;
 use super::report::{
-    Absence, BeliefReport, LeaderBelief, LeaderReport, MembersReport, StatusReport, Vitality, VoterReport,
+    LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeStatus, StatusReport, VoterReport,
 };
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
-use crate::protocol::membership::{MemberView, Standing};
+use crate::protocol::membership::{MemberState, MemberView};
 use crate::topology::Topology;
 
 impl Cluster {
     /// Who leads, who voted, and which nodes know of it. Of two that think so it is the one of the newer term.
     pub fn leader(&self) -> LeaderReport {
-        let leads = |(id, process): &(NodeId, &Process)| process.agent().election().is_leader().then_some(*id);
+        let leads = |(id, process): &(NodeId, &HostProcess)| process.agent().election().is_leader().then_some(*id);
         let leader = self.observers().filter_map(|each| leads(&each)).max_by_key(|node| self.term_of(*node));
         let newest = self.observers().map(|(node, _)| self.term_of(node)).max().unwrap_or(self.changes.term);
         let term = leader.map_or(newest, |leader| self.term_of(leader));
-        let believed = |process: &Process| (process.agent().leader(), process.agent().election().term());
-        let is_known = |process: &Process| leader.is_some() && believed(process) == (leader, term);
+        let believed = |process: &HostProcess| (process.agent().leader(), process.agent().election().term());
+        let is_known = |process: &HostProcess| leader.is_some() && believed(process) == (leader, term);
         let others = self.observers().filter(|(_, process)| !is_known(process)).map(|(node, process)| {
             let (leader, term) = believed(process);
-            LeaderBelief { node: self.label(node), leader: leader.map(|leader| self.label(leader)), term }
+            LeaderView { node: self.label(node), leader: leader.map(|leader| self.label(leader)), term }
         });
         let voters = self.simulation.topology.record().voters.iter();
         let members = self.simulation.topology.record().members.iter().map(|member| member.id);
@@ -39,15 +39,15 @@ impl Cluster {
             term,
             epoch: self.simulation.topology.epoch(),
             voters: voters.map(|voter| VoterReport { id: self.label(*voter), state: self.state(*voter) }).collect(),
-            forgetful: members.filter(|node| self.is_forgetful(*node)).map(|node| self.label(node)).collect(),
+            forgetful: members.filter(|node| self.has_lost_vote(*node)).map(|node| self.label(node)).collect(),
             known_to: self.observers().filter(|(_, process)| is_known(process)).map(|(id, _)| self.label(id)).collect(),
             others: others.collect(),
-            absence: leader.is_none().then(|| self.absence()),
+            absence: leader.is_none().then(|| self.no_leader_reason()),
         }
     }
 
     /// Why nobody leads. A voter that is missing is named only where the others are no majority.
-    pub(super) fn absence(&self) -> Absence {
+    pub(super) fn no_leader_reason(&self) -> NoLeaderReason {
         let voters = &self.simulation.topology.record().voters;
         let missing: Vec<NodeId> = self.missing_voters().into_iter().collect();
         let named = self.labels_of(voters).join(", ");
@@ -57,7 +57,7 @@ impl Cluster {
             (_, []) => format!("no majority of the voters ({named}) agrees on one"),
             _ => format!("of the voters ({named}) {} cannot vote", self.labels_of(&missing).join(", ")),
         };
-        Absence { why, remedy: self.remedy(&missing) }
+        NoLeaderReason { why, remedy: self.remedy(&missing) }
     }
 
     /// What brings a leader, where these voters are missing.
@@ -75,7 +75,7 @@ impl Cluster {
                     .to_owned(),
             };
         }
-        if let (true, Some(forgetful)) = (down.is_empty(), missing.iter().find(|voter| self.is_forgetful(**voter))) {
+        if let (true, Some(forgetful)) = (down.is_empty(), missing.iter().find(|voter| self.has_lost_vote(**voter))) {
             let forgetful = self.label(*forgetful);
             return format!(
                 "its log was damaged and it votes no more: take it out (at the prompt: kill {forgetful}; removenode {forgetful} --force)"
@@ -115,10 +115,10 @@ impl Simulation {
     /// observer, ascending by the member's number and then the observer's.
     ///
     /// E133 when there is no such node, E136 when it is down or paused.
-    pub fn beliefs(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
+    pub fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         let only = seen_by.map(|label| self.observer(label)).transpose()?.map(|(node, _)| node);
         let asked = || self.observers().filter(|(node, _)| only.is_none_or(|only| only == *node));
-        let mut rows: BTreeMap<(NodeId, NodeId), BeliefReport> = BTreeMap::new();
+        let mut rows: BTreeMap<(NodeId, NodeId), MemberViewReport> = BTreeMap::new();
         for (observer, process) in asked() {
             for view in process.agent().view(self.monotonic()) {
                 rows.insert((view.node, observer), self.belief(observer, view));
@@ -126,7 +126,7 @@ impl Simulation {
         }
         let believed = asked().map(|(node, process)| {
             let leader = process.agent().leader().map(|leader| self.label(leader));
-            LeaderBelief { node: self.label(node), leader, term: process.agent().election().term() }
+            LeaderView { node: self.label(node), leader, term: process.agent().election().term() }
         });
         Ok(MembersReport {
             members: rows.into_values().collect(),
@@ -149,13 +149,13 @@ impl Simulation {
             let view = views.iter().find(|view| view.node == member.id);
             let is_own = member.id == observer;
             StatusReport {
-                vitality: if is_own { Vitality::Up } else { vitality(view) },
+                vitality: if is_own { NodeStatus::Up } else { vitality(view) },
                 phase: phase(&topology, member.id),
                 load_bytes: is_own.then(|| process.replica().store().stats().log_bytes),
                 tokens: member.vnodes,
                 owns: owned.get(&member.id).copied().unwrap_or_default(),
-                host_id: self.home.uid(&member.label),
-                is_recovering: process.agent().membership().said(member.id).condition.recovering,
+                host_id: self.dir.uid(&member.label),
+                is_recovering: process.agent().membership().self_report(member.id).condition.recovering,
                 faults: Vec::new(),
                 id: member.label.to_string(),
             }
@@ -174,12 +174,12 @@ impl Simulation {
     }
 
     /// The nodes that can be asked.
-    fn observers(&self) -> impl Iterator<Item = (NodeId, &Process)> {
+    fn observers(&self) -> impl Iterator<Item = (NodeId, &HostProcess)> {
         let at_work = self.nodes.iter().filter(|(id, _)| !self.faults.is_paused(**id));
         at_work.filter_map(|(id, node)| Some((*id, node.process.as_ref()?)))
     }
 
-    fn observer(&self, label: &str) -> Result<(NodeId, &Process), Error> {
+    fn observer(&self, label: &str) -> Result<(NodeId, &HostProcess), Error> {
         let id = self.find(label)?;
         match self.nodes.get(&id).and_then(|node| node.process.as_ref()) {
             None => Err(Error::NodeDown { label: label.to_owned() }),
@@ -188,10 +188,10 @@ impl Simulation {
         }
     }
 
-    fn belief(&self, observer: NodeId, view: MemberView) -> BeliefReport {
-        BeliefReport {
+    fn belief(&self, observer: NodeId, view: MemberView) -> MemberViewReport {
+        MemberViewReport {
             id: view.label.map_or_else(|| self.label(view.node), |label| label.to_string()),
-            state: view.standing.name(),
+            state: view.state.name(),
             phi: view.phi,
             incarnation: view.incarnation,
             epoch: view.epoch,
@@ -201,12 +201,12 @@ impl Simulation {
 }
 
 /// What an observer says of a member. Of one it has never heard it knows nothing.
-fn vitality(view: Option<&MemberView>) -> Vitality {
+fn vitality(view: Option<&MemberView>) -> NodeStatus {
     match view {
-        Some(view) if view.incarnation == 0 && view.standing == Standing::Up => Vitality::Unknown,
-        Some(MemberView { standing: Standing::Up, .. }) => Vitality::Up,
-        Some(MemberView { standing: Standing::Suspect, .. }) | None => Vitality::Unknown,
-        Some(_) => Vitality::Down,
+        Some(view) if view.incarnation == 0 && view.state == MemberState::Up => NodeStatus::Unknown,
+        Some(MemberView { state: MemberState::Up, .. }) => NodeStatus::Up,
+        Some(MemberView { state: MemberState::Suspect, .. }) | None => NodeStatus::Unknown,
+        Some(_) => NodeStatus::Down,
     }
 }
 

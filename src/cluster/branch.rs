@@ -8,11 +8,11 @@
 
 use std::collections::BTreeMap;
 
-use super::event::Event;
-use super::{Answer, Cluster, OperationId, Simulation};
+use super::event::SimEvent;
+use super::{Cluster, OpReport, OperationId, Simulation};
 use crate::error::Error;
 use crate::protocol::envelope::Envelope;
-use crate::types::rng::Streams;
+use crate::types::rng::RngStreams;
 use crate::types::{Key, NodeId, Stamp, Time, escape, named_enum};
 
 /// The place where a replay leaves the original run.
@@ -21,7 +21,7 @@ pub struct Fork {
     /// The first moment with other random numbers.
     pub moment: u64,
     /// The source of these numbers.
-    pub streams: Streams,
+    pub streams: RngStreams,
 }
 
 named_enum! {
@@ -126,9 +126,9 @@ impl Branch {
 impl Cluster {
     /// Makes a cluster that was just opened a replay.
     pub fn start_branch(&mut self, mut branch: Branch) {
-        for (key, account) in self.checkers.ledger.keys() {
+        for (key, account) in self.checkers.acks.keys() {
             let name = || RequestName { command: None, key: Some(key.clone()) };
-            let writes = account.acknowledged.iter().map(|write| (write.stamp, name()));
+            let writes = account.acked.iter().map(|write| (write.stamp, name()));
             branch.acknowledged.insert(key.clone(), writes.collect());
         }
         self.branch = Some(Box::new(branch));
@@ -187,7 +187,7 @@ impl Cluster {
 
     /// Replaces every generator. Nodes and clients that start later take theirs from `streams` too.
     #[cold]
-    fn reseed(&mut self, streams: Streams) {
+    fn reseed(&mut self, streams: RngStreams) {
         self.streams = streams;
         self.simulation.network.reseed(&streams);
         self.commits.rng = streams.stream("disk");
@@ -203,15 +203,15 @@ impl Cluster {
     }
 
     /// Notes the bad endings that come with an answer.
-    pub(super) fn note_mishaps(&mut self, id: OperationId, key: &Key, answer: &Result<Answer, Error>) {
+    pub(super) fn note_mishaps(&mut self, id: OperationId, key: &Key, answer: &Result<OpReport, Error>) {
         let Some(branch) = &mut self.branch else { return };
-        let (ledger, now) = (&self.checkers.ledger, self.simulation.now);
+        let (ledger, now) = (&self.checkers.acks, self.simulation.now);
         match answer.as_ref().map(|answer| (answer, branch.open.remove(&id))) {
             Err(error) => branch.on_error(id, error, now),
-            Ok((Answer::Read(read), Some(request))) if read.missed.is_some() => {
+            Ok((OpReport::Read(read), Some(request))) if read.missed.is_some() => {
                 branch.note(MishapKind::Stale, request, now);
             }
-            Ok((Answer::Written(write), Some(request))) => {
+            Ok((OpReport::Written(write), Some(request))) => {
                 branch.acknowledged.entry(key.clone()).or_default().insert(write.version, request);
                 // One write causes at most one loss.
                 for loss in [&ledger.lost_to_conflict, &ledger.lost_to_skew].map(|losses| losses.newest.back()) {
@@ -225,13 +225,13 @@ impl Cluster {
     /// Notes the writes that power losses took from all nodes, and the newest ones of the keys `lost` with `removed` nodes.
     pub(super) fn note_lost_writes(&mut self, removed: &[NodeId], lost: &[Key]) {
         let Some(branch) = &mut self.branch else { return };
-        let (ledger, simulation) = (&self.checkers.ledger, &self.simulation);
+        let (ledger, simulation) = (&self.checkers.acks, &self.simulation);
         for request in lost.iter().filter_map(|key| branch.newest_write(key).cloned()).collect::<Vec<_>>() {
             branch.note(MishapKind::Lost, request, simulation.now);
         }
-        let held = simulation.newest_stamps(removed);
+        let held = simulation.newest_versions(removed);
         for (key, account) in ledger.keys().filter(|(_, account)| !account.may_be_gone(simulation.now)) {
-            let Some(write) = account.acknowledged.as_ref().filter(|write| ledger.is_destroyed(key, write)) else {
+            let Some(write) = account.acked.as_ref().filter(|write| ledger.is_destroyed(key, write)) else {
                 continue;
             };
             let may_hold = |id: &NodeId| {
@@ -245,20 +245,22 @@ impl Cluster {
 }
 
 impl Simulation {
-    pub(super) fn describe_event(&self, event: &Event) -> String {
+    pub(super) fn describe_event(&self, event: &SimEvent) -> String {
         match event {
-            Event::Arrive { envelope, .. } => self.describe_message(envelope, "arrives"),
-            Event::Committed { node, .. } => format!("{} ends a write to its disk", self.label(*node)),
-            Event::Timer { node, .. } => format!("a timer of {} rings", self.label(*node)),
-            Event::Doomed { node } | Event::Crash { node, .. } => format!("{} is killed", self.label(*node)),
-            Event::Reboot { node } => format!("{} starts again", self.label(*node)),
-            Event::Orphaned(_) => "a client gives up".to_owned(),
-            Event::Asked { .. } | Event::ClientTurn => "a client sends a request".to_owned(),
+            SimEvent::Arrive { envelope, .. } => self.describe_message(envelope, "arrives"),
+            SimEvent::Committed { node, .. } => format!("{} ends a write to its disk", self.label(*node)),
+            SimEvent::Timer { node, .. } => format!("a timer of {} rings", self.label(*node)),
+            SimEvent::ScheduledKill { node } | SimEvent::Crash { node, .. } => {
+                format!("{} is killed", self.label(*node))
+            }
+            SimEvent::Reboot { node } => format!("{} starts again", self.label(*node)),
+            SimEvent::ClientTimeout(_) => "a client gives up".to_owned(),
+            SimEvent::ClientRequest { .. } | SimEvent::ClientTurn => "a client sends a request".to_owned(),
         }
     }
 
     pub(super) fn describe_message(&self, envelope: &Envelope, fate: &str) -> String {
-        let key = envelope.key().map(|key| format!(" {}", escape::shown(key.bytes()))).unwrap_or_default();
+        let key = envelope.key().map(|key| format!(" {}", escape::abbreviated(key.bytes()))).unwrap_or_default();
         let (from, to) = (self.label(envelope.from), self.label(envelope.to));
         format!("message '{}{key}' from {from} to {to} {fate}", envelope.name())
     }

@@ -2,13 +2,13 @@
 //! of the elected leader carries them out, while operations go on; when the leader dies, the next one [takes
 //! over](super::succession).
 //!
-//! One change runs at a time. What a leader [sees to by itself](crate::protocol::agent::Errand) counts as one: an operator
+//! One change runs at a time. What a leader [sees to by itself](crate::protocol::agent::LeaderTask) counts as one: an operator
 //! waits until it is over. A node that has left the ring stays up until the operations it coordinates are answered:
 //! leaving fails none of them.
 
 use std::collections::BTreeMap;
 
-use super::account::RingAccount;
+use super::account::MoveTracker;
 use super::host::Host;
 use super::repair::versions;
 use super::report::{ChangeUnderWay, RingChangeReport};
@@ -16,28 +16,28 @@ use super::shortfall::DOWN;
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::node::Node;
-use crate::protocol::agent::{Agent, ChangeId, Errand};
+use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
 use crate::protocol::election::ELECTION_BOUND;
 use crate::protocol::message::Request;
-use crate::protocol::ring_change::{Change, Ended, Moved, RingChange};
+use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::sim::trace::TraceEvent;
 use crate::topology::Stage;
 use crate::types::{Stamp, Time};
 
 /// The change under way, and what came of earlier ones.
 #[derive(Debug, Default)]
-pub(super) struct Changes {
-    pub(super) running: Option<Running>,
+pub(super) struct ChangeLog {
+    pub(super) running: Option<ObservedChange>,
     /// A change that is done, but for nodes that left and still coordinate operations.
-    pub(super) retiring: Option<Running>,
+    pub(super) retiring: Option<ObservedChange>,
     /// What an operator asked for and waits for, and a leader took with it that is gone: to be begun again.
-    pub(super) again: Option<Purpose>,
+    pub(super) again: Option<ChangeKind>,
     /// Of the operator's last change of the ring.
     pub(super) ended: Option<Result<RingChangeReport, Error>>,
     /// Of the operator's last change without a ring: whether it was completed, and what it says.
-    pub(super) last: Option<Ended>,
+    pub(super) last: Option<ChangeOutcome>,
     /// Of what the leader has seen to since a node was last started.
-    pub(super) errands: BTreeMap<Errand, Ended>,
+    pub(super) errands: BTreeMap<LeaderTask, ChangeOutcome>,
     /// The newest term in which a leader was ready.
     pub(super) term: u64,
     /// The newest term in which anybody was elected.
@@ -47,13 +47,13 @@ pub(super) struct Changes {
 /// A change as an observer sees it: what it is for, who carries it out, and what it came to. What it is at, only the
 /// [agent](crate::protocol::agent) of its leader knows.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(super) struct ObservedChange {
     pub(super) change: ChangeId,
     pub(super) leader: NodeId,
-    pub(super) purpose: Purpose,
-    pub(super) account: Option<RingAccount>,
+    pub(super) purpose: ChangeKind,
+    pub(super) account: Option<MoveTracker>,
     /// What had moved under leaders that are gone, and how far the last of them had come.
-    pub(super) moved_before: Moved,
+    pub(super) moved_before: TransferStats,
     percent_before: u8,
     pub(super) started: Time,
     /// Once the change is done.
@@ -62,7 +62,7 @@ pub(super) struct Running {
 
 /// What a change is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Purpose {
+pub(super) enum ChangeKind {
     /// A node joins.
     Add(NodeId),
     /// The nodes of its account leave; by force when they are down.
@@ -74,11 +74,11 @@ pub(super) enum Purpose {
     /// A change that was under way when everything stopped.
     Resume,
     /// The leader sees to it by itself.
-    Errand(Errand),
+    Errand(LeaderTask),
 }
 
 /// Why a node that a change waits for does not answer.
-enum HeldUp {
+enum Obstacle {
     /// Or its log has failed.
     Down,
     Paused,
@@ -87,15 +87,15 @@ enum HeldUp {
 
 /// Patience with a change that is under way.
 #[derive(Debug)]
-pub(super) struct Wait {
+pub(super) struct ChangeTimeout {
     since: Time,
     /// When there was a leader at it last.
     led: Time,
 }
 
-impl Wait {
-    pub(super) fn from(now: Time) -> Wait {
-        Wait { since: now, led: now }
+impl ChangeTimeout {
+    pub(super) fn from(now: Time) -> ChangeTimeout {
+        ChangeTimeout { since: now, led: now }
     }
 }
 
@@ -122,18 +122,20 @@ impl Cluster {
         let (stage, percent) = self.ring_change()?;
         let running = self.changes.running.as_ref().or(self.changes.retiring.as_ref())?;
         let what = match running.purpose {
-            Purpose::Add(node) => format!("{} joins", self.label(node)),
-            Purpose::Remove { .. } => {
-                let nodes = running.account.as_ref().map(RingAccount::nodes).unwrap_or_default();
+            ChangeKind::Add(node) => format!("{} joins", self.label(node)),
+            ChangeKind::Remove { .. } => {
+                let nodes = running.account.as_ref().map(MoveTracker::nodes).unwrap_or_default();
                 let verb = if nodes.len() == 1 { "leaves" } else { "leave" };
                 format!("{} {verb}", self.labels_of(&nodes).join(", "))
             }
-            Purpose::Clear(_) => "all data is deleted".to_owned(),
-            Purpose::Repair | Purpose::Errand(Errand::Repair) => "the replicas are made equal".to_owned(),
-            Purpose::Resume => "what was under way before the start goes on".to_owned(),
-            Purpose::Errand(Errand::Return(node)) => format!("{} hands over what is not its own", self.label(node)),
-            Purpose::Errand(Errand::Restore(node)) => format!("{} gets back what it lost", self.label(node)),
-            Purpose::Errand(Errand::SeatVoters) => "voters are seated".to_owned(),
+            ChangeKind::Clear(_) => "all data is deleted".to_owned(),
+            ChangeKind::Repair | ChangeKind::Errand(LeaderTask::Repair) => "the replicas are made equal".to_owned(),
+            ChangeKind::Resume => "what was under way before the start goes on".to_owned(),
+            ChangeKind::Errand(LeaderTask::HandOff(node)) => {
+                format!("{} hands over what is not its own", self.label(node))
+            }
+            ChangeKind::Errand(LeaderTask::Restore(node)) => format!("{} gets back what it lost", self.label(node)),
+            ChangeKind::Errand(LeaderTask::ReplaceVoters) => "voters are seated".to_owned(),
         };
         Some(ChangeUnderWay { stage, percent, what })
     }
@@ -141,7 +143,7 @@ impl Cluster {
     /// E301 while the ring changes. What the leader sees to by itself is soon over, and waited for.
     pub(super) fn check_no_change(&self) -> Result<(), Error> {
         let purpose = self.changes.running.as_ref().map(|running| running.purpose);
-        let is_errand = matches!(purpose, Some(Purpose::Errand(_))) && self.blocked().is_none();
+        let is_errand = matches!(purpose, Some(ChangeKind::Errand(_))) && self.blocked().is_none();
         if is_errand || self.ring_change().is_none() { Ok(()) } else { Err(self.in_the_way()) }
     }
 
@@ -159,20 +161,20 @@ impl Cluster {
         let percent = self.ring_change().map_or(0, |(_, percent)| percent);
         // Others answer by themselves in a while.
         let held_up = |id: &NodeId| Some((*id, self.held_up_by(running.leader, *id)?));
-        let nodes: Vec<(NodeId, HeldUp)> = silent.iter().map(held_up).collect::<Option<_>>()?;
+        let nodes: Vec<(NodeId, Obstacle)> = silent.iter().map(held_up).collect::<Option<_>>()?;
         match nodes[..] {
             [] => return None,
-            [(id, HeldUp::Down)] => return Some(Error::ChangeBlocked { label: self.label(id), percent }),
-            [(id, HeldUp::Paused)] => return Some(Error::ChangePaused { label: self.label(id), percent }),
+            [(id, Obstacle::Down)] => return Some(Error::ChangeBlocked { label: self.label(id), percent }),
+            [(id, Obstacle::Paused)] => return Some(Error::ChangePaused { label: self.label(id), percent }),
             _ => {}
         }
-        let told = |(id, held_up): &(NodeId, HeldUp)| {
+        let told = |(id, held_up): &(NodeId, Obstacle)| {
             let label = self.label(*id);
             let (why, remedy) = match held_up {
-                HeldUp::Down if self.is_down(*id) => (DOWN.into(), format!("restart {label}")),
-                HeldUp::Down => (self.log_failure(*id).into(), format!("kill {label}; restart {label}")),
-                HeldUp::Paused => ("paused".into(), format!("resume {label}")),
-                HeldUp::CutOff => {
+                Obstacle::Down if self.is_down(*id) => (DOWN.into(), format!("restart {label}")),
+                Obstacle::Down => (self.log_failure(*id).into(), format!("kill {label}; restart {label}")),
+                Obstacle::Paused => ("paused".into(), format!("resume {label}")),
+                Obstacle::CutOff => {
                     (format!("partitioned from {}", self.label(running.leader)).into(), "heal network".to_owned())
                 }
             };
@@ -197,7 +199,7 @@ impl Cluster {
 
     /// Plays events until `is_over`, which leaders bring about; an error tells why they do not.
     pub(super) fn play_until(&mut self, is_over: impl Fn(&Cluster) -> bool) -> Result<(), Error> {
-        let mut wait = Wait::from(self.simulation.now);
+        let mut wait = ChangeTimeout::from(self.simulation.now);
         loop {
             if let Some(ended) = self.look_whether(&mut wait, &is_over) {
                 return ended;
@@ -209,7 +211,7 @@ impl Cluster {
     /// Whether it `is_over`, or an error tells why leaders do not bring that about.
     pub(super) fn look_whether(
         &self,
-        wait: &mut Wait,
+        wait: &mut ChangeTimeout,
         is_over: impl Fn(&Cluster) -> bool,
     ) -> Option<Result<(), Error>> {
         if is_over(self) {
@@ -222,13 +224,13 @@ impl Cluster {
         // A leader sees to what there is as soon as it hears of it.
         if self.ready_leader().is_some() && percent.is_some() {
             wait.led = self.simulation.now;
-        } else if self.simulation.now.since(wait.led) > LEADER_PATIENCE || !self.missing_voters().is_empty() {
+        } else if self.simulation.now.since(wait.led) > LEADER_TIMEOUT || !self.missing_voters().is_empty() {
             return Some(Err(self.no_leader()));
         }
         let purpose = self.changes.running.as_ref().map(|running| running.purpose);
-        let is_clear = matches!(purpose, Some(Purpose::Clear(_)));
-        let is_long = self.simulation.now.since(wait.since) > CHANGE_PATIENCE || (self.is_interrupted() && !is_clear);
-        is_long.then(|| Err(Error::ChangeGoesOn { percent: percent.unwrap_or(0) }))
+        let is_clear = matches!(purpose, Some(ChangeKind::Clear(_)));
+        let is_long = self.simulation.now.since(wait.since) > CHANGE_TIMEOUT || (self.is_interrupted() && !is_clear);
+        is_long.then(|| Err(Error::ChangeUnfinished { percent: percent.unwrap_or(0) }))
     }
 
     /// Begins again what was lost with a leader, as soon as there is another with nothing in hand.
@@ -240,14 +242,14 @@ impl Cluster {
             return;
         }
         match self.changes.again.take() {
-            Some(Purpose::Clear(before)) => self.begin_change(Purpose::Clear(before), Change::Clear(before)),
-            Some(Purpose::Repair) => self.begin_change(Purpose::Repair, Change::Repair),
+            Some(ChangeKind::Clear(before)) => self.begin_change(ChangeKind::Clear(before), Change::Clear(before)),
+            Some(ChangeKind::Repair) => self.begin_change(ChangeKind::Repair, Change::Repair),
             _ => {}
         }
     }
 
     /// Begins what the operator wants, at the leader, whose turn has come.
-    pub(super) fn begin_change(&mut self, purpose: Purpose, change: Change) {
+    pub(super) fn begin_change(&mut self, purpose: ChangeKind, change: Change) {
         let account = self.account(&change);
         let Some(leader) = self.ready_leader() else { return };
         let Some(id) = self.agent(leader).map(Agent::next_change) else { return };
@@ -257,10 +259,10 @@ impl Cluster {
     }
 
     /// A leader has begun to see to something by itself.
-    pub(super) fn on_change_begun(&mut self, leader: NodeId, change: ChangeId, errand: Errand) {
+    pub(super) fn on_change_begun(&mut self, leader: NodeId, change: ChangeId, errand: LeaderTask) {
         // An old one may not know yet that it leads no longer.
         if change.term == self.changes.term {
-            self.changes.running = Some(self.running(leader, change, Purpose::Errand(errand), None));
+            self.changes.running = Some(self.running(leader, change, ChangeKind::Errand(errand), None));
         }
     }
 
@@ -273,7 +275,7 @@ impl Cluster {
     }
 
     /// The leader has left the change, or is about to die with it: what had moved counts.
-    pub(super) fn on_change_left(&mut self, change: ChangeId, moved: Moved, percent: u8) {
+    pub(super) fn on_change_left(&mut self, change: ChangeId, moved: TransferStats, percent: u8) {
         if let Some(running) = self.changes.running.as_mut().filter(|running| running.change == change) {
             running.moved_before.add_earlier(moved);
             running.percent_before = percent;
@@ -287,19 +289,21 @@ impl Cluster {
         self.on_change_left(change, moved, percent);
     }
 
-    pub(super) fn on_change_ended(&mut self, change: ChangeId, ended: Ended) {
+    pub(super) fn on_change_ended(&mut self, change: ChangeId, ended: ChangeOutcome) {
         if self.changes.running.as_ref().is_some_and(|running| running.change == change) {
             self.on_change_done(ended);
         }
     }
 
-    pub(super) fn on_change_done(&mut self, mut ended: Ended) {
+    pub(super) fn on_change_done(&mut self, mut ended: ChangeOutcome) {
         let Some(mut running) = self.changes.running.take() else { return };
-        if let Ended::Complete(moved) = &mut ended {
+        if let ChangeOutcome::Complete(moved) = &mut ended {
             moved.add_earlier(std::mem::take(&mut running.moved_before));
         }
         let number = match &ended {
-            Ended::Complete(moved) if matches!(running.purpose, Purpose::Repair | Purpose::Errand(Errand::Repair)) => {
+            ChangeOutcome::Complete(moved)
+                if matches!(running.purpose, ChangeKind::Repair | ChangeKind::Errand(LeaderTask::Repair)) =>
+            {
                 self.repairs.count(moved);
                 let is_whole = moved.left_out.is_empty();
                 self.checkers.equal_since = is_whole.then_some((running.started, self.simulation.topology.epoch()));
@@ -309,33 +313,33 @@ impl Cluster {
         };
         let (what, node) = (outcome(running.purpose, &ended), Some(running.leader));
         let peer = match running.purpose {
-            Purpose::Errand(Errand::Return(node) | Errand::Restore(node)) => Some(node),
+            ChangeKind::Errand(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => Some(node),
             _ => None,
         };
         self.note(TraceEvent { node, what, peer, number, ..self.event("change") });
         match (running.purpose, &ended) {
-            (Purpose::Add(_), Ended::Complete(moved)) => {
+            (ChangeKind::Add(_), ChangeOutcome::Complete(moved)) => {
                 let took = self.simulation.now.since(running.started);
                 let report = running.account.as_ref().map(|account| self.report(account, moved, Vec::new(), took));
                 self.changes.ended = report.map(Ok);
             }
-            (Purpose::Remove { are_dead }, Ended::Complete(moved)) => {
+            (ChangeKind::Remove { are_dead }, ChangeOutcome::Complete(moved)) => {
                 running.report = self.removed(&running, moved, are_dead);
                 self.changes.retiring = Some(running);
                 return self.finish_retirement();
             }
-            (Purpose::Add(_) | Purpose::Remove { .. }, Ended::Aborted { silent }) => {
+            (ChangeKind::Add(_) | ChangeKind::Remove { .. }, ChangeOutcome::Aborted { silent }) => {
                 self.changes.ended = Some(Err(self.called_off(&running, *silent)));
             }
-            (Purpose::Errand(errand), _) => drop(self.changes.errands.insert(errand, ended.clone())),
-            (Purpose::Clear(_) | Purpose::Repair | Purpose::Resume, _) => self.changes.last = Some(ended),
+            (ChangeKind::Errand(errand), _) => drop(self.changes.errands.insert(errand, ended.clone())),
+            (ChangeKind::Clear(_) | ChangeKind::Repair | ChangeKind::Resume, _) => self.changes.last = Some(ended),
         }
         self.drop_strangers();
         self.start_again();
     }
 
     /// Nodes are out of the ring. What the dead alone had is lost.
-    fn removed(&mut self, running: &Running, moved: &Moved, are_dead: bool) -> Option<RingChangeReport> {
+    fn removed(&mut self, running: &ObservedChange, moved: &TransferStats, are_dead: bool) -> Option<RingChangeReport> {
         let account = running.account.as_ref()?;
         let nodes = account.nodes();
         let lost = if are_dead { self.write_off(&nodes) } else { Vec::new() };
@@ -373,20 +377,20 @@ impl Cluster {
 
 impl Simulation {
     /// What the leader of the change is at; none where it is gone, or has left it, and no other has taken it over.
-    pub(super) fn machine(&self, running: &Running) -> Option<&RingChange> {
+    pub(super) fn machine(&self, running: &ObservedChange) -> Option<&RingChange> {
         let (change, machine) = self.agent(running.leader)?.change()?;
         (change == running.change).then_some(machine)
     }
 
     /// Why a node does not answer the leader of a change, if only an operator can bring it back.
-    fn held_up_by(&self, leader: NodeId, id: NodeId) -> Option<HeldUp> {
+    fn held_up_by(&self, leader: NodeId, id: NodeId) -> Option<Obstacle> {
         let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
         if process.is_none_or(|process| process.replica().store().failure().is_some()) {
-            Some(HeldUp::Down)
+            Some(Obstacle::Down)
         } else if self.faults.is_paused(id) {
-            Some(HeldUp::Paused)
+            Some(Obstacle::Paused)
         } else if self.network.is_cut(leader, id) || self.network.is_cut(id, leader) {
-            Some(HeldUp::CutOff)
+            Some(Obstacle::CutOff)
         } else {
             None
         }
@@ -396,51 +400,51 @@ impl Simulation {
         &self,
         leader: NodeId,
         change: ChangeId,
-        purpose: Purpose,
-        account: Option<RingAccount>,
-    ) -> Running {
-        let (moved_before, started) = (Moved::default(), self.now);
-        Running { change, leader, purpose, account, moved_before, percent_before: 0, started, report: None }
+        purpose: ChangeKind,
+        account: Option<MoveTracker>,
+    ) -> ObservedChange {
+        let (moved_before, started) = (TransferStats::default(), self.now);
+        ObservedChange { change, leader, purpose, account, moved_before, percent_before: 0, started, report: None }
     }
 
     /// Why a change ended with the old ring.
-    fn called_off(&self, running: &Running, silent: NodeId) -> Error {
+    fn called_off(&self, running: &ObservedChange, silent: NodeId) -> Error {
         let label = self.label(silent);
         let keys = self.live_keys(silent).len() as u64;
         let members = &self.topology.record().members;
         if keys > 0 && matches!(&members[..], [member] if member.id == silent) {
             return Error::LastCopy { label, keys };
         }
-        let mut nodes = running.account.as_ref().map(RingAccount::nodes).unwrap_or_default();
+        let mut nodes = running.account.as_ref().map(MoveTracker::nodes).unwrap_or_default();
         nodes.push(silent);
         nodes.sort_unstable();
-        let is_forced = running.purpose == Purpose::Remove { are_dead: true };
+        let is_forced = running.purpose == ChangeKind::Remove { are_dead: true };
         if is_forced && self.is_down(silent) && nodes.len() < members.len() {
             let leavers = nodes.into_iter().map(|node| self.label(node)).collect();
-            return Error::HeirDown { label, leavers };
+            return Error::ReceiverDown { label, leavers };
         }
         let leader = self.ready_leader().and_then(|leader| self.agent(leader));
         let awaited = leader.map(|leader| self.labels_of(&leader.awaited_by(silent))).unwrap_or_default();
         let is_recovering = self.nodes.get(&silent).is_some_and(Host::is_recovering);
         if is_recovering && !awaited.is_empty() {
-            return Error::HeirRecovering { label, awaited };
+            return Error::ReceiverRecovering { label, awaited };
         }
         Error::ChangeAborted { label }
     }
 }
 
 /// What came of a change, for the trace.
-fn outcome(purpose: Purpose, ended: &Ended) -> &'static str {
-    let is_complete = matches!(ended, Ended::Complete(_));
+fn outcome(purpose: ChangeKind, ended: &ChangeOutcome) -> &'static str {
+    let is_complete = matches!(ended, ChangeOutcome::Complete(_));
     let (complete, called_off) = match purpose {
-        Purpose::Add(_) => ("joining complete", "joining called off"),
-        Purpose::Remove { .. } => ("leaving complete", "leaving called off"),
-        Purpose::Clear(_) => ("clearing complete", "clearing called off"),
-        Purpose::Errand(Errand::Return(_)) => ("has handed over", "could not hand over"),
-        Purpose::Errand(Errand::Restore(_)) => ("has got back what it lost", "could not get back what it lost"),
-        Purpose::Errand(Errand::SeatVoters) => ("voters seated", "voters not seated"),
-        Purpose::Repair | Purpose::Errand(Errand::Repair) => (REPAIRED, "repair called off"),
-        Purpose::Resume => ("resumed change complete", "resumed change called off"),
+        ChangeKind::Add(_) => ("joining complete", "joining called off"),
+        ChangeKind::Remove { .. } => ("leaving complete", "leaving called off"),
+        ChangeKind::Clear(_) => ("clearing complete", "clearing called off"),
+        ChangeKind::Errand(LeaderTask::HandOff(_)) => ("has handed over", "could not hand over"),
+        ChangeKind::Errand(LeaderTask::Restore(_)) => ("has got back what it lost", "could not get back what it lost"),
+        ChangeKind::Errand(LeaderTask::ReplaceVoters) => ("voters seated", "voters not seated"),
+        ChangeKind::Repair | ChangeKind::Errand(LeaderTask::Repair) => (REPAIRED, "repair called off"),
+        ChangeKind::Resume => ("resumed change complete", "resumed change called off"),
     };
     if is_complete { complete } else { called_off }
 }
@@ -458,6 +462,6 @@ pub fn stage_name(stage: Option<Stage>) -> &'static str {
 
 /// How long a command waits for a change that makes no end, in virtual time: long enough to copy any amount of data
 /// that fits into memory.
-const CHANGE_PATIENCE: Time = Time(600_000_000);
+const CHANGE_TIMEOUT: Time = Time(600_000_000);
 /// How long a command waits for a leader, in virtual time: twice what a connected majority needs to have one.
-pub(super) const LEADER_PATIENCE: Time = Time(2 * ELECTION_BOUND.0);
+pub(super) const LEADER_TIMEOUT: Time = Time(2 * ELECTION_BOUND.0);

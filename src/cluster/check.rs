@@ -12,7 +12,7 @@ mod rings;
 mod tests;
 
 use super::host::Host;
-use super::ledger::{Ledger, MAX_FINDINGS};
+use super::ledger::{AckHistory, MAX_FINDINGS};
 use super::look::down_note;
 use super::report::CheckReport;
 use super::{Checkers, Cluster, NodeId, Simulation};
@@ -79,7 +79,7 @@ impl Cluster {
             let each: Vec<String> = faults.iter().map(ToString::to_string).collect();
             findings.notes.push(format!("faults are on: {}; heal ends them", each.join("; ")));
         }
-        let Ledger { lost_to_skew, lost_to_conflict, .. } = &self.checkers.ledger;
+        let AckHistory { lost_to_skew, lost_to_conflict, .. } = &self.checkers.acks;
         for (what, losses) in [("clock skew", lost_to_skew), ("conflicts", lost_to_conflict)] {
             if losses.count > 0 {
                 findings
@@ -87,7 +87,7 @@ impl Cluster {
                     .push(format!("acknowledged writes lost to {what}: {}; metrics tells which", losses.count));
             }
         }
-        if self.checkers.ledger.is_recovered {
+        if self.checkers.acks.is_recovered {
             findings.notes.push("what was found on disk counts as written and acknowledged".to_owned());
         }
     }
@@ -157,10 +157,10 @@ impl Checkers {
     /// KV-3, KV-10 and KV-11: what clients were told. KV-3 and KV-11 were judged when they were.
     fn check_answers(&self, sim: &Simulation, findings: &mut CheckResults) {
         findings.add("KV-3", self.values.reads, Vec::new());
-        let lost = self.ledger.lost_to_skew.count;
+        let lost = self.acks.lost_to_skew.count;
         let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
         let is_wrong = lost > 0 && !sim.faults.were_clocks_wrong;
-        findings.add("KV-10", self.ledger.writes, is_wrong.then(what).into_iter().collect());
+        findings.add("KV-10", self.acks.writes, is_wrong.then(what).into_iter().collect());
         findings.add("KV-11", self.values.answers, Vec::new());
     }
 }
@@ -181,7 +181,7 @@ impl Simulation {
     /// FILE-1: the data directory is still the one that was opened.
     fn check_directory(&self, findings: &mut CheckResults) {
         let violation = |error| format!("FILE-1 the next start would refuse the data directory: {error}");
-        findings.add("FILE-1", 1, self.home.verify().err().map(violation).into_iter().collect());
+        findings.add("FILE-1", 1, self.dir.verify().err().map(violation).into_iter().collect());
     }
 
     /// WAL-3 and CACHE-1: each store reads its whole log again and compares.

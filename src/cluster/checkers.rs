@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::check::CheckResults;
-use super::ledger::Ledger;
-use super::watch::Watch;
-use crate::sim::checkers::values::Values;
+use super::ledger::AckHistory;
+use super::watch::Observer;
+use crate::sim::checkers::values::ValueChecker;
 use crate::topology::Topology;
 use crate::types::{Epoch, Time};
 
@@ -16,13 +16,13 @@ pub(super) struct Checkers {
     pub(super) equal_since: Option<(Time, Epoch)>,
     /// When a replica was last given what it need not have had: by a client, or as a hint.
     pub(super) last_put: Time,
-    pub(super) ledger: Ledger,
+    pub(super) acks: AckHistory,
     /// What a check has found of the ring of a topology.
-    pub(super) judged_ring: Option<(Arc<Topology>, CheckResults)>,
+    pub(super) checked_ring: Option<(Arc<Topology>, CheckResults)>,
     /// Judges what clients are told.
-    pub(super) values: Values,
-    /// What judges have found on the way. At most [`MAX_FINDINGS`](super::ledger::MAX_FINDINGS): more say nothing new.
+    pub(super) values: ValueChecker,
+    /// What judges have found on the way. At most [`MAX_FINDINGS`](super::acks::MAX_FINDINGS): more say nothing new.
     pub(super) violations: Vec<(Time, String)>,
     /// Judges every event, in tests.
-    pub(super) watch: Option<Box<Watch>>,
+    pub(super) observer: Option<Box<Observer>>,
 }

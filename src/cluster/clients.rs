@@ -19,9 +19,9 @@
 
 use std::collections::BTreeMap;
 
-use super::event::Event;
-use super::metrics::{Ending, OperationAccount};
-use super::report::{Answer, ClientsOptions, ClientsReport};
+use super::event::SimEvent;
+use super::metrics::{OpStats, OpStatus};
+use super::report::{ClientsOptions, ClientsReport, OpReport};
 use super::{Cluster, NodeId, OperationId, RequestOptions};
 use crate::error::Error;
 use crate::types::rng::Rng;
@@ -29,14 +29,14 @@ use crate::types::{Key, Stamp, Time};
 
 /// Simulated clients, and what they have done.
 #[derive(Debug, Default)]
-pub(super) struct Workload {
+pub(super) struct WorkloadState {
     pub(super) running: Option<SimulatedClients>,
     /// The report of those that ended.
     pub(super) ended: Option<ClientsReport>,
     pub(super) started: u64,
 }
 
-impl Workload {
+impl WorkloadState {
     /// Whether one of the clients waits for this operation.
     pub(super) fn waits_for(&self, operation: OperationId) -> bool {
         self.running.as_ref().is_some_and(|clients| clients.waiting.contains_key(&operation))
@@ -50,18 +50,18 @@ pub(super) struct SimulatedClients {
     pub(super) rng: Rng,
     started: Time,
     /// With the time that the way to the coordinator and back takes.
-    waiting: BTreeMap<OperationId, (Asked, Time)>,
+    waiting: BTreeMap<OperationId, (WorkloadOp, Time)>,
     /// Clients that have not ended.
     active: usize,
     writes_begun: u64,
-    reads: OperationAccount,
-    writes: OperationAccount,
+    reads: OpStats,
+    writes: OpStats,
     stale: u64,
 }
 
 /// What a client waits for.
 #[derive(Debug)]
-enum Asked {
+enum WorkloadOp {
     Write,
     /// The key, and its newest version acknowledged before the read began.
     Read(Option<(Key, Stamp)>),
@@ -80,7 +80,7 @@ impl Cluster {
             return Err(Error::Setting { setting: "clients", given: options.clients, least: 1, most: MAX_CLIENTS });
         }
         if let Some(others) = &self.workload.running {
-            return Err(Error::ClientsAtWork { clients: others.active });
+            return Err(Error::ClientsRunning { clients: others.active });
         }
         self.workload.started += 1;
         self.with_branch(|branch, _| branch.on_clients_started());
@@ -92,12 +92,12 @@ impl Cluster {
             waiting: BTreeMap::new(),
             active: options.clients,
             writes_begun: 0,
-            reads: OperationAccount::default(),
-            writes: OperationAccount::default(),
+            reads: OpStats::default(),
+            writes: OpStats::default(),
             stale: 0,
         });
         for _ in 0..options.clients {
-            self.queue.schedule(self.simulation.now, Event::ClientTurn);
+            self.queue.schedule(self.simulation.now, SimEvent::ClientTurn);
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ impl Cluster {
     }
 
     /// Clients at work ask for nothing more: each ends with the answer that it waits for.
-    pub(crate) fn dismiss_clients(&mut self) {
+    pub(crate) fn stop_clients(&mut self) {
         if let Some(clients) = &mut self.workload.running {
             clients.options.duration = self.simulation.now.since(clients.started);
         }
@@ -140,11 +140,10 @@ impl Cluster {
             ..RequestOptions::default()
         };
         let (asked, started) = match &value {
-            Some(value) => (Asked::Write, self.start_put(key.as_bytes(), value.as_bytes(), &options)),
+            Some(value) => (WorkloadOp::Write, self.start_put(key.as_bytes(), value.as_bytes(), &options)),
             None => {
-                let due =
-                    Key::new(&key).ok().and_then(|key| self.checkers.ledger.due(&key).map(|newest| (key, newest)));
-                (Asked::Read(due), self.start_get(key.as_bytes(), &options))
+                let due = Key::new(&key).ok().and_then(|key| self.checkers.acks.due(&key).map(|newest| (key, newest)));
+                (WorkloadOp::Read(due), self.start_get(key.as_bytes(), &options))
             }
         };
         let Some(clients) = &mut self.workload.running else { return };
@@ -153,8 +152,8 @@ impl Cluster {
                 clients.waiting.insert(id, (asked, travel));
             }
             Err(_) => {
-                clients.account(&asked).ended(Ending::Failed, None);
-                self.queue.schedule(self.simulation.now.plus(PAUSE_AFTER_REFUSAL), Event::ClientTurn);
+                clients.account(&asked).ended(OpStatus::Failed, None);
+                self.queue.schedule(self.simulation.now.plus(PAUSE_AFTER_REFUSAL), SimEvent::ClientTurn);
             }
         }
     }
@@ -163,23 +162,23 @@ impl Cluster {
     pub(super) fn on_simulated_answer(
         &mut self,
         id: OperationId,
-        answer: &Result<Answer, Error>,
-        ending: Ending,
+        answer: &Result<OpReport, Error>,
+        ending: OpStatus,
         took: Time,
     ) -> bool {
         let Some(clients) = &mut self.workload.running else { return false };
         let Some((asked, travel)) = clients.waiting.remove(&id) else { return false };
-        if let (Asked::Read(Some((key, newest))), Ok(Answer::Read(report))) = (&asked, answer) {
+        if let (WorkloadOp::Read(Some((key, newest))), Ok(OpReport::Read(report))) = (&asked, answer) {
             // What has been deleted or lost with its nodes meanwhile is nothing that a read should return.
-            let is_due = self.checkers.ledger.due(key).is_some_and(|due| due >= *newest);
+            let is_due = self.checkers.acks.due(key).is_some_and(|due| due >= *newest);
             clients.stale += u64::from(is_due && report.version.is_none_or(|version| version < *newest));
         }
-        let waited = Some(took.plus(travel)).filter(|_| ending != Ending::Failed);
+        let waited = Some(took.plus(travel)).filter(|_| ending != OpStatus::Failed);
         clients.account(&asked).ended(ending, waited);
         // The way back of this request and the way there of the next take as long as both ways of this one. Time must pass, or
         // the clients would never let it.
         let next = self.simulation.now.plus(travel.max(Time(1)));
-        self.queue.schedule(next.max(self.simulation.now.since(took).plus(clients.pace())), Event::ClientTurn);
+        self.queue.schedule(next.max(self.simulation.now.since(took).plus(clients.pace())), SimEvent::ClientTurn);
         true
     }
 
@@ -210,7 +209,7 @@ impl SimulatedClients {
 
     /// From one request of a client to its next, where nothing is in the way.
     fn usual_interval(&self) -> Time {
-        let mut all = OperationAccount::default();
+        let mut all = OpStats::default();
         all.add(&self.reads);
         all.add(&self.writes);
         all.report("all").p50.max(self.pace())
@@ -226,10 +225,10 @@ impl SimulatedClients {
         (key, Some(format!("{}.{}", self.started.0, self.writes_begun)))
     }
 
-    fn account(&mut self, asked: &Asked) -> &mut OperationAccount {
+    fn account(&mut self, asked: &WorkloadOp) -> &mut OpStats {
         match asked {
-            Asked::Read(_) => &mut self.reads,
-            Asked::Write => &mut self.writes,
+            WorkloadOp::Read(_) => &mut self.reads,
+            WorkloadOp::Write => &mut self.writes,
         }
     }
 }

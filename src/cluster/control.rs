@@ -15,25 +15,27 @@ use crate::sim::trace::TraceEvent;
 use crate::topology::Topology;
 
 impl Cluster {
-    pub(super) fn on_agent_event(&mut self, node: NodeId, event: agent::Event) {
+    pub(super) fn on_agent_event(&mut self, node: NodeId, event: agent::AgentEvent) {
         let told = |kind, number| TraceEvent { node: Some(node), number, ..self.event(kind) };
         match event {
-            agent::Event::Membership(event) => {
+            agent::AgentEvent::Membership(event) => {
                 let (kind, peer, number) = membership_event(&event);
                 self.note(TraceEvent { peer, ..told(kind, number) });
-                self.checkers.met(Probe::SuspicionRefuted, u64::from(matches!(event, MembershipEvent::Refuted { .. })));
+                self.checkers.hit(Probe::SuspicionRefuted, u64::from(matches!(event, MembershipEvent::Refuted { .. })));
             }
-            agent::Event::Elected { term } => {
+            agent::AgentEvent::Elected { term } => {
                 self.note(told("elect", term));
                 self.changes.elected = term.max(self.changes.elected);
-                self.checkers.watch_elected(&self.simulation, node, term);
+                self.checkers.on_elected(&self.simulation, node, term);
             }
-            agent::Event::Leads { term, resumed } => self.on_leads(node, term, resumed),
-            agent::Event::Deposed { term } => self.note(told("depose", term)),
-            agent::Event::Committed(topology) => self.on_agreed(node, &topology),
-            agent::Event::ChangeBegun { change, errand } => self.on_change_begun(node, change, errand),
-            agent::Event::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
-            agent::Event::ChangeLeft { change, moved, percent } => self.on_change_left(change, moved, percent),
+            agent::AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
+            agent::AgentEvent::Deposed { term } => self.note(told("depose", term)),
+            agent::AgentEvent::Committed(topology) => self.on_agreed(node, &topology),
+            agent::AgentEvent::ChangeBegun { change, task: errand } => self.on_change_begun(node, change, errand),
+            agent::AgentEvent::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
+            agent::AgentEvent::ChangeAbandoned { change, moved, percent } => {
+                self.on_change_left(change, moved, percent)
+            }
         }
     }
 
@@ -77,7 +79,7 @@ impl Simulation {
 
     /// The term that the node has entered: the one it leads, if it leads.
     pub(super) fn term_of(&self, node: NodeId) -> u64 {
-        self.agent(node).map_or(0, |agent| agent.election().ballot().term)
+        self.agent(node).map_or(0, |agent| agent.election().hard_state().term)
     }
 }
 

@@ -4,7 +4,7 @@
 //!
 //! Caveat: for tests and campaigns; at the prompt of a real directory any editor does it.
 
-use super::report::Damage;
+use super::report::DiskCorruption;
 use super::{Checkers, Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::sim::trace::TraceEvent;
@@ -16,24 +16,24 @@ impl Cluster {
     /// [power loss](Cluster::power_loss).
     ///
     /// E133 for an unknown node; E136 for one that is down.
-    pub fn damage_disk(&mut self, label: &str, damage: Damage) -> Result<(), Error> {
+    pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
         let id = self.find(label)?;
         self.check_process(id, true)?;
         let told = self.simulation.keep_incarnation(id);
         if let Some(node) = self.simulation.nodes.get_mut(&id) {
             node.was_disk_damaged = true;
         }
-        if let Some(watch) = &mut self.checkers.watch {
+        if let Some(watch) = &mut self.checkers.observer {
             watch.memberships.on_disk(id, told);
             watch.memberships.on_created(id);
         }
         self.power_loss(label)?;
-        self.checkers.watch_damage(id);
-        let disk = self.simulation.home.disk_of(label);
-        disk.mend();
+        self.checkers.on_damage(id);
+        let disk = self.simulation.dir.disk_of(label);
+        disk.clear_faults();
         let damaged = match damage {
-            Damage::Rot => self.flip_a_bit(&*disk, label),
-            Damage::Wiped => disk.remove_dir_all(label),
+            DiskCorruption::Rot => self.flip_a_bit(&*disk, label),
+            DiskCorruption::Wiped => disk.remove_dir_all(label),
         };
         damaged.map_err(|error| StorageError::writing(label, &error))?;
         self.simulation.apply_disk_fault(id);
@@ -63,7 +63,7 @@ impl Checkers {
     pub(super) fn forgive_unnoticed(&mut self, sim: &mut Simulation, id: NodeId) {
         let Some(node) = sim.nodes.get_mut(&id).filter(|node| node.was_disk_damaged) else { return };
         node.has_lost_unnoticed = true;
-        if let Some(watch) = &mut self.watch {
+        if let Some(watch) = &mut self.observer {
             watch.elections.on_lost(id);
         }
     }

@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use super::branch::takes;
-use super::event::Event;
-use super::host::{Host, Process};
+use super::event::SimEvent;
+use super::host::{Host, HostProcess};
 use super::probes::Probe;
 use super::recorder::UNRECORDED;
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
-use crate::node::{self, Committed, Durability, Node, Now, Output};
+use crate::node::{self, CommitResult, Durability, Node, NodeOutput, Now};
 use crate::protocol::agent;
-use crate::protocol::envelope::{About, Body, Envelope};
-use crate::protocol::hints::HintEnd;
+use crate::protocol::envelope::{Body, Envelope, RequestId};
+use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::{Origin, Reply, Request};
 use crate::sim::delays::Delays;
 use crate::sim::latency::Latency;
-use crate::sim::network::{Fate, Traffic, times};
+use crate::sim::network::{MessageFate, Traffic, times};
 use crate::sim::trace::TraceEvent;
 use crate::storage::log::SyncPolicy;
 use crate::types::rng::Rng;
@@ -88,7 +88,7 @@ impl Cluster {
         // One queue serves all nodes. What an output leads to may need another.
         let mut outputs = mem::take(&mut self.outputs);
         while let Some(host) = self.simulation.nodes.get_mut(&id) {
-            let life = host.life;
+            let life = host.generation;
             let Some(mut process) = host.process.as_mut() else { break };
             process.node.swap_outputs(&mut outputs);
             if outputs.is_empty() {
@@ -102,15 +102,15 @@ impl Cluster {
                 // One that is due rings before time passes: what came in its very microsecond does not put it off.
                 if process.timer.is_none_or(|timer| timer.at() > self.simulation.now) {
                     let until = process.node.wake_at().since(BOOTED_BEFORE).max(self.simulation.now.plus(Time(1)));
-                    self.queue.reset(&mut process.timer, until, Event::Timer { node: id, life });
+                    self.queue.reset(&mut process.timer, until, SimEvent::Timer { node: id, life });
                 }
                 break;
             }
             for output in outputs.drain(..) {
                 match output {
-                    Output::Send(envelope) => self.send(envelope),
-                    Output::Answer(answer) => self.on_outcome(id, *answer),
-                    Output::Event(event) => self.on_node_event(id, event),
+                    NodeOutput::Send(envelope) => self.send(envelope),
+                    NodeOutput::Answer(answer) => self.on_outcome(id, *answer),
+                    NodeOutput::Event(event) => self.on_node_event(id, event),
                 }
             }
         }
@@ -129,7 +129,7 @@ impl Cluster {
             host.slow_until = ends;
             self.simulation.faults.slow_until = self.simulation.faults.slow_until.max(ends);
         }
-        self.queue.schedule(ends, Event::Committed { node: id, life });
+        self.queue.schedule(ends, SimEvent::Committed { node: id, life });
     }
 
     /// The disk has done its part: what waited for it leaves.
@@ -143,7 +143,7 @@ impl Cluster {
         }
         self.disk_work += 1;
         let committed = self.simulation.step_node(id, |node, now| node.commit(now)).flatten();
-        let Some(Committed { durability, replies, failure }) = committed else { return };
+        let Some(CommitResult { durability, replies, failure }) = committed else { return };
         let what = match (&failure, durability) {
             (Some(_), _) => "failed",
             (None, Durability::Synced) => "synced",
@@ -151,7 +151,7 @@ impl Cluster {
         };
         self.note(TraceEvent { node: Some(id), what, number: replies as u64, ..self.event("commit") });
         if let Some(refusal) = &failure {
-            self.checkers.met_failed_log(refusal);
+            self.checkers.probe_failed_log(refusal);
         }
         self.handle_outputs(id);
     }
@@ -159,12 +159,12 @@ impl Cluster {
     pub(super) fn on_timer(&mut self, id: NodeId, life: u64) {
         let Some(process) = self.simulation.nodes.get_mut(&id).and_then(|host| host.of_life(life)) else { return };
         process.timer = None;
-        let is_upkeep = process.node.upkeep_at() <= self.monotonic();
+        let is_upkeep = process.node.maintenance_at() <= self.monotonic();
         let before = if is_upkeep { self.tombstones_of(id) } else { 0 };
         self.with_node(id, Node::on_time);
         self.record(|recorder, simulation| recorder.after_agent(simulation, id));
         if before > 0 {
-            self.checkers.met(Probe::TombstoneCollected, before.saturating_sub(self.tombstones_of(id)));
+            self.checkers.hit(Probe::TombstoneCollected, before.saturating_sub(self.tombstones_of(id)));
         }
     }
 
@@ -177,40 +177,40 @@ impl Cluster {
 
     /// Sends a message. What a node says to itself does not go through the network.
     fn send(&mut self, mut envelope: Envelope) {
-        let Envelope { from, to, about, .. } = envelope;
+        let Envelope { from, to, request_id: about, .. } = envelope;
         match (&envelope.body, about) {
-            (Body::Request(request), About::Change { change, .. }) => self.count_request(change, to, request),
+            (Body::Request(request), RequestId::Change { change, .. }) => self.count_request(change, to, request),
             (Body::Answer(Err(refusal)), _) => {
                 self.refusals += 1;
-                self.checkers.met_refusal(refusal);
+                self.checkers.probe_refusal(refusal);
             }
             (Body::Answer(Ok(Reply::Page { more, .. } | Reply::Versions { more, .. })), _) => {
-                self.checkers.met(Probe::SecondPage, u64::from(*more));
+                self.checkers.hit(Probe::SecondPage, u64::from(*more));
             }
             _ => {}
         }
-        self.checkers.watch_reply(&self.simulation, &envelope);
+        self.checkers.on_reply(&self.simulation, &envelope);
         let number = self.record(|recorder, simulation| recorder.on_send(simulation, &envelope)).unwrap_or(UNRECORDED);
         if !envelope.travels() {
-            self.queue.schedule(self.simulation.now, Event::Arrive { envelope, is_damaged: false, number });
+            self.queue.schedule(self.simulation.now, SimEvent::Arrive { envelope, is_damaged: false, number });
             return;
         }
-        let traffic = if matches!(about, About::Agent) { Traffic::Control } else { Traffic::Data };
+        let traffic = if matches!(about, RequestId::Agent) { Traffic::Control } else { Traffic::Data };
         self.note_message(&envelope, [from, to], "send", envelope.digest());
-        self.checkers.watch_sent(&self.simulation, &envelope);
+        self.checkers.on_send(&self.simulation, &envelope);
         self.next_moment();
         // This stands unless the message gets on its way.
         self.describe_moment(|simulation| simulation.describe_message(&envelope, "is dropped"));
         let is_damaged = self.simulation.damage(&mut envelope);
         match self.simulation.network.send(from, to, traffic) {
-            Fate::Dropped => self.note_end(&envelope, number, "drop"),
-            Fate::Cut => self.note_end(&envelope, number, "cut"),
-            Fate::OnItsWay { delay, again } => {
+            MessageFate::Dropped => self.note_end(&envelope, number, "drop"),
+            MessageFate::Cut => self.note_end(&envelope, number, "cut"),
+            MessageFate::InFlight { delay, again } => {
                 if let Some(delay) = again {
                     self.note_message(&envelope, [from, to], "duplicate", 0);
                     let envelope = envelope.clone();
                     self.queue
-                        .schedule(self.simulation.now.plus(delay), Event::Arrive { envelope, is_damaged, number });
+                        .schedule(self.simulation.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
                 }
                 let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
                 let Some(delay) = self.spring_trap(&envelope, delay) else {
@@ -222,15 +222,15 @@ impl Cluster {
                     let fate = if is_damaged { "is damaged".to_owned() } else { takes(delay) + &copy };
                     simulation.describe_message(&envelope, &fate)
                 });
-                self.queue.schedule(self.simulation.now.plus(delay), Event::Arrive { envelope, is_damaged, number });
+                self.queue.schedule(self.simulation.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
             }
         }
     }
 
     /// Whether it is a message that arrives where nothing gets through: then it is lost.
-    pub(super) fn is_lost_to_cuts(&mut self, event: &Event) -> bool {
+    pub(super) fn is_lost_to_cuts(&mut self, event: &SimEvent) -> bool {
         match event {
-            Event::Arrive { envelope, number, .. } if self.simulation.network.is_cut(envelope.from, envelope.to) => {
+            SimEvent::Arrive { envelope, number, .. } if self.simulation.network.is_cut(envelope.from, envelope.to) => {
                 self.simulation.network.arrived(false);
                 self.note_end(envelope, *number, "cut");
                 true
@@ -260,9 +260,9 @@ impl Cluster {
         }
         match &envelope.body {
             Body::Request(request) => {
-                self.checkers.watch_served(&self.simulation, id, request);
-                let incoming = self.is_watched().then(|| self.checkers.watch_merging(&self.simulation, &envelope));
-                let asker = (envelope.from, envelope.about);
+                self.checkers.before_request(&self.simulation, id, request);
+                let incoming = self.is_watched().then(|| self.checkers.before_merge(&self.simulation, &envelope));
+                let asker = (envelope.from, envelope.request_id);
                 let is_recovering = |cluster: &Cluster| cluster.nodes.get(&id).is_some_and(Host::is_recovering);
                 let ends_restore = matches!(request, Request::Restored { .. }) && is_recovering(self);
                 if matches!(request, Request::Put { origin: Origin::Client | Origin::Hint, .. }) {
@@ -274,9 +274,9 @@ impl Cluster {
                 if let Some(Some(write)) = write {
                     self.record(|recorder, simulation| recorder.after_request(simulation, id, write));
                 }
-                self.checkers.watch_merged(&self.simulation, id, asker, incoming.unwrap_or_default());
+                self.checkers.after_merge(&self.simulation, id, asker, incoming.unwrap_or_default());
                 if ends_restore && !is_recovering(self) {
-                    self.checkers.watch_restored(&self.simulation, id);
+                    self.checkers.on_restored(&self.simulation, id);
                 }
                 self.handle_outputs(id);
                 let is_read = is_get && self.refusals == refusals;
@@ -286,13 +286,13 @@ impl Cluster {
             }
             Body::Answer(_) => self.deliver_answer(envelope),
             Body::Agent(message) => {
-                let before = self.checkers.watch_before(&self.simulation, id, message, is_damaged);
+                let before = self.checkers.before_message(&self.simulation, id, message, is_damaged);
                 if let Some(process) = self.simulation.process_mut(id) {
                     process.damaged_heard += u64::from(is_damaged);
                 }
                 self.simulation.step_node(id, |node, now| node.receive(now, envelope));
                 self.record(|recorder, simulation| recorder.after_agent(simulation, id));
-                self.checkers.watch_after(&self.simulation, id, before);
+                self.checkers.after_message(&self.simulation, id, before);
                 self.handle_outputs(id);
             }
         }
@@ -301,9 +301,9 @@ impl Cluster {
     fn deliver_answer(&mut self, envelope: Envelope) {
         let id = envelope.to;
         self.account_for(&envelope);
-        let delivered = |process: &Process| process.node.hints().counts().ended(HintEnd::Delivered);
-        let hint = match envelope.about {
-            About::Hint { id: hint, .. } if self.is_watched() => self.process(id).and_then(|process| {
+        let delivered = |process: &HostProcess| process.node.hints().counts().ended(HintOutcome::Delivered);
+        let hint = match envelope.request_id {
+            RequestId::Hint { id: hint, .. } if self.is_watched() => self.process(id).and_then(|process| {
                 let (target, key, stamp) = process.node.hints().kept(hint)?;
                 Some(((target, key.clone(), stamp), delivered(process)))
             }),
@@ -311,13 +311,13 @@ impl Cluster {
         };
         self.with_node(id, |node, now| node.receive(now, envelope));
         if let Some((hint, _)) = hint.filter(|(_, before)| self.process(id).map(delivered) > Some(*before)) {
-            self.checkers.watch_delivered(&self.simulation, id, hint);
+            self.checkers.on_hint_delivered(&self.simulation, id, hint);
         }
     }
 
     /// An answer is about to be heard: what it says of the data counts.
     fn account_for(&mut self, envelope: &Envelope) {
-        let (from, about) = (envelope.from, envelope.about);
+        let (from, about) = (envelope.from, envelope.request_id);
         let process = self.simulation.nodes.get(&envelope.to).and_then(|host| host.process.as_ref());
         let Some(node) = process.map(|process| &process.node) else { return };
         if about.run().is_some_and(|run| run != node.run()) {
@@ -327,43 +327,43 @@ impl Cluster {
         if let Body::Answer(Ok(Reply::Value { entry: Some(entry), .. })) = &envelope.body
             && let Some(task) = node.task_of(&about)
         {
-            self.checkers.watch_entry(&self.simulation, from, task.key(), entry);
+            self.checkers.check_entry(&self.simulation, from, task.key(), entry);
         }
         if !matches!(envelope.body, Body::Answer(Ok(Reply::Stored { .. }))) {
             return;
         }
         match about {
-            About::Task { .. } => match node.task_of(&about).map(|task| (task, task.write())) {
+            RequestId::Task { .. } => match node.task_of(&about).map(|task| (task, task.write())) {
                 Some((task, Some((key, stamp)))) if task.is_answered() => {
-                    self.checkers.ledger.confirmed(key, stamp, from)
+                    self.checkers.acks.on_confirmed(key, stamp, from)
                 }
                 Some((task, None)) if !task.has_confirmed(from) => self.clients.wrote_back(),
                 _ => {}
             },
-            About::Hint { id, .. } => match node.hints().kept(id) {
-                Some((target, key, stamp)) if target == from => self.checkers.ledger.confirmed(key, stamp, from),
+            RequestId::Hint { id, .. } => match node.hints().kept(id) {
+                Some((target, key, stamp)) if target == from => self.checkers.acks.on_confirmed(key, stamp, from),
                 _ => {}
             },
-            About::Change { .. } | About::Agent => {}
+            RequestId::Change { .. } | RequestId::Agent => {}
         }
     }
 
     /// A node tells what it has done.
-    fn on_node_event(&mut self, id: NodeId, event: node::Event) {
+    fn on_node_event(&mut self, id: NodeId, event: node::NodeEvent) {
         match event {
-            node::Event::Agent(event) => self.on_agent_event(id, event),
-            node::Event::Stamped { operation, key, entry, replicas } => {
-                self.on_stamped(id, operation, &key, &entry, replicas);
+            node::NodeEvent::Agent(event) => self.on_agent_event(id, event),
+            node::NodeEvent::Versioned { operation, key, entry, replicas } => {
+                self.on_versioned(id, operation, &key, &entry, replicas);
             }
-            node::Event::Adopted => {
+            node::NodeEvent::Adopted => {
                 if let Some(process) = self.simulation.process_mut(id) {
                     process.look_at_ring();
                 }
             }
-            node::Event::Replanned(epoch) => {
+            node::NodeEvent::Replanned(epoch) => {
                 self.note(TraceEvent { node: Some(id), number: epoch.0, ..self.event("replan") });
             }
-            node::Event::Hint { target, key, operation, end } => self.note(TraceEvent {
+            node::NodeEvent::Hint { target, key, operation, end } => self.note(TraceEvent {
                 node: Some(id),
                 what: end.map_or("kept", |end| end.name()),
                 peer: Some(target),
@@ -371,7 +371,7 @@ impl Cluster {
                 number: operation.map_or(0, |operation| operation.0),
                 ..self.event("hint")
             }),
-            node::Event::Maintained(is_done) => {
+            node::NodeEvent::Maintained(is_done) => {
                 let what = if is_done { "" } else { "failed" };
                 self.note(TraceEvent { node: Some(id), what, ..self.event("upkeep") });
                 self.disk_work += 1;
@@ -386,11 +386,11 @@ impl Cluster {
     }
 
     fn note_message(&mut self, envelope: &Envelope, [node, peer]: [NodeId; 2], kind: &'static str, digest: u64) {
-        if self.trace.forgets() || envelope.is_chatter() {
+        if self.trace.is_hash_only() || envelope.is_chatter() {
             let numbers = [self.simulation.now.0, node.0.into(), peer.0.into(), envelope.number(), digest];
             self.trace.hash_fields(numbers, [kind, envelope.name()], envelope.key());
         } else {
-            self.trace.record(TraceEvent { digest, ..self.told(node, peer, kind, envelope) });
+            self.trace.record(TraceEvent { digest, ..self.message_event(node, peer, kind, envelope) });
         }
     }
 }
@@ -399,7 +399,7 @@ impl Simulation {
     /// What time it is for a node.
     pub(super) fn time_at(&self, node: NodeId) -> Now {
         let newest = if self.is_served { self.newest } else { Stamp::ZERO };
-        Now { monotonic: self.monotonic(), wall: self.now_at(node), stamping: self.clients_now_at(node), newest }
+        Now { monotonic: self.monotonic(), wall: self.now_at(node), shared: self.clients_now_at(node), newest }
     }
 
     fn step_node<T>(&mut self, id: NodeId, act: impl FnOnce(&mut Node, &Now) -> T) -> Option<T> {
@@ -412,17 +412,17 @@ impl Simulation {
         self.now.plus(BOOTED_BEFORE)
     }
 
-    pub(super) fn process(&self, id: NodeId) -> Option<&Process> {
+    pub(super) fn process(&self, id: NodeId) -> Option<&HostProcess> {
         self.nodes.get(&id)?.process.as_ref()
     }
 
-    pub(super) fn process_mut(&mut self, id: NodeId) -> Option<&mut Process> {
+    pub(super) fn process_mut(&mut self, id: NodeId) -> Option<&mut HostProcess> {
         self.nodes.get_mut(&id)?.process.as_mut()
     }
 
     /// Gossip may be damaged on the way. Whether it was.
     fn damage(&mut self, envelope: &mut Envelope) -> bool {
-        if let Body::Agent(agent::Message::Gossip { bytes, .. }) = &mut envelope.body
+        if let Body::Agent(agent::AgentMessage::Gossip { bytes, .. }) = &mut envelope.body
             && let Some(damaged) = self.network.damage(bytes)
         {
             *bytes = damaged.into();
@@ -432,7 +432,13 @@ impl Simulation {
     }
 
     /// The trace's account of a message, seen at `node`.
-    pub(super) fn told(&self, node: NodeId, peer: NodeId, kind: &'static str, envelope: &Envelope) -> TraceEvent {
+    pub(super) fn message_event(
+        &self,
+        node: NodeId,
+        peer: NodeId,
+        kind: &'static str,
+        envelope: &Envelope,
+    ) -> TraceEvent {
         TraceEvent {
             node: Some(node),
             what: envelope.name(),

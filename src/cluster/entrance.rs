@@ -13,12 +13,12 @@
 //! clients, and not what was read before or written once.
 
 use super::{Cluster, Simulation};
-use crate::storage::store::Listed;
+use crate::storage::store::KeyListing;
 use crate::types::{Key, KeyCounts, Time, Token, TokenRange};
 
 /// Figures that cost nothing to know.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Glance {
+pub(crate) struct QuickStats {
     /// Members, and those that join or leave.
     pub(crate) nodes: usize,
     /// Those whose process is up.
@@ -33,9 +33,9 @@ pub(crate) struct Glance {
 
 impl Cluster {
     /// From here on this process is the only entrance: see the module's page.
-    pub(crate) fn be_the_only_entrance(&mut self) {
+    pub(crate) fn serve_exclusively(&mut self) {
         self.simulation.is_served = true;
-        self.checkers.ledger.keep_only_what_is_due();
+        self.checkers.acks.limit_memory();
     }
 
     /// Counts what nodes do with their disks: where it is as it was, there is nothing new to be synced.
@@ -91,7 +91,7 @@ impl Simulation {
 
     /// At most `limit` keys behind `after`, in (token, key) order, with their newest versions on the nodes that are up; and
     /// whether there are more.
-    pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<Listed>, bool) {
+    pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
         let (mut found, mut has_more) = (Vec::new(), false);
         for node in self.nodes.values() {
             let (page, more) = self.list_node(node, &[TokenRange::ALL], after, limit);
@@ -106,9 +106,9 @@ impl Simulation {
     }
 
     /// Figures that cost nothing to know.
-    pub(crate) fn glance(&self) -> Glance {
-        let (nodes, is_on_disk) = (self.nodes.values().count(), self.home.is_on_disk());
-        let mut glance = Glance { nodes, is_on_disk, ..Glance::default() };
+    pub(crate) fn quick_stats(&self) -> QuickStats {
+        let (nodes, is_on_disk) = (self.nodes.values().count(), self.dir.is_on_disk());
+        let mut glance = QuickStats { nodes, is_on_disk, ..QuickStats::default() };
         for process in self.nodes.values().filter_map(|node| node.process.as_ref()) {
             let stats = process.replica().store().stats();
             glance.nodes_up += 1;
@@ -123,8 +123,8 @@ impl Simulation {
 }
 
 /// Of each key the newest version, in (token, key) order.
-fn keep_newest(found: &mut Vec<Listed>) {
-    let version = |listed: &Listed| (listed.stamp, listed.visible);
+fn keep_newest(found: &mut Vec<KeyListing>) {
+    let version = |listed: &KeyListing| (listed.stamp, listed.visible);
     found.sort_unstable_by(|one, other| one.key.cmp(&other.key).then_with(|| version(other).cmp(&version(one))));
     found.dedup_by(|later, first| later.key == first.key);
 }

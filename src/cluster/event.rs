@@ -4,7 +4,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::protocol::agent;
 use crate::protocol::election;
-use crate::protocol::envelope::{About, Body, Envelope, OperationId};
+use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::types::{Entry, Key, NodeId, RangeDigest, RangeFloor, Stamp, Time, TokenRange};
 
@@ -13,7 +13,7 @@ pub(super) const NO_OPERATION: u64 = 1 << 63;
 
 /// Something that falls due.
 #[derive(Debug)]
-pub(super) enum Event {
+pub(super) enum SimEvent {
     /// A message is at its end.
     Arrive {
         envelope: Envelope,
@@ -27,36 +27,38 @@ pub(super) enum Event {
     /// A node wants to know that time has passed.
     Timer { node: NodeId, life: u64 },
     /// A node dies: a ring change has reached the stage at which it was to.
-    Doomed { node: NodeId },
+    ScheduledKill { node: NodeId },
     /// A trap kills a node.
     Crash { node: NodeId, power_loss: bool, down_for: Time },
     /// A node that a trap has killed starts again.
     Reboot { node: NodeId },
     /// The client of a coordinator that died, or stands still, gives up.
-    Orphaned(OperationId),
+    ClientTimeout(OperationId),
     /// What a client asked has come to its coordinator, which stood still.
-    Asked { node: NodeId, operation: OperationId },
+    ClientRequest { node: NodeId, operation: OperationId },
     /// A simulated client asks for the next thing.
     ClientTurn,
 }
 
-impl Event {
+impl SimEvent {
     /// The node whose process it concerns. The leader of ring changes and clients have none.
     pub(super) fn node(&self) -> Option<NodeId> {
         match self {
-            Event::Arrive { envelope, .. } => Some(envelope.to),
-            Event::Committed { node, .. } | Event::Timer { node, .. } | Event::Asked { node, .. } => Some(*node),
-            Event::Doomed { .. }
-            | Event::Crash { .. }
-            | Event::Reboot { .. }
-            | Event::Orphaned(_)
-            | Event::ClientTurn => None,
+            SimEvent::Arrive { envelope, .. } => Some(envelope.to),
+            SimEvent::Committed { node, .. } | SimEvent::Timer { node, .. } | SimEvent::ClientRequest { node, .. } => {
+                Some(*node)
+            }
+            SimEvent::ScheduledKill { .. }
+            | SimEvent::Crash { .. }
+            | SimEvent::Reboot { .. }
+            | SimEvent::ClientTimeout(_)
+            | SimEvent::ClientTurn => None,
         }
     }
 
     /// Whether it is a message that is on its way through the network.
     pub(super) fn is_in_flight(&self) -> bool {
-        matches!(self, Event::Arrive { envelope, .. } if envelope.travels())
+        matches!(self, SimEvent::Arrive { envelope, .. } if envelope.travels())
     }
 }
 
@@ -68,10 +70,10 @@ impl Envelope {
 
     /// The number people see in the trace.
     pub(super) fn number(&self) -> u64 {
-        match self.about {
-            About::Task { operation, .. } => operation.0,
-            About::Change { id, .. } | About::Hint { id, .. } => id | NO_OPERATION,
-            About::Agent => NO_OPERATION,
+        match self.request_id {
+            RequestId::Task { operation, .. } => operation.0,
+            RequestId::Change { id, .. } | RequestId::Hint { id, .. } => id | NO_OPERATION,
+            RequestId::Agent => NO_OPERATION,
         }
     }
 
@@ -109,30 +111,33 @@ impl Envelope {
     /// and is not kept for people.
     pub(super) fn is_chatter(&self) -> bool {
         match &self.body {
-            Body::Agent(agent::Message::Gossip { .. } | agent::Message::Fetch) => true,
-            Body::Agent(agent::Message::Election(message)) => {
-                matches!(message, election::Message::Heartbeat { .. } | election::Message::Progress { .. })
+            Body::Agent(agent::AgentMessage::Gossip { .. } | agent::AgentMessage::Fetch) => true,
+            Body::Agent(agent::AgentMessage::Election(message)) => {
+                matches!(
+                    message,
+                    election::ElectionMessage::Heartbeat { .. } | election::ElectionMessage::Progress { .. }
+                )
             }
             _ => false,
         }
     }
 }
 
-fn agent_name(message: &agent::Message) -> &'static str {
+fn agent_name(message: &agent::AgentMessage) -> &'static str {
     match message {
-        agent::Message::Gossip { .. } => "gossip",
-        agent::Message::Fetch => "fetch topology",
-        agent::Message::Topology(_) => "topology",
-        agent::Message::Election(message) => match message {
-            election::Message::PreVoteRequest { .. } => "ask for pre-vote",
-            election::Message::PreVoteAnswer { granted: true, .. } => "pre-vote",
-            election::Message::PreVoteAnswer { granted: false, .. } => "no pre-vote",
-            election::Message::VoteRequest { .. } => "ask for vote",
-            election::Message::VoteAnswer { granted: true, .. } => "vote",
-            election::Message::VoteAnswer { granted: false, .. } => "no vote",
-            election::Message::Heartbeat { .. } => "heartbeat",
-            election::Message::Propose { .. } => "propose",
-            election::Message::Progress { .. } => "progress",
+        agent::AgentMessage::Gossip { .. } => "gossip",
+        agent::AgentMessage::Fetch => "fetch topology",
+        agent::AgentMessage::Topology(_) => "topology",
+        agent::AgentMessage::Election(message) => match message {
+            election::ElectionMessage::PreVoteRequest { .. } => "ask for pre-vote",
+            election::ElectionMessage::PreVoteAnswer { granted: true, .. } => "pre-vote",
+            election::ElectionMessage::PreVoteAnswer { granted: false, .. } => "no pre-vote",
+            election::ElectionMessage::VoteRequest { .. } => "ask for vote",
+            election::ElectionMessage::VoteAnswer { granted: true, .. } => "vote",
+            election::ElectionMessage::VoteAnswer { granted: false, .. } => "no vote",
+            election::ElectionMessage::Heartbeat { .. } => "heartbeat",
+            election::ElectionMessage::Propose { .. } => "propose",
+            election::ElectionMessage::Progress { .. } => "progress",
         },
     }
 }
@@ -189,33 +194,33 @@ fn refusal_name(refusal: &Refusal) -> &'static str {
     }
 }
 
-fn agent_digest(message: &agent::Message) -> u64 {
+fn agent_digest(message: &agent::AgentMessage) -> u64 {
     match message {
-        agent::Message::Gossip { bytes, leader } => {
+        agent::AgentMessage::Gossip { bytes, leader } => {
             let (term, leader) = leader.map_or((0, 0), |(term, leader)| (term, leader.0));
             Digest(0).bytes(bytes).number(term).number(u64::from(leader)).0
         }
-        agent::Message::Fetch => 0,
-        agent::Message::Topology(topology) => topology.epoch().0,
-        agent::Message::Election(message) => election_digest(message),
+        agent::AgentMessage::Fetch => 0,
+        agent::AgentMessage::Topology(topology) => topology.epoch().0,
+        agent::AgentMessage::Election(message) => election_digest(message),
     }
 }
 
-fn election_digest(message: &election::Message) -> u64 {
+fn election_digest(message: &election::ElectionMessage) -> u64 {
     let digest = Digest(message.term());
     match message {
-        election::Message::PreVoteRequest { prospective, newest, .. } => {
+        election::ElectionMessage::PreVoteRequest { prospective, newest, .. } => {
             digest.number(*prospective).number(newest.term).number(newest.epoch.0).0
         }
-        election::Message::PreVoteAnswer { prospective, granted, .. } => {
+        election::ElectionMessage::PreVoteAnswer { prospective, granted, .. } => {
             digest.number(*prospective).number(u64::from(*granted)).0
         }
-        election::Message::VoteRequest { newest, .. } | election::Message::Progress { newest, .. } => {
+        election::ElectionMessage::VoteRequest { newest, .. } | election::ElectionMessage::Progress { newest, .. } => {
             digest.number(newest.term).number(newest.epoch.0).0
         }
-        election::Message::VoteAnswer { granted, .. } => digest.number(u64::from(*granted)).0,
-        election::Message::Heartbeat { committed, .. } => digest.number(committed.map_or(0, |epoch| epoch.0)).0,
-        election::Message::Propose { topology, .. } => digest.number(topology.epoch().0).0,
+        election::ElectionMessage::VoteAnswer { granted, .. } => digest.number(u64::from(*granted)).0,
+        election::ElectionMessage::Heartbeat { committed, .. } => digest.number(committed.map_or(0, |epoch| epoch.0)).0,
+        election::ElectionMessage::Propose { topology, .. } => digest.number(topology.epoch().0).0,
     }
 }
 

@@ -35,8 +35,8 @@ use crate::sim::latency::Latency;
 use crate::sim::trace::TraceEvent;
 use crate::storage::disk::SyncFault;
 use crate::types::{Partition, Time};
-use doom::Doom;
-use pause::Waiting;
+use doom::ScheduledKill;
+use pause::PausedInbox;
 pub use traps::{Trap, TrapEffect};
 
 /// Which faults are on.
@@ -52,8 +52,8 @@ pub(super) struct Faults {
     /// Whether any clock ever was.
     pub(super) were_clocks_wrong: bool,
     disks: BTreeMap<NodeId, DiskFault>,
-    paused: BTreeMap<NodeId, Waiting>,
-    doomed: BTreeMap<NodeId, Doom>,
+    paused: BTreeMap<NodeId, PausedInbox>,
+    doomed: BTreeMap<NodeId, ScheduledKill>,
     /// With the node that each waits at.
     traps: Vec<(NodeId, Trap)>,
     /// When a fault last began or ended.
@@ -61,7 +61,7 @@ pub(super) struct Faults {
     /// When the last commit ends that a slow disk began: it takes its time after the disk is healed.
     pub(super) slow_until: Time,
     /// When a process last began or ended, or voters were appointed.
-    pub(super) upheaval: Time,
+    pub(super) last_disruption: Time,
 }
 
 impl Faults {
@@ -76,7 +76,7 @@ impl Faults {
     }
 
     /// Whether [`Simulation::faults_of`] this node would list none.
-    pub(super) fn spare(&self, node: NodeId) -> bool {
+    pub(super) fn is_healthy(&self, node: NodeId) -> bool {
         !self.slow.contains_key(&node)
             && !self.skew.contains_key(&node)
             && !self.disks.contains_key(&node)
@@ -132,7 +132,7 @@ impl Cluster {
             self.simulation.faults.partitions.push(partition);
         }
         self.simulation.apply_partitions();
-        self.checkers.watch_faults(&self.simulation);
+        self.checkers.on_faults_changed(&self.simulation);
         Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
     }
 
@@ -218,7 +218,7 @@ impl Cluster {
         others.into_iter().chain(paused).for_each(|fault| self.end(fault));
         // While there is a partition both sides go on with what they have.
         let is_whole = self.simulation.faults.partitions.is_empty();
-        let lost = if is_whole { self.checkers.ledger.tell_conflicts(None) } else { Vec::new() };
+        let lost = if is_whole { self.checkers.acks.report_conflicts(None) } else { Vec::new() };
         HealReport { ended, lost: self.lost_writes(lost.iter()), notes: self.unhealed(scope) }
     }
 
@@ -241,10 +241,10 @@ impl Cluster {
             Fault::Skew { node, .. } => drop(self.skew(node, 0)),
             Fault::Disk { node, .. } => drop(self.set_disk(node, None)),
             Fault::Pause { node } => drop(self.resume(node)),
-            Fault::Doom { node, at, .. } => {
+            Fault::ScheduledKill { node, at, .. } => {
                 let Ok(id) = self.find(node) else { return };
                 self.simulation.faults.doomed.remove(&id);
-                self.note_fault(Some(id), at.told(), 0, false);
+                self.note_fault(Some(id), at.description(), 0, false);
             }
         }
     }
@@ -268,7 +268,7 @@ impl Cluster {
 
     fn note_fault(&mut self, node: Option<NodeId>, what: &'static str, number: u64, is_on: bool) {
         self.simulation.faults.changed = self.simulation.now;
-        self.checkers.watch_faults(&self.simulation);
+        self.checkers.on_faults_changed(&self.simulation);
         let kind = if is_on { "fault" } else { "heal" };
         self.note(TraceEvent { node, what, number, ..self.event(kind) });
     }
@@ -298,8 +298,11 @@ impl Simulation {
         let skew = on.skew.get(&id).map(|us| Fault::Skew { node: node(), us: *us });
         let disk = on.disks.get(&id).map(|fault| Fault::Disk { node: node(), fault: Some(*fault) });
         let pause = on.paused.get(&id).map(|_| Fault::Pause { node: node() });
-        let doom =
-            on.doomed.get(&id).map(|doom| Fault::Doom { node: node(), at: doom.at, power_loss: doom.power_loss });
+        let doom = on.doomed.get(&id).map(|doom| Fault::ScheduledKill {
+            node: node(),
+            at: doom.at,
+            power_loss: doom.power_loss,
+        });
         [pause, slow, skew, disk, doom].into_iter().flatten().collect()
     }
 
@@ -324,8 +327,8 @@ impl Simulation {
     /// Has the node's disk do what its fault says, also after a power loss.
     pub(super) fn apply_disk_fault(&mut self, id: NodeId) {
         let Some(label) = self.nodes.get(&id).map(|node| node.label.clone()) else { return };
-        let disk = self.home.disk_of(&label);
-        disk.mend();
+        let disk = self.dir.disk_of(&label);
+        disk.clear_faults();
         match self.faults.disks.get(&id) {
             Some(DiskFault::Full) => disk.set_room(Some(0)),
             Some(DiskFault::Failing) => disk.fail_syncs(SyncFault::Always),

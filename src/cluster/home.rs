@@ -10,26 +10,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::report::Opened;
+use super::report::OpenReport;
 use super::{Backing, Cluster, ClusterConfig, NodeId, Simulation};
 use crate::error::Error;
 use crate::node::Durability;
-use crate::protocol::election::{Ballot, FORGOTTEN};
+use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Format, Note, node_uid};
+use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
-use crate::storage::log::{Log, LogIdentity, LogOptions, Recovered};
+use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use crate::storage::record::Body;
-use crate::storage::store::{Restored, Store, StoreOptions};
-use crate::topology::{Decoded, Stage, Topology, founding_voters};
-use crate::types::rng::Streams;
+use crate::storage::store::{RecoveredState, Store, StoreOptions};
+use crate::topology::{Stage, Topology, TopologyCache, founding_voters};
+use crate::types::rng::RngStreams;
 use crate::types::{Epoch, MAX_NODES, Time};
 
 /// The files of a cluster.
 #[derive(Debug)]
-pub(super) struct Home {
+pub(super) struct ClusterDir {
     directory: Directory,
     /// Each node's own disk: the directory's, with an account of what the node has synced in virtual time.
     disks: BTreeMap<String, Arc<FaultyDisk>>,
@@ -39,7 +39,7 @@ pub(super) struct Home {
 
 /// What the logs of a disk say.
 #[derive(Debug, Default)]
-struct Survey {
+struct ClusterScan {
     /// The newest topology in any of them.
     newest: Option<Arc<Topology>>,
     /// The newest term in any of them.
@@ -47,46 +47,46 @@ struct Survey {
     /// The newest time in any of them.
     time: Time,
     /// All of them.
-    decoded: Decoded,
+    decoded: TopologyCache,
     /// How the recovery of each went.
-    recovered: BTreeMap<String, Recovered>,
+    recovered: BTreeMap<String, LogRecovery>,
     /// Directories that the newest topology does not name.
     strays: Vec<String>,
 }
 
 /// What the log of one node says.
-struct Peeked {
+struct LogSummary {
     /// Encoded.
     topology: Option<Vec<u8>>,
     term: u64,
     time: Time,
-    recovered: Recovered,
+    recovered: LogRecovery,
 }
 
-impl Home {
+impl ClusterDir {
     /// Opens what `backing` names. Gives the configuration in force and the names of the node directories there.
     pub(super) fn open(
         config: ClusterConfig,
         backing: Backing,
-    ) -> Result<(Home, ClusterConfig, Vec<String>), StorageError> {
+    ) -> Result<(ClusterDir, ClusterConfig, Vec<String>), StorageError> {
         // Virtual time has no moment of its own: two clusters of one seed are the same cluster.
-        let cluster_uid = Streams::new(config.seed).number("cluster");
-        let fresh = Format { clock: ClockKind::Virtual, copies: config.copies, vnodes: config.vnodes, cluster_uid };
+        let cluster_uid = RngStreams::new(config.seed).number("cluster");
+        let fresh = Manifest { clock: ClockKind::Virtual, copies: config.copies, vnodes: config.vnodes, cluster_uid };
         let (directory, labels) = match backing {
             Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
             Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
             Backing::Directory { locked, copies, vnodes } => {
-                let (directory, labels) = Directory::enter(locked, &fresh)?;
-                directory.check(copies, vnodes)?;
+                let (directory, labels) = Directory::open_locked(locked, &fresh)?;
+                directory.check_flags(copies, vnodes)?;
                 (directory, labels)
             }
         };
-        let Format { copies, vnodes, .. } = directory.format;
-        let noted = directory.note(Note::Boots)?;
+        let Manifest { copies, vnodes, .. } = directory.format;
+        let noted = directory.read_note(Note::Boots)?;
         let power_losses = noted.lines().filter_map(|line| line.split_once(' '));
         let power_losses =
             power_losses.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
-        let home = Home { directory, disks: BTreeMap::new(), power_losses };
+        let home = ClusterDir { directory, disks: BTreeMap::new(), power_losses };
         Ok((home, ClusterConfig { copies, vnodes, ..config }, labels))
     }
 
@@ -120,7 +120,7 @@ impl Home {
     pub(super) fn note_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
         *self.power_losses.entry(label.to_owned()).or_default() += 1;
         let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
-        self.directory.keep_note(Note::Boots, &lines.collect::<String>())
+        self.directory.write_note(Note::Boots, &lines.collect::<String>())
     }
 
     /// The number in every header of a node's log. A directory belongs to one node at a time, so its label tells it:
@@ -141,9 +141,9 @@ impl Home {
         }
     }
 
-    /// See [`Directory::note_nodes`].
+    /// See [`Directory::set_has_nodes`].
     pub(super) fn note_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
-        self.directory.note_nodes(has_nodes)
+        self.directory.set_has_nodes(has_nodes)
     }
 
     /// FILE-1: the next start finds the directory that this one has.
@@ -162,18 +162,18 @@ impl Home {
     }
 
     /// The last topology and the last ballot in the log of `label`, and how recovery went.
-    fn peek(&self, label: &str, config: &ClusterConfig) -> Result<Peeked, StorageError> {
+    fn peek(&self, label: &str, config: &ClusterConfig) -> Result<LogSummary, StorageError> {
         let (mut topology, mut ballot, mut time) = (None, None, Time(0));
-        let options = Home::store_options(config).log;
+        let options = ClusterDir::store_options(config).log;
         let (_, recovered) =
             Log::open(self.disk(), self.identity(label), options, &mut |_, record| match record.body {
                 Body::Topology { encoded } => topology = Some(encoded),
-                Body::Ballot { encoded } => ballot = Ballot::decode(&encoded),
+                Body::Ballot { encoded } => ballot = HardState::decode(&encoded),
                 Body::Version { entry, .. } => time = time.max(entry.stamp.time),
                 Body::Clock { time: noted } => time = time.max(noted),
                 _ => {}
             })?;
-        Ok(Peeked { topology, term: ballot.map_or(0, |ballot| ballot.term), time, recovered })
+        Ok(LogSummary { topology, term: ballot.map_or(0, |ballot| ballot.term), time, recovered })
     }
 
     /// How many bytes of a file the disk of `label` would have after a power loss.
@@ -182,17 +182,17 @@ impl Home {
     }
 
     /// What a start would find of the log of `label` if the power failed now; `None` where it would refuse.
-    pub(super) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, Restored)> {
-        let image = self.disks.get(label)?.survivors(label).ok()?;
+    pub(super) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
+        let image = self.disks.get(label)?.durable_image(label).ok()?;
         // It is looked at once: tables of many shards would be made for nothing.
-        let options = StoreOptions { shards: 1, ..Home::store_options(config) };
+        let options = StoreOptions { shards: 1, ..ClusterDir::store_options(config) };
         Store::open(Arc::new(image), self.identity(label), options).ok()
     }
 
     /// A node whose log is gone: it begins empty, and knows that it has lost what it had.
     fn make_recovering(&self, label: &str, config: &ClusterConfig) -> Result<(), Error> {
-        let (store, _) = Store::open(self.disk(), self.identity(label), Home::store_options(config))?;
-        if store.set_recovering(true).and_then(|_| store.note_ballot(FORGOTTEN)).is_err() {
+        let (store, _) = Store::open(self.disk(), self.identity(label), ClusterDir::store_options(config))?;
+        if store.set_recovering(true).and_then(|_| store.log_ballot(LOST_VOTE)).is_err() {
             return Err(store.failure().map_or(Error::NoNodes, Error::Storage));
         }
         Ok(store.sync()?)
@@ -216,12 +216,12 @@ impl Cluster {
             self.create_founder(member)?;
         }
         self.hurry_election();
-        self.simulation.home.directory.found()?;
-        Ok(self.simulation.home.note_nodes(!members.is_empty())?)
+        self.simulation.dir.directory.finish_creation()?;
+        Ok(self.simulation.dir.note_nodes(!members.is_empty())?)
     }
 
     /// Finds the nodes in `labels` again and goes on where their logs end.
-    pub(super) fn recover(&mut self, labels: &[String], opened: &mut Opened) -> Result<(), Error> {
+    pub(super) fn recover(&mut self, labels: &[String], opened: &mut OpenReport) -> Result<(), Error> {
         let mut survey = self.survey(labels)?;
         if let Some(newest) = &survey.newest {
             // After all that was: no version is given twice.
@@ -239,8 +239,8 @@ impl Cluster {
         // Only now: the one log with the newest topology may be that of a node which has left.
         let has_nodes = survey.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
         // The files of the last node stay while FORMAT says that there is one.
-        if self.simulation.home.note_nodes(has_nodes).is_ok() || has_nodes {
-            let remains = |label: &String| Some(files_remain(label, &self.simulation.home.remove(label).err()?));
+        if self.simulation.dir.note_nodes(has_nodes).is_ok() || has_nodes {
+            let remains = |label: &String| Some(files_remain(label, &self.simulation.dir.remove(label).err()?));
             opened.notes.extend(survey.strays.iter().filter_map(remains));
         }
         let Some(newest) = survey.newest else { return Ok(()) };
@@ -250,7 +250,7 @@ impl Cluster {
         }
         self.hurry_election();
         // A clearing that only some logs had taken in is complete with the fence.
-        self.checkers.ledger.cleared(newest.record().cleared_before);
+        self.checkers.acks.on_cleared(newest.record().cleared_before);
         self.changes.last = None;
         if has_nodes {
             // It goes on with the change that the newest topology names, if it names one. Where it finds agreed on that the
@@ -273,10 +273,10 @@ impl Cluster {
     fn start_found(
         &mut self,
         newest: &Arc<Topology>,
-        recovered: &BTreeMap<String, Recovered>,
+        recovered: &BTreeMap<String, LogRecovery>,
         term: u64,
-        decoded: &mut Decoded,
-        opened: &mut Opened,
+        decoded: &mut TopologyCache,
+        opened: &mut OpenReport,
     ) -> Result<(), Error> {
         (self.simulation.config.copies, self.simulation.config.vnodes) =
             (newest.record().copies, newest.record().vnodes);
@@ -300,7 +300,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn start_one_found(&mut self, member: &Member, term: u64, decoded: &mut Decoded) -> Result<(), Error> {
+    fn start_one_found(&mut self, member: &Member, term: u64, decoded: &mut TopologyCache) -> Result<(), Error> {
         self.simulation.insert_node(member);
         // With the topology of an empty cluster it adopts the log's own; the newest comes when all are up.
         let restored = self.open_node(member.id, self.nothing(), None, (term, true), decoded)?;
@@ -322,17 +322,17 @@ impl Cluster {
 
     /// What was found counts as written, its newest versions as acknowledged.
     fn begin_ledger(&mut self) -> Result<(), Error> {
-        let mut ledger = std::mem::take(&mut self.checkers.ledger);
+        let mut ledger = std::mem::take(&mut self.checkers.acks);
         for id in self.simulation.nodes.keys() {
             self.each_version(*id, &mut |key, entry| {
                 let wanted = self.simulation.topology.replicas(key.token()).as_slice();
                 let process = |id: &NodeId| self.simulation.nodes.get(id).and_then(|node| node.process.as_ref());
                 let mut replicas = wanted.iter().filter_map(process);
                 let is_deleted = replicas.any(|process| process.replica().knows_deleted(&key, entry.stamp).is_some());
-                ledger.found(&key, &entry, *id, wanted, is_deleted);
+                ledger.on_recovered(&key, &entry, *id, wanted, is_deleted);
             })?;
         }
-        self.checkers.ledger = ledger;
+        self.checkers.acks = ledger;
         Ok(())
     }
 }
@@ -361,19 +361,19 @@ impl Simulation {
 
     /// Reads every log once, changing nothing. A log that is incomplete is an error, unless it is what is left of a
     /// directory that was being removed.
-    fn survey(&self, labels: &[String]) -> Result<Survey, StorageError> {
+    fn survey(&self, labels: &[String]) -> Result<ClusterScan, StorageError> {
         use StorageError::{BadMerge, Damaged, MissingSegment};
-        let mut survey = Survey::default();
+        let mut survey = ClusterScan::default();
         let mut incomplete = Vec::new();
         let mut empty = Vec::new();
         for label in labels {
             // To open it would begin a new log, as sound as one that never had anything.
-            if !Log::is_begun(&*self.home.disk(), label)? {
+            if !Log::exists(&*self.dir.disk(), label)? {
                 empty.push(label);
                 continue;
             }
-            match self.home.peek(label, &self.config) {
-                Ok(Peeked { topology, term, time, recovered }) => {
+            match self.dir.peek(label, &self.config) {
+                Ok(LogSummary { topology, term, time, recovered }) => {
                     survey.term = survey.term.max(term);
                     survey.time = survey.time.max(time);
                     let topology = topology.and_then(|encoded| survey.decoded.decode(&encoded));
@@ -398,7 +398,7 @@ impl Simulation {
             }
         }
         if survey.newest.is_none() {
-            self.home.directory.expect_none()?;
+            self.dir.directory.expect_no_nodes()?;
         }
         // Nodes come and go one at a time: a crash leaves one directory without a log, not two.
         if let (None, [first, _, ..]) = (&survey.newest, &empty[..]) {
@@ -413,13 +413,13 @@ impl Simulation {
         if !self.config.recover_prefix {
             return Err(StorageError::MissingSegment { directory: label.to_owned(), after: 0, next: 1 }.into());
         }
-        self.home.make_recovering(label, &self.config)?;
+        self.dir.make_recovering(label, &self.config)?;
         Ok(format!("note: {label}: its log is gone. The node recovers from the others."))
     }
 
     /// Before a member is started again: a log that is gone is [missed](Simulation::miss).
     pub(super) fn miss_if_gone(&self, label: &str) -> Result<Option<String>, Error> {
-        let is_there = Log::is_begun(&*self.home.disk(), label)?;
+        let is_there = Log::exists(&*self.dir.disk(), label)?;
         if is_there { Ok(None) } else { self.miss(label).map(Some) }
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::OperationId;
-use super::ledger::Beginning;
+use super::ledger::WriteStart;
 use crate::node::{Node, Replica};
 use crate::protocol::agent::Agent;
-use crate::sim::queue::Ticket;
+use crate::sim::queue::EventId;
 use crate::storage::StorageError;
 use crate::topology::Topology;
 use crate::types::{Key, Stamp, Time};
@@ -16,9 +16,9 @@ use crate::types::{Key, Stamp, Time};
 #[derive(Debug)]
 pub(super) struct Host {
     pub(super) label: Arc<str>,
-    pub(super) process: Option<Process>,
+    pub(super) process: Option<HostProcess>,
     /// Counts the processes: events of an earlier one mean nothing to the next.
-    pub(super) life: u64,
+    pub(super) generation: u64,
     /// The topology in force and what it held when its power failed, until it is started again.
     pub(super) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Stamp>)>,
     /// Whether its disk was damaged since its last start.
@@ -33,14 +33,14 @@ pub(super) struct Host {
 
 /// A running node, and what observers know of it. Dropped when it is killed.
 #[derive(Debug)]
-pub(super) struct Process {
+pub(super) struct HostProcess {
     pub(super) node: Node,
     /// When the node wants to be called.
-    pub(super) timer: Option<Ticket>,
+    pub(super) timer: Option<EventId>,
     /// Whether it is in the ring that it knows: then it answers clients.
     pub(super) is_serving: bool,
     /// What the writes that it coordinates found when they began: for the ledger.
-    pub(super) beginnings: BTreeMap<OperationId, Beginning>,
+    pub(super) beginnings: BTreeMap<OperationId, WriteStart>,
     /// Reads of values it has served: the store counts them too (STAT-1).
     pub(super) values_read: u64,
     /// Damaged messages that it was given: its agent counts them too (MEM-5).
@@ -53,7 +53,7 @@ impl Host {
         Host {
             label,
             process: None,
-            life: 0,
+            generation: 0,
             held_at_power_loss: None,
             was_disk_damaged: false,
             has_lost_unnoticed: false,
@@ -63,8 +63,8 @@ impl Host {
     }
 
     pub(super) fn start(&mut self, node: Node, started: Time) {
-        self.life += 1;
-        let mut process = Process {
+        self.generation += 1;
+        let mut process = HostProcess {
             node,
             timer: None,
             is_serving: false,
@@ -78,8 +78,8 @@ impl Host {
     }
 
     /// The process, if it is still the one of that number.
-    pub(super) fn of_life(&mut self, life: u64) -> Option<&mut Process> {
-        self.process.as_mut().filter(|_| self.life == life)
+    pub(super) fn of_life(&mut self, life: u64) -> Option<&mut HostProcess> {
+        self.process.as_mut().filter(|_| self.generation == life)
     }
 
     /// Whether it is up and has yet to get back what it lost.
@@ -98,7 +98,7 @@ impl Host {
     }
 }
 
-impl Process {
+impl HostProcess {
     pub(super) fn replica(&self) -> &Replica {
         self.node.replica()
     }

@@ -6,7 +6,7 @@
 //! power losses have destroyed (the loss ledger of the fault contract): a write is missed only while one of those that
 //! confirmed it has not lost it.
 //!
-//! Caveats: memory grows by eight bytes a write, unless it [keeps only what is due](Ledger::keep_only_what_is_due). A node that confirms a version again after it has lost it still counts
+//! Caveats: memory grows by eight bytes a write, unless it [keeps only what is due](AckHistory::limit_memory). A node that confirms a version again after it has lost it still counts
 //! as having lost it. After a reopening only what recovery found is known: the newest version of each key then counts as
 //! acknowledged.
 
@@ -19,12 +19,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::protocol::operation::NodeList;
 use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Stamp, Time};
 
-pub(super) use losses::{Beginning, Hidden, Losses, Told};
+pub(super) use losses::{HiddenWrite, HiddenWrites, TimedWrite, WriteStart};
 
 /// The account.
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
-    keys: HashMap<Key, Account, ByToken<0>>,
+pub(super) struct AckHistory {
+    keys: HashMap<Key, KeyHistory, ByToken<0>>,
     /// Reads that returned what nobody wrote.
     unwritten_reads: Vec<String>,
     reads: u64,
@@ -33,18 +33,18 @@ pub(super) struct Ledger {
     /// Writes that clients were told are stored.
     pub(super) writes: u64,
     /// What power losses took, by key.
-    destroyed: HashMap<Key, Vec<Loss>, ByToken<0>>,
+    destroyed: HashMap<Key, Vec<UnsyncedLoss>, ByToken<0>>,
     /// Whether it began with what was found on disk.
     pub(super) is_recovered: bool,
-    pub(super) lost_to_skew: Losses,
-    pub(super) lost_to_conflict: Losses,
+    pub(super) lost_to_skew: HiddenWrites,
+    pub(super) lost_to_conflict: HiddenWrites,
     /// At how many keys those are dropped that nobody is owed; `None`: never.
     sweeps_at: Option<usize>,
 }
 
 /// A node held `had` of a key when its power failed, and then only `kept`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Loss {
+pub(super) struct UnsyncedLoss {
     pub(super) node: NodeId,
     pub(super) had: Stamp,
     pub(super) kept: Stamp,
@@ -52,7 +52,7 @@ pub(super) struct Loss {
     pub(super) quorum: usize,
 }
 
-impl Loss {
+impl UnsyncedLoss {
     /// Whether it took this version.
     fn took(&self, stamp: Stamp) -> bool {
         self.kept < stamp && stamp <= self.had
@@ -61,9 +61,9 @@ impl Loss {
 
 /// What is known of one key.
 #[derive(Debug, Default)]
-pub(super) struct Account {
+pub(super) struct KeyHistory {
     /// The newest version that a client was told is stored.
-    pub(super) acknowledged: Option<Acknowledged>,
+    pub(super) acked: Option<AckedWrite>,
     /// Hashes of all versions written with their values, sorted.
     written: Vec<u64>,
     /// The newest deletion that has an outcome and may take effect, whatever its client was told.
@@ -73,39 +73,39 @@ pub(super) struct Account {
     /// The versions that expire, and when.
     expiring: Vec<(Stamp, Time)>,
     /// The newest version of which nobody knows whether it was stored.
-    doubtful: Option<Box<Told>>,
+    indeterminate: Option<Box<TimedWrite>>,
 }
 
 /// A version that a client was told is stored.
 #[derive(Clone, Debug)]
-pub(super) struct Acknowledged {
+pub(super) struct AckedWrite {
     pub(super) stamp: Stamp,
     pub(super) is_tombstone: bool,
     expires: Option<Time>,
     /// Who confirmed it.
     pub(super) confirmed: NodeList,
     /// Who was to have it, the owners of both rings during a change.
-    wanted: NodeList,
+    targets: NodeList,
     /// Who was an owner since, and is none any more: it has dropped it.
-    left: NodeList,
+    former_owners: NodeList,
     /// What is told of it should it be lost to another.
-    told: Told,
+    summary: TimedWrite,
     /// At which epoch, and that so many of each ring have it. Unknown of what recovery found.
-    pub(super) promised: Option<(Epoch, Level)>,
+    pub(super) guarantee: Option<(Epoch, Level)>,
 }
 
-impl Acknowledged {
-    pub(super) fn new(entry: &Entry, confirmed: NodeList, wanted: NodeList) -> Acknowledged {
+impl AckedWrite {
+    pub(super) fn new(entry: &Entry, confirmed: NodeList, wanted: NodeList) -> AckedWrite {
         let is_tombstone = entry.value.is_none();
-        Acknowledged {
+        AckedWrite {
             stamp: entry.stamp,
             is_tombstone,
             expires: entry.expires,
             confirmed,
-            wanted,
-            left: NodeList::NONE,
-            told: Told::new(entry),
-            promised: None,
+            targets: wanted,
+            former_owners: NodeList::NONE,
+            summary: TimedWrite::new(entry),
+            guarantee: None,
         }
     }
 
@@ -113,14 +113,14 @@ impl Acknowledged {
     /// have it confirmed it and still have it; else those of them for whom that is so.
     pub(super) fn copies_due(&self, replicas: &Replicas, keeps: impl Fn(NodeId) -> bool) -> usize {
         let confirmed = |node: &&NodeId| self.confirmed.contains(**node) && keeps(**node);
-        let everybody = self.wanted.as_slice().iter().all(|node| confirmed(&node));
-        let stayed = |node: &&NodeId| confirmed(node) && !self.left.contains(**node);
+        let everybody = self.targets.as_slice().iter().all(|node| confirmed(&node));
+        let stayed = |node: &&NodeId| confirmed(node) && !self.former_owners.contains(**node);
         replicas.as_slice().iter().filter(|node| if everybody { keeps(**node) } else { stayed(node) }).count()
     }
 
     /// Returns when its client was told.
     pub(super) fn at(&self) -> Time {
-        self.told.acknowledged
+        self.summary.acknowledged
     }
 
     /// Whether nobody would miss it: an expired value, which counts as deleted.
@@ -129,12 +129,12 @@ impl Acknowledged {
     }
 }
 
-impl Account {
+impl KeyHistory {
     /// Whether a newer deletion than the acknowledged version may have taken effect, or that version is gone by itself: then
     /// nobody misses it where nothing is held. One of the same stamp is of a coordinator whose clock was set back and whose
     /// log had lost what it gave.
     pub(super) fn may_be_gone(&self, now: Time) -> bool {
-        self.acknowledged
+        self.acked
             .as_ref()
             .is_some_and(|told| told.is_tombstone || told.is_expired(now) || self.may_be_deleted_since(told.stamp, now))
     }
@@ -158,7 +158,7 @@ impl Account {
 
     /// Whether nothing is there and nothing under way, as far as is known.
     fn is_over(&self, now: Time) -> bool {
-        let Some(told) = &self.acknowledged else { return self.deleting.is_empty() };
+        let Some(told) = &self.acked else { return self.deleting.is_empty() };
         let is_gone = told.is_tombstone || told.is_expired(now);
         is_gone && self.deleting.last() <= Some(&told.stamp)
     }
@@ -177,9 +177,9 @@ fn hash(entry: &Entry) -> u64 {
     entry.value.as_ref().map_or(seed, |value| xxh3_64_with_seed(value, seed))
 }
 
-impl Ledger {
+impl AckHistory {
     /// A client wants this written.
-    pub(super) fn wrote(&mut self, key: &Key, entry: &Entry) {
+    pub(super) fn on_write(&mut self, key: &Key, entry: &Entry) {
         let account = self.keys.entry(key.clone()).or_default();
         if entry.value.is_none() {
             account.deleting.insert(entry.stamp);
@@ -193,28 +193,28 @@ impl Ledger {
     }
 
     /// A client was told that this version is nowhere and will not be.
-    pub(super) fn failed(&mut self, key: &Key, stamp: Stamp) {
+    pub(super) fn on_failed(&mut self, key: &Key, stamp: Stamp) {
         if let Some(account) = self.keys.get_mut(key) {
             account.deleting.remove(&stamp);
         }
     }
 
     /// A client was told that this is stored.
-    pub(super) fn acknowledged(&mut self, key: &Key, acknowledged: Acknowledged) {
+    pub(super) fn acknowledged(&mut self, key: &Key, acknowledged: AckedWrite) {
         // It was under way when all was deleted, and came before that.
         if Some(acknowledged.stamp) <= self.cleared_before {
             return;
         }
         let account = self.keys.entry(key.clone()).or_default();
         account.settle_deletion(acknowledged.stamp);
-        if account.acknowledged.as_ref().is_none_or(|known| known.stamp < acknowledged.stamp) {
-            account.acknowledged = Some(acknowledged);
+        if account.acked.as_ref().is_none_or(|known| known.stamp < acknowledged.stamp) {
+            account.acked = Some(acknowledged);
         }
     }
 
     /// One more node has confirmed a version after its client was told.
-    pub(super) fn confirmed(&mut self, key: &Key, stamp: Stamp, node: NodeId) {
-        let account = self.keys.get_mut(key).and_then(|account| account.acknowledged.as_mut());
+    pub(super) fn on_confirmed(&mut self, key: &Key, stamp: Stamp, node: NodeId) {
+        let account = self.keys.get_mut(key).and_then(|account| account.acked.as_mut());
         if let Some(acknowledged) = account.filter(|acknowledged| acknowledged.stamp == stamp) {
             acknowledged.confirmed.push(node);
         }
@@ -222,12 +222,12 @@ impl Ledger {
 
     /// The version of a key that every read beginning now should return, or a newer one.
     pub(super) fn due(&self, key: &Key) -> Option<Stamp> {
-        let acknowledged = self.keys.get(key)?.acknowledged.as_ref()?;
+        let acknowledged = self.keys.get(key)?.acked.as_ref()?;
         (!self.is_destroyed(key, acknowledged)).then_some(acknowledged.stamp)
     }
 
     /// A client was given this.
-    pub(super) fn read(&mut self, key: &Key, entry: &Entry) {
+    pub(super) fn on_read(&mut self, key: &Key, entry: &Entry) {
         self.reads += 1;
         if !self.is_written(key, entry) && self.unwritten_reads.len() < MAX_FINDINGS {
             let key = key.bytes().escape_ascii();
@@ -242,8 +242,8 @@ impl Ledger {
     }
 
     /// From here on memory grows with the keys that have a value, and not with what was ever written.
-    pub(super) fn keep_only_what_is_due(&mut self) {
-        self.sweeps_at = Some(FEW_KEYS);
+    pub(super) fn limit_memory(&mut self) {
+        self.sweeps_at = Some(MIN_SWEEP_KEYS);
         self.keys.values_mut().for_each(|account| account.written = Vec::new());
     }
 
@@ -257,32 +257,32 @@ impl Ledger {
     fn sweep(&mut self, now: Time) {
         if self.sweeps_at.is_some_and(|many| self.keys.len() >= many) {
             self.keys.retain(|_, account| !account.is_over(now));
-            self.sweeps_at = Some(FEW_KEYS.max(2 * self.keys.len()));
+            self.sweeps_at = Some(MIN_SWEEP_KEYS.max(2 * self.keys.len()));
         }
     }
 
     /// Recovery found this version at `node`, one of the key's `wanted` replicas. Where another knows it to be deleted
     /// nobody is owed it.
-    pub(super) fn found(&mut self, key: &Key, entry: &Entry, node: NodeId, wanted: &[NodeId], is_deleted: bool) {
+    pub(super) fn on_recovered(&mut self, key: &Key, entry: &Entry, node: NodeId, wanted: &[NodeId], is_deleted: bool) {
         self.is_recovered = true;
-        self.wrote(key, entry);
+        self.on_write(key, entry);
         if is_deleted {
             return;
         }
-        self.acknowledged(key, Acknowledged::new(entry, NodeList::NONE, wanted.iter().copied().collect()));
-        self.confirmed(key, entry.stamp, node);
+        self.acknowledged(key, AckedWrite::new(entry, NodeList::NONE, wanted.iter().copied().collect()));
+        self.on_confirmed(key, entry.stamp, node);
     }
 
     /// Everything at or below `before` was deleted by an operator.
-    pub(super) fn cleared(&mut self, before: Stamp) {
+    pub(super) fn on_cleared(&mut self, before: Stamp) {
         self.cleared_before = Some(before);
         self.keys.values_mut().for_each(|account| {
-            account.acknowledged.take_if(|acknowledged| acknowledged.stamp <= before);
+            account.acked.take_if(|acknowledged| acknowledged.stamp <= before);
         });
     }
 
     /// A change of the ring was called off: who was to gain a key drops it.
-    pub(super) fn called_off(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
+    pub(super) fn on_aborted(&mut self, gainers: impl Fn(&Key) -> Option<Replicas>) {
         self.each_acknowledged(|key, acknowledged| {
             let Some(gainers) = gainers(key) else { return };
             let confirmed = acknowledged.confirmed.as_slice().iter().copied();
@@ -291,17 +291,17 @@ impl Ledger {
     }
 
     /// A change of the ring was completed: who lost a key drops it.
-    pub(super) fn moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
+    pub(super) fn on_moved(&mut self, losers: impl Fn(&Key) -> Option<Replicas>) {
         self.each_acknowledged(|key, acknowledged| {
             for node in losers(key).iter().flat_map(|losers| losers.as_slice()) {
-                acknowledged.left.push(*node);
+                acknowledged.former_owners.push(*node);
             }
         });
     }
 
-    fn each_acknowledged(&mut self, mut act: impl FnMut(&Key, &mut Acknowledged)) {
+    fn each_acknowledged(&mut self, mut act: impl FnMut(&Key, &mut AckedWrite)) {
         self.keys.iter_mut().for_each(|(key, account)| {
-            if let Some(acknowledged) = &mut account.acknowledged {
+            if let Some(acknowledged) = &mut account.acked {
                 act(key, acknowledged);
             }
         });
@@ -311,12 +311,12 @@ impl Ledger {
     /// that is left. Returns, in order, the keys that were lost, which the operator is told and no check asks for again. What
     /// power losses had destroyed before was not lost with the node.
     pub(super) fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Stamp>, now: Time) -> Vec<Key> {
-        let told = self.keys.iter().filter_map(|(key, account)| Some((key, account.acknowledged.as_ref()?)));
+        let told = self.keys.iter().filter_map(|(key, account)| Some((key, account.acked.as_ref()?)));
         let gone: BTreeSet<Key> =
             told.filter(|(key, told)| self.is_destroyed(key, told)).map(|(key, _)| key.clone()).collect();
         let mut lost = Vec::new();
         self.keys.iter_mut().filter(|(key, _)| !gone.contains(*key)).for_each(|(key, account)| {
-            let Some(acknowledged) = &mut account.acknowledged else { return };
+            let Some(acknowledged) = &mut account.acked else { return };
             acknowledged.confirmed =
                 acknowledged.confirmed.as_slice().iter().filter(|at| **at != node).copied().collect();
             if held.get(key).is_some_and(|held| *held >= acknowledged.stamp) {
@@ -326,21 +326,21 @@ impl Ledger {
             if !acknowledged.is_tombstone && !acknowledged.is_expired(now) || held.contains_key(key) {
                 lost.push(key.clone());
             }
-            account.acknowledged = None;
+            account.acked = None;
         });
         lost.sort_unstable();
         lost
     }
 
     /// A node is up again after a power loss, which may have taken something of the key.
-    pub(super) fn lost_power(&mut self, key: Key, loss: Loss) {
+    pub(super) fn on_power_loss(&mut self, key: Key, loss: UnsyncedLoss) {
         if loss.kept < loss.had {
             self.destroyed.entry(key).or_default().push(loss);
         }
     }
 
     /// The power losses that took this version from a node.
-    fn losses(&self, key: &Key, stamp: Stamp) -> impl Iterator<Item = &Loss> {
+    fn losses(&self, key: &Key, stamp: Stamp) -> impl Iterator<Item = &UnsyncedLoss> {
         self.destroyed.get(key).into_iter().flatten().filter(move |loss| loss.took(stamp))
     }
 
@@ -355,11 +355,12 @@ impl Ledger {
     pub(super) fn has_lost_majority(
         &self,
         key: &Key,
-        acknowledged: &Acknowledged,
+        acknowledged: &AckedWrite,
         stamp: Stamp,
         is_unaware: impl Fn(NodeId) -> bool,
     ) -> bool {
-        let confirmed = |loss: &&Loss| acknowledged.stamp != stamp || acknowledged.confirmed.contains(loss.node);
+        let confirmed =
+            |loss: &&UnsyncedLoss| acknowledged.stamp != stamp || acknowledged.confirmed.contains(loss.node);
         let mut nodes = BTreeSet::new();
         self.losses(key, stamp).filter(confirmed).any(|loss| {
             nodes.insert(loss.node);
@@ -368,20 +369,20 @@ impl Ledger {
     }
 
     /// Whether power losses have taken a version from everyone who confirmed it.
-    pub(super) fn is_destroyed(&self, key: &Key, acknowledged: &Acknowledged) -> bool {
+    pub(super) fn is_destroyed(&self, key: &Key, acknowledged: &AckedWrite) -> bool {
         let confirmed = acknowledged.confirmed.as_slice();
         !confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, acknowledged.stamp))
     }
 
     /// Every key ever written, with what is known of it.
-    pub(super) fn keys(&self) -> impl Iterator<Item = (&Key, &Account)> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = (&Key, &KeyHistory)> {
         let mut keys: Vec<_> = self.keys.iter().collect();
         keys.sort_unstable_by_key(|(key, _)| *key);
         keys.into_iter()
     }
 
     /// What is known of one key.
-    pub(super) fn account(&self, key: &Key) -> Option<&Account> {
+    pub(super) fn get(&self, key: &Key) -> Option<&KeyHistory> {
         self.keys.get(key)
     }
 
@@ -392,7 +393,7 @@ impl Ledger {
 }
 
 /// Accounts that are not worth sweeping.
-const FEW_KEYS: usize = 4_096;
+const MIN_SWEEP_KEYS: usize = 4_096;
 /// CheckResults kept of one kind: more say nothing new.
 pub(super) const MAX_FINDINGS: usize = 20;
 

@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
-use super::home::{Home, files_remain};
+use super::home::{ClusterDir, files_remain};
 use super::host::Host;
 use super::probes::Probe;
 use super::report::RestartReport;
-use super::{Cluster, Done, NodeId, Order, Simulation};
+use super::{AdminCommand, AdminResult, Cluster, NodeId, Simulation};
 use crate::error::Error;
-use crate::node::{Durability, Node, Start};
+use crate::node::{Durability, Node, NodeConfig};
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
 use crate::storage::log::SyncPolicy;
-use crate::storage::store::Restored;
-use crate::topology::{Decoded, Topology};
+use crate::storage::store::RecoveredState;
+use crate::topology::{Topology, TopologyCache};
 use crate::types::{Stamp, Time};
 
 impl Cluster {
     /// Kills a node's process: what its log had not handed to the operating system is gone.
     pub fn kill(&mut self, label: &str) -> Result<(), Error> {
         let id = self.find(label)?;
-        self.checkers.met_crash(&self.simulation, id);
+        self.checkers.probe_crash(&self.simulation, id);
         self.lose_change_of(id);
         if !self.end_process(id) {
             return Err(Error::NodeDown { label: label.to_owned() });
@@ -37,8 +37,8 @@ impl Cluster {
     ///
     /// E136 when it is up; E101, E102 and others when its log is damaged or gone: it stays down.
     pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
-        match self.carry_out(Order::Restart { label: label.to_owned() })? {
-            Done::Restarted(report) => Ok(report),
+        match self.carry_out(AdminCommand::Restart { label: label.to_owned() })? {
+            AdminResult::Restarted(report) => Ok(report),
             _ => unreachable!("a restart ends with a report of it"),
         }
     }
@@ -67,9 +67,9 @@ impl Cluster {
             Ok((missed, restored))
         });
         let is_refused = matches!(&started, Err(Error::Storage(error)) if error.is_damage());
-        self.checkers.watch_restart(&self.simulation, id, is_refused);
+        self.checkers.on_restart(&self.simulation, id, is_refused);
         let (missed, restored) = started?;
-        self.checkers.met(Probe::TornTail, u64::from(restored.log.torn.is_some()));
+        self.checkers.hit(Probe::TornTail, u64::from(restored.log.torn.is_some()));
         if restored.log.set_aside.is_none() && missed.is_none() {
             self.checkers.forgive_unnoticed(&mut self.simulation, id);
         }
@@ -77,7 +77,7 @@ impl Cluster {
         self.note_lost_writes(&[], &[]);
         let mut notes: Vec<String> = missed.into_iter().chain(restored.log.note(label)).collect();
         self.note(TraceEvent { node: Some(id), number: restored.log.records, ..self.event("restart") });
-        notes.extend(self.is_forgetful(id).then(|| {
+        notes.extend(self.has_lost_vote(id).then(|| {
             format!("note: {label}: what it promised in elections is lost too. It votes no more, and others do in its place.")
         }));
         Ok((id, restored.log.records, notes))
@@ -99,21 +99,21 @@ impl Cluster {
 
     fn create(&mut self, member: &Member, topology: Arc<Topology>, contact: Option<NodeId>) -> Result<(), Error> {
         self.simulation.insert_node(member);
-        self.checkers.watch_created(member.id);
-        self.checkers.watch_faults(&self.simulation);
+        self.checkers.on_created(member.id);
+        self.checkers.on_faults_changed(&self.simulation);
         let started = self.start_process(member.id, Arc::clone(&topology), contact).and_then(|restored| {
             if restored.log.records == 0 {
                 return Ok(());
             }
             // What a node of that name left behind, because its directory could not be removed.
             self.stop_process(member.id);
-            self.simulation.home.remove(&member.label)?;
+            self.simulation.dir.remove(&member.label)?;
             self.start_process(member.id, topology, contact).map(|_| ())
         });
         started.map_err(|error| {
             self.simulation.nodes.remove(&member.id);
             match error {
-                Error::Storage(error) => error.of_making().into(),
+                Error::Storage(error) => error.during_creation().into(),
                 error => error,
             }
         })
@@ -125,36 +125,36 @@ impl Cluster {
         id: NodeId,
         topology: Arc<Topology>,
         contact: Option<NodeId>,
-    ) -> Result<Restored, Error> {
+    ) -> Result<RecoveredState, Error> {
         // Where it is alone nobody could count a vote that it has forgotten.
         let newest_term = (self.changes.elected, self.simulation.nodes.len() == 1);
-        self.open_node(id, topology, contact, newest_term, &mut Decoded::default())
+        self.open_node(id, topology, contact, newest_term, &mut TopologyCache::default())
     }
 
-    /// As [`Cluster::start_process`]; see [`Start::newest_term`].
+    /// As [`Cluster::start_process`]; see [`NodeConfig::newest_term`].
     pub(super) fn open_node(
         &mut self,
         id: NodeId,
         topology: Arc<Topology>,
         contact: Option<NodeId>,
         newest_term: (u64, bool),
-        decoded: &mut Decoded,
-    ) -> Result<Restored, Error> {
-        let Some((label, life)) = self.simulation.nodes.get(&id).map(|host| (Arc::clone(&host.label), host.life))
+        decoded: &mut TopologyCache,
+    ) -> Result<RecoveredState, Error> {
+        let Some((label, life)) = self.simulation.nodes.get(&id).map(|host| (Arc::clone(&host.label), host.generation))
         else {
-            return Ok(Restored::default());
+            return Ok(RecoveredState::default());
         };
-        let start = Start {
-            disk: self.simulation.home.disk_of(&label),
+        let start = NodeConfig {
+            disk: self.simulation.dir.disk_of(&label),
             id,
-            uid: self.simulation.home.uid(&label),
-            store: Home::store_options(&self.simulation.config),
+            uid: self.simulation.dir.uid(&label),
+            store: ClusterDir::store_options(&self.simulation.config),
             topology,
             contact,
             agent: self.simulation.config.agents.clone(),
             hints: self.simulation.config.hints,
             newest_term,
-            boot: self.simulation.home.boot_of(&label),
+            boot: self.simulation.dir.boot_of(&label),
             label,
             is_first: life == 0,
             rng: self.streams.stream(&format!("start {life} of node {}", id.0)),
@@ -168,11 +168,11 @@ impl Cluster {
         self.simulation.newest =
             self.simulation.newest.max(newest).max(node.replica().topology().record().cleared_before);
         self.checkers.values.on_started(id, newest);
-        self.simulation.faults.upheaval = self.simulation.now;
+        self.simulation.faults.last_disruption = self.simulation.now;
         if let Some(host) = self.simulation.nodes.get_mut(&id) {
             host.start(node, self.simulation.now);
         }
-        self.checkers.watch_faults(&self.simulation);
+        self.checkers.on_faults_changed(&self.simulation);
         self.with_node(id, |_, _| ());
         Ok(restored)
     }
@@ -187,15 +187,15 @@ impl Cluster {
         if self.simulation.nodes.get(&id).is_some_and(|host| host.full_disk().is_some()) {
             // Its next process does not know what this one told, and may tell the same.
             self.simulation.keep_incarnation(id);
-            self.checkers.watch_created(id);
+            self.checkers.on_created(id);
         }
         let process = self.simulation.nodes.get_mut(&id).and_then(|host| host.process.take());
         let is_ended = process.is_some();
         if let Some(process) = process {
-            self.simulation.faults.upheaval = self.simulation.now;
+            self.simulation.faults.last_disruption = self.simulation.now;
             self.clients.hints_of_gone.add(&process.node.end());
         }
-        self.checkers.watch_faults(&self.simulation);
+        self.checkers.on_faults_changed(&self.simulation);
         is_ended
     }
 
@@ -205,14 +205,14 @@ impl Cluster {
         let topology = Arc::clone(&self.simulation.topology);
         let has_nodes = !topology.nodes().is_empty();
         // Where FORMAT still says that there are nodes the last one's files stay until the next opening.
-        let may_go = self.simulation.home.note_nodes(has_nodes).is_ok() || has_nodes;
+        let may_go = self.simulation.dir.note_nodes(has_nodes).is_ok() || has_nodes;
         let strangers: Vec<NodeId> =
             self.simulation.nodes.keys().copied().filter(|id| topology.label(*id).is_none()).collect();
         let may_go = may_go && (strangers.is_empty() || !has_nodes || self.is_on_a_disk(&topology));
         for id in strangers {
             self.orphan_clients_of(id);
             self.forget_faults_of(id);
-            self.simulation.faults.upheaval = self.simulation.now;
+            self.simulation.faults.last_disruption = self.simulation.now;
             if id >= topology.record().next_node {
                 // It never was a member, so the next to join gets its number.
                 self.simulation.keep_incarnation(id);
@@ -221,7 +221,7 @@ impl Cluster {
             self.end_process(id);
             let Some(Host { label, .. }) = self.simulation.nodes.remove(&id) else { continue };
             // What cannot be removed is removed at the next opening, or when the name is used again.
-            let removed = if may_go { self.simulation.home.remove(&label) } else { Ok(()) };
+            let removed = if may_go { self.simulation.dir.remove(&label) } else { Ok(()) };
             notes.extend(removed.err().map(|why| files_remain(&label, &why)));
             self.note(TraceEvent { node: Some(id), ..self.event("stop") });
         }
@@ -252,7 +252,7 @@ impl Cluster {
             return Ok(());
         }
         for node in self.simulation.nodes.values().filter(|node| node.process.is_some()) {
-            let Err((name, error)) = self.simulation.home.disk_of(&node.label).sync_below() else { continue };
+            let Err((name, error)) = self.simulation.dir.disk_of(&node.label).sync_inner() else { continue };
             let Some(process) = &node.process else { continue };
             return Err(process.replica().store().stop(&name, &error).into());
         }
@@ -273,7 +273,7 @@ impl Cluster {
             // The second record says that all before it was synced: damage there is then told from a torn tail.
             for time in [self.simulation.now, self.simulation.now.plus(Time(1))] {
                 // A log that fails now says so when it is synced.
-                let _ = store.note_clock(time);
+                let _ = store.log_clock(time);
                 match store.sync() {
                     // The log lacks these notes, and nothing that anybody asked for.
                     Err(StorageError::DiskFull { .. }) => break,

@@ -9,13 +9,13 @@ use crate::error::Error;
 use crate::node::Replica;
 use crate::ring::{Member, Ring};
 use crate::storage::StorageError;
-use crate::storage::store::Listed;
+use crate::storage::store::KeyListing;
 use crate::topology::Topology;
 use crate::types::{Entry, Key, Stamp, Time, TokenRange};
 
 /// What the nodes that are up hold.
 #[derive(Debug, Default)]
-pub struct Holdings {
+pub struct StoredKeys {
     /// Distinct keys with a visible value, in (token, key) order.
     pub keys: Vec<Key>,
     /// Copies with a visible value, by node.
@@ -32,8 +32,8 @@ impl Cluster {
 
     /// Plays events until `count` of those that people are told have happened, and returns them; fewer where so many do not
     /// happen within ten seconds, or when interrupted. One cause can have several at once: all of these are told.
-    pub fn step_seen(&mut self, count: u64) -> Vec<EventReport> {
-        let (before, until) = (self.trace.total(), self.simulation.now.plus(STEP_PATIENCE));
+    pub fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
+        let (before, until) = (self.trace.total(), self.simulation.now.plus(STEP_TIMEOUT));
         let seen = |cluster: &Cluster| cluster.trace.total() - before;
         while seen(self) < count && self.queue.next_at().is_some_and(|at| at <= until) && !self.is_interrupted() {
             self.step();
@@ -50,7 +50,7 @@ impl Cluster {
     /// Balance, cache and log figures.
     pub fn stats(&self) -> StatsReport {
         let nodes = self.simulation.nodes.keys().map(|id| (*id, self.node_report(*id)));
-        StatsReport::of(nodes, &self.holdings(), self.topology.ring(), self.clients.counts())
+        StatsReport::of(nodes, &self.stored_keys(), self.topology.ring(), self.clients.counts())
     }
 }
 
@@ -58,7 +58,7 @@ impl StatsReport {
     /// Counts the copies and primaries of `nodes`, and sums them up. O(keys).
     pub fn of(
         nodes: impl Iterator<Item = (NodeId, NodeReport)>,
-        holdings: &Holdings,
+        holdings: &StoredKeys,
         ring: &Ring,
         operations: OperationCounts,
     ) -> StatsReport {
@@ -107,7 +107,7 @@ impl Simulation {
                 }
                 self.live_keys(id)
             }
-            None => self.holdings().keys,
+            None => self.stored_keys().keys,
         };
         let mut keys: Vec<Vec<u8>> = keys.into_iter().map(|key| key.bytes().to_vec()).collect();
         keys.sort_unstable();
@@ -116,7 +116,7 @@ impl Simulation {
 
     /// Distinct keys with a visible value on nodes that are up.
     pub fn count(&self) -> u64 {
-        self.holdings().keys.len() as u64
+        self.stored_keys().keys.len() as u64
     }
 
     /// The names of the nodes, sorted. O(nodes), whatever they hold.
@@ -167,7 +167,7 @@ impl Simulation {
     }
 
     /// Every key a node holds, told from its table: also by one whose log has failed. None while it is down.
-    fn listed(&self, id: NodeId) -> Vec<Listed> {
+    fn listed(&self, id: NodeId) -> Vec<KeyListing> {
         self.nodes.get(&id).map(|node| self.list_node(node, &[TokenRange::ALL], None, usize::MAX).0).unwrap_or_default()
     }
 
@@ -179,7 +179,7 @@ impl Simulation {
         ranges: &[TokenRange],
         after: Option<&Key>,
         limit: usize,
-    ) -> (Vec<Listed>, bool) {
+    ) -> (Vec<KeyListing>, bool) {
         let Some(process) = &node.process else { return (Vec::new(), false) };
         let (mut listed, has_more) = process.replica().store().list(ranges, after, limit, self.now);
         let cleared_before = self.topology.record().cleared_before;
@@ -205,23 +205,23 @@ impl Simulation {
 
     /// What the nodes that are up hold: the keys whose newest version has a visible value, in order, and how many
     /// copies each node has.
-    pub(super) fn holdings(&self) -> Holdings {
+    pub(super) fn stored_keys(&self) -> StoredKeys {
         let mut newest: BTreeMap<Key, (Stamp, bool)> = BTreeMap::new();
         let mut copies = BTreeMap::new();
         for id in self.nodes.keys() {
             let own = copies.entry(*id).or_insert(0);
-            for Listed { key, stamp, visible, .. } in self.listed(*id) {
+            for KeyListing { key, stamp, visible, .. } in self.listed(*id) {
                 *own += u64::from(visible);
                 let known = newest.entry(key).or_insert((stamp, visible));
                 *known = (stamp, visible).max(*known);
             }
         }
         newest.retain(|_, (_, visible)| *visible);
-        Holdings { keys: newest.into_keys().collect(), copies }
+        StoredKeys { keys: newest.into_keys().collect(), copies }
     }
 
     /// The newest version of each key on nodes that are up, but for those that leave, deletes included.
-    pub(super) fn newest_stamps(&self, leaving: &[NodeId]) -> BTreeMap<Key, Stamp> {
+    pub(super) fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Stamp> {
         let mut newest: BTreeMap<Key, Stamp> = BTreeMap::new();
         let staying = self.nodes.iter().filter(|(id, _)| !leaving.contains(id));
         for process in staying.filter_map(|(_, node)| node.process.as_ref()) {
@@ -272,4 +272,4 @@ const PAGE_KEYS: usize = 1_000;
 const PAGE_BYTES: usize = 1 << 20;
 
 /// How far a step goes, in virtual time: nodes that have nothing to do but gossip tell people nothing.
-const STEP_PATIENCE: Time = Time(10 * Time::SECOND.0);
+const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
 
-use super::ledger::{Hidden, Losses, Told};
-use super::report::{LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, ToldWrite};
+use super::ledger::{HiddenWrite, HiddenWrites, TimedWrite};
+use super::report::{LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, WriteSummary};
 use super::{Cluster, NodeId, Simulation};
 use crate::types::{Time, named_enum};
 
@@ -26,7 +26,7 @@ named_enum! {
 
 /// How an operation ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Ending {
+pub(super) enum OpStatus {
     Ok,
     Failed,
     Indeterminate,
@@ -36,7 +36,7 @@ pub(super) enum Ending {
 #[derive(Debug, Default)]
 pub(super) struct Metrics {
     /// By coordinator, if there was one, and kind.
-    accounts: BTreeMap<(Option<NodeId>, OperationKind), OperationAccount>,
+    accounts: BTreeMap<(Option<NodeId>, OperationKind), OpStats>,
     /// Whether only counts are wanted.
     pub(super) forgets_latencies: bool,
     /// Replicas that a read brought up to date, before its answer or behind it.
@@ -47,7 +47,7 @@ pub(super) struct Metrics {
 
 /// The operations of one kind.
 #[derive(Debug, Default)]
-pub(super) struct OperationAccount {
+pub(super) struct OpStats {
     ok: u64,
     failed: u64,
     indeterminate: u64,
@@ -56,20 +56,20 @@ pub(super) struct OperationAccount {
 }
 
 impl Metrics {
-    pub(super) fn ended(&mut self, coordinator: Option<NodeId>, kind: OperationKind, ending: Ending, took: Time) {
-        let took = Some(took).filter(|_| ending == Ending::Ok && !self.forgets_latencies);
+    pub(super) fn ended(&mut self, coordinator: Option<NodeId>, kind: OperationKind, ending: OpStatus, took: Time) {
+        let took = Some(took).filter(|_| ending == OpStatus::Ok && !self.forgets_latencies);
         self.accounts.entry((coordinator, kind)).or_default().ended(ending, took);
     }
 
     /// Ok, failed and indeterminate operations of all coordinators, and of none (STAT-1).
     pub(super) fn sums(&self) -> [u64; 3] {
-        let sum = |count: fn(&OperationAccount) -> u64| self.accounts.values().map(count).sum();
+        let sum = |count: fn(&OpStats) -> u64| self.accounts.values().map(count).sum();
         [sum(|account| account.ok), sum(|account| account.failed), sum(|account| account.indeterminate)]
     }
 
     /// One kind, whoever coordinated it.
     fn of_cluster(&self, kind: OperationKind) -> OperationMetrics {
-        let mut all = OperationAccount::default();
+        let mut all = OpStats::default();
         let own = self.accounts.iter().filter(|((_, other), _)| *other == kind);
         own.for_each(|(_, account)| all.add(account));
         all.report(kind.name())
@@ -86,13 +86,13 @@ impl Metrics {
     }
 }
 
-impl OperationAccount {
+impl OpStats {
     /// `took` is `None` where it does not count.
-    pub(super) fn ended(&mut self, ending: Ending, took: Option<Time>) {
+    pub(super) fn ended(&mut self, ending: OpStatus, took: Option<Time>) {
         match ending {
-            Ending::Ok => self.ok += 1,
-            Ending::Failed => self.failed += 1,
-            Ending::Indeterminate => self.indeterminate += 1,
+            OpStatus::Ok => self.ok += 1,
+            OpStatus::Failed => self.failed += 1,
+            OpStatus::Indeterminate => self.indeterminate += 1,
         }
         if let Some(took) = took {
             // It grows as far as a u64 does; what it could not take at all would only be missing here.
@@ -101,11 +101,11 @@ impl OperationAccount {
     }
 
     /// The same, with the latencies of the requests that clients did not send while they waited, which `usual` lies between.
-    pub(super) fn corrected(self, usual: Time) -> OperationAccount {
-        OperationAccount { latencies: self.latencies.map(|latencies| latencies.clone_correct(usual.0)), ..self }
+    pub(super) fn corrected(self, usual: Time) -> OpStats {
+        OpStats { latencies: self.latencies.map(|latencies| latencies.clone_correct(usual.0)), ..self }
     }
 
-    pub(super) fn add(&mut self, other: &OperationAccount) {
+    pub(super) fn add(&mut self, other: &OpStats) {
         self.ok += other.ok;
         self.failed += other.failed;
         self.indeterminate += other.indeterminate;
@@ -153,8 +153,8 @@ impl Cluster {
             read_repairs: metrics.read_repairs,
             repairs: self.repairs,
             hints: self.hint_counts(),
-            lost_to_skew: self.losses(&self.checkers.ledger.lost_to_skew),
-            lost_to_conflict: self.losses(&self.checkers.ledger.lost_to_conflict),
+            lost_to_skew: self.losses(&self.checkers.acks.lost_to_skew),
+            lost_to_conflict: self.losses(&self.checkers.acks.lost_to_conflict),
             cache_hits: stats.nodes.iter().map(|node| node.cache_hits).sum(),
             cache_misses: stats.nodes.iter().map(|node| node.cache_misses).sum(),
         }
@@ -162,23 +162,23 @@ impl Cluster {
 }
 
 impl Simulation {
-    fn losses(&self, losses: &Losses) -> LossesReport {
+    fn losses(&self, losses: &HiddenWrites) -> LossesReport {
         LossesReport { count: losses.count, newest: self.lost_writes(losses.newest.iter()) }
     }
 
-    pub(super) fn lost_writes<'a>(&self, losses: impl Iterator<Item = &'a Hidden>) -> Vec<LostWrite> {
-        let report = |loss: &Hidden| LostWrite {
+    pub(super) fn lost_writes<'a>(&self, losses: impl Iterator<Item = &'a HiddenWrite>) -> Vec<LostWrite> {
+        let report = |loss: &HiddenWrite| LostWrite {
             key: loss.key.bytes().to_vec(),
-            lost: self.told_write(&loss.lost),
-            winner: self.told_write(&loss.winner),
+            lost: self.write_summary(&loss.lost),
+            winner: self.write_summary(&loss.winner),
             before: loss.before(),
             ahead: loss.ahead(),
         };
         losses.map(report).collect()
     }
 
-    pub(super) fn told_write(&self, told: &Told) -> ToldWrite {
-        ToldWrite {
+    pub(super) fn write_summary(&self, told: &TimedWrite) -> WriteSummary {
+        WriteSummary {
             version: told.stamp,
             is_deletion: told.is_tombstone(),
             value: told.value.as_ref().map(|value| value.to_vec()),

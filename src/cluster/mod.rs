@@ -57,26 +57,26 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-pub use account::RingAccount;
+pub use account::MoveTracker;
 pub use branch::{Branch, Fork, Mishap, MishapKind, RequestName};
 pub use change::stage_name;
 pub use clients::MAX_CLIENTS;
 pub use faults::{Trap, TrapEffect};
 pub use kinds::EVENT_KINDS;
-pub use look::{Holdings, down_note};
+pub use look::{StoredKeys, down_note};
 pub use plan::transfers;
 pub use probes::Probe;
 pub use recorder::{figures_event, network_event, view_of};
 pub use report::*;
 pub use requests::MAX_IN_FLIGHT;
 pub use simulation::Simulation;
-pub use stop::StopAt;
-pub use undertaking::{Done, Order, Undertaking};
+pub use stop::ReplayPoint;
+pub use undertaking::{AdminCommand, AdminJob, AdminResult};
 
 pub use crate::protocol::envelope::OperationId;
 
 use crate::error::Error;
-use crate::node::Output;
+use crate::node::NodeOutput;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
 use crate::sim::latency::Latency;
@@ -87,19 +87,19 @@ use crate::storage::directory::LockedDir;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::topology::Topology;
-use crate::types::rng::{Rng, Streams};
+use crate::types::rng::{Rng, RngStreams};
 use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Limits, NodeId, Stamp, Time};
-use change::Changes;
+use change::ChangeLog;
 use checkers::Checkers;
-use clients::Workload;
+use clients::WorkloadState;
 use delivery::{CommitDelays, RequestDelays};
-use event::Event;
+use event::SimEvent;
 use faults::Faults;
-use home::Home;
+use home::ClusterDir;
 use node_map::NodeMap;
 use recorder::Recorder;
-use requests::Clients;
-use stop::Stop;
+use requests::PendingClients;
+use stop::InterruptState;
 
 /// Who takes the stamp of what clears all data. No node has this number.
 const OPERATOR: NodeId = NodeId(u32::MAX);
@@ -227,8 +227,8 @@ pub struct RequestOptions {
 pub struct Cluster {
     simulation: Simulation,
     checkers: Checkers,
-    streams: Streams,
-    queue: EventQueue<Event>,
+    streams: RngStreams,
+    queue: EventQueue<SimEvent>,
     commits: CommitDelays,
     delays: Option<Box<RequestDelays>>,
     trace: Trace,
@@ -236,18 +236,18 @@ pub struct Cluster {
     branch: Option<Box<Branch>>,
     /// What of an unsynced tail a power loss leaves.
     crash: Rng,
-    changes: Changes,
+    changes: ChangeLog,
     /// What passes of repair have done since the cluster was opened.
     repairs: RepairCounts,
-    clients: Clients,
-    workload: Workload,
+    clients: PendingClients,
+    workload: WorkloadState,
     /// The newest time that the logs hold a clock record of.
     clock_noted: Time,
-    stop: Stop,
+    stop: InterruptState,
     /// How often a node has done something with its disk.
     disk_work: u64,
     /// What nodes want done, when it is empty: a queue to be used again.
-    outputs: Vec<Output>,
+    outputs: Vec<NodeOutput>,
     /// How often a replica has refused a request.
     refusals: u64,
 }
@@ -261,11 +261,11 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// Opens a cluster. `Opened` says what was there: nothing (a new cluster, of as many nodes as the configuration
+    /// Opens a cluster. `OpenReport` says what was there: nothing (a new cluster, of as many nodes as the configuration
     /// says), or what was recovered.
-    pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, Opened), Error> {
-        let (home, config, labels) = Home::open(config, backing)?;
-        let mut opened = Opened { is_new: home.is_new(), ..Opened::default() };
+    pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
+        let (home, config, labels) = ClusterDir::open(config, backing)?;
+        let mut opened = OpenReport { is_new: home.is_new(), ..OpenReport::default() };
         let mut cluster = Cluster::without_nodes(home, config);
         if opened.is_new {
             cluster.found()?;
@@ -275,8 +275,8 @@ impl Cluster {
         Ok((cluster, opened))
     }
 
-    fn without_nodes(home: Home, config: ClusterConfig) -> Cluster {
-        let streams = Streams::new(config.seed);
+    fn without_nodes(home: ClusterDir, config: ClusterConfig) -> Cluster {
+        let streams = RngStreams::new(config.seed);
         Cluster {
             queue: EventQueue::new(),
             commits: CommitDelays::new(config.sync, streams.stream("disk")),
@@ -285,11 +285,11 @@ impl Cluster {
             recorder: None,
             branch: None,
             crash: streams.stream("crash"),
-            changes: Changes::default(),
-            clients: Clients::default(),
-            workload: Workload::default(),
+            changes: ChangeLog::default(),
+            clients: PendingClients::default(),
+            workload: WorkloadState::default(),
             clock_noted: Time(0),
-            stop: Stop::default(),
+            stop: InterruptState::default(),
             repairs: RepairCounts::default(),
             disk_work: 0,
             outputs: Vec::new(),
@@ -305,7 +305,7 @@ impl Cluster {
                 faults: Faults::default(),
                 newest: Stamp::ZERO,
                 is_served: false,
-                home,
+                dir: home,
                 config,
             },
             streams,
@@ -324,7 +324,7 @@ impl Cluster {
 
     /// From here on neither events nor latencies are kept for people, only the hash and counts. For campaigns: a little faster.
     pub fn keep_only_counts(&mut self) {
-        self.trace.forget();
+        self.trace.keep_only_hash();
         self.clients.metrics.forgets_latencies = true;
     }
 
@@ -381,7 +381,7 @@ impl Cluster {
     }
 
     /// Another command begins. `planned` is where it stops if it is executed again.
-    pub fn begin_command(&mut self, planned: Option<StopAt>) {
+    pub fn begin_command(&mut self, planned: Option<ReplayPoint>) {
         self.stop.begin(planned);
         self.record(Recorder::between_commands);
     }
@@ -392,7 +392,7 @@ impl Cluster {
     }
 
     /// Plays an event that falls due; what is for a process that stands still waits there.
-    fn play(&mut self, event: Event) {
+    fn play(&mut self, event: SimEvent) {
         if self.is_lost_to_cuts(&event) {
             return;
         }
@@ -402,19 +402,19 @@ impl Cluster {
         }
     }
 
-    fn play_now(&mut self, event: Event) {
-        let watched = event.node().filter(|_| self.checkers.watch.is_some());
-        let watched = watched.map(|node| (node, self.simulation.is_agents(&event)));
+    fn play_now(&mut self, event: SimEvent) {
+        let watched = event.node().filter(|_| self.checkers.observer.is_some());
+        let watched = watched.map(|node| (node, self.simulation.involves_agent(&event)));
         match event {
-            Event::Arrive { envelope, is_damaged, number } => self.arrive(envelope, is_damaged, number),
-            Event::Committed { node, life } => self.on_committed(node, life),
-            Event::Timer { node, life } => self.on_timer(node, life),
-            Event::Doomed { node } => self.on_doomed(node),
-            Event::Crash { node, power_loss, down_for } => self.on_crash(node, power_loss, down_for),
-            Event::Reboot { node } => self.on_reboot(node),
-            Event::Orphaned(id) => self.on_orphaned(id),
-            Event::Asked { operation, .. } => self.on_asked(operation),
-            Event::ClientTurn => {
+            SimEvent::Arrive { envelope, is_damaged, number } => self.arrive(envelope, is_damaged, number),
+            SimEvent::Committed { node, life } => self.on_committed(node, life),
+            SimEvent::Timer { node, life } => self.on_timer(node, life),
+            SimEvent::ScheduledKill { node } => self.on_doomed(node),
+            SimEvent::Crash { node, power_loss, down_for } => self.on_crash(node, power_loss, down_for),
+            SimEvent::Reboot { node } => self.on_reboot(node),
+            SimEvent::ClientTimeout(id) => self.on_orphaned(id),
+            SimEvent::ClientRequest { operation, .. } => self.on_asked(operation),
+            SimEvent::ClientTurn => {
                 self.record(|recorder, _| recorder.is_client_turn = true);
                 self.with_branch(|branch, _| branch.is_client_turn = true);
                 self.on_client_turn();
@@ -423,7 +423,7 @@ impl Cluster {
             }
         }
         if let Some((node, is_agents)) = watched {
-            self.checkers.watch_played(&self.simulation, node, is_agents);
+            self.checkers.after_event(&self.simulation, node, is_agents);
         }
     }
 

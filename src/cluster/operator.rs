@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::report::RingChangeReport;
-use super::{Cluster, Done, NodeId, Order, Simulation};
+use super::{AdminCommand, AdminResult, Cluster, NodeId, Simulation};
 use crate::error::{Error, outcome};
-use crate::node::{self, MemberFacts};
-use crate::protocol::ring_change::{Change, Moved};
+use crate::node::{self, MemberHealth};
+use crate::protocol::ring_change::{Change, TransferStats};
 use crate::ring::Member;
 use crate::topology::Topology;
 use crate::types::{MAX_VNODES, Time, check_label};
@@ -16,7 +16,7 @@ use crate::types::{MAX_VNODES, Time, check_label};
 impl Cluster {
     /// Adds a node of weight `weight` (its tokens are `vnodes` times that) and waits until the ring has changed.
     pub fn add_node(&mut self, label: &str, weight: f64) -> Result<RingChangeReport, Error> {
-        self.change_ring(Order::AddNode { label: label.to_owned(), weight, via: None })
+        self.change_ring(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
     }
 
     /// Removes a node and waits until the ring has changed. `force`: the node is down, copy from the survivors.
@@ -27,12 +27,12 @@ impl Cluster {
     /// Removes nodes in one change and waits for it. Several leave together by `force` only, when all are down for good:
     /// each could be needed for the other's removal.
     pub fn remove_nodes(&mut self, labels: &[impl AsRef<str>], force: bool) -> Result<RingChangeReport, Error> {
-        self.change_ring(Order::RemoveNodes { labels: owned(labels), force })
+        self.change_ring(AdminCommand::RemoveNodes { labels: owned(labels), force })
     }
 
     /// Starts what [`Cluster::add_node`] does, without waiting.
     pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
-        self.set_out(Order::AddNode { label: label.to_owned(), weight, via: None })
+        self.set_out(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
     }
 
     /// Where there is no node, nobody can agree to another: the first founds the cluster anew, at once.
@@ -49,10 +49,10 @@ impl Cluster {
             return Err(error);
         }
         let topology = Arc::clone(&self.simulation.topology);
-        self.checkers.watch_agreed(&self.simulation, member.id, &topology);
+        self.checkers.on_committed(&self.simulation, member.id, &topology);
         self.hurry_election();
         self.drop_strangers();
-        let report = account.map(|account| self.report(&account, &Moved::default(), Vec::new(), Time(0)));
+        let report = account.map(|account| self.report(&account, &TransferStats::default(), Vec::new(), Time(0)));
         self.changes.ended = report.map(Ok);
         Ok(())
     }
@@ -71,7 +71,7 @@ impl Cluster {
 
     /// Starts what [`Cluster::remove_node`] does, without waiting.
     pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
-        self.set_out(Order::RemoveNodes { labels: owned(&[label]), force })
+        self.set_out(AdminCommand::RemoveNodes { labels: owned(&[label]), force })
     }
 
     /// The change that takes the nodes called `labels` out of the ring. An error where they cannot leave now.
@@ -82,8 +82,11 @@ impl Cluster {
             return Err(Error::NoNodes);
         }
         // An operator sees how the members are.
-        let facts =
-            |node| MemberFacts { is_up: !self.is_down(node), is_suspect: false, is_forgetful: self.is_forgetful(node) };
+        let facts = |node| MemberHealth {
+            is_up: !self.is_down(node),
+            is_suspect: false,
+            has_lost_vote: self.has_lost_vote(node),
+        };
         let keys = || nodes.first().map_or(0, |last| self.live_keys(*last).len() as u64);
         node::removal(&self.topology, &nodes, forced, &facts, keys)
             .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))
@@ -91,15 +94,15 @@ impl Cluster {
 
     /// Deletes all keys, everywhere, as one topology entry. Returns how many were visible.
     pub fn clear_data(&mut self) -> Result<u64, Error> {
-        match self.carry_out(Order::ClearData)? {
-            Done::Cleared(keys) => Ok(keys),
+        match self.carry_out(AdminCommand::ClearData)? {
+            AdminResult::Cleared(keys) => Ok(keys),
             _ => unreachable!("what clears ends with how many keys there were"),
         }
     }
 
     /// Starts what [`Cluster::clear_data`] does, without waiting.
     pub fn start_clear_data(&mut self) -> Result<(), Error> {
-        self.set_out(Order::ClearData)
+        self.set_out(AdminCommand::ClearData)
     }
 
     /// How many keys are visible; an error where they cannot be deleted now.
@@ -118,9 +121,9 @@ impl Cluster {
         Ok(self.count())
     }
 
-    fn change_ring(&mut self, order: Order) -> Result<RingChangeReport, Error> {
+    fn change_ring(&mut self, order: AdminCommand) -> Result<RingChangeReport, Error> {
         match self.carry_out(order)? {
-            Done::Added(report) | Done::Removed(report) => Ok(report),
+            AdminResult::Added(report) | AdminResult::Removed(report) => Ok(report),
             _ => unreachable!("a change of the ring ends with a report of it"),
         }
     }
@@ -137,7 +140,7 @@ impl Simulation {
             let label = self.label(survivor);
             if self.is_down(survivor) {
                 let leavers = self.labels_of(&[gone, &[survivor]].concat());
-                return Err(Error::HeirDown { label, leavers });
+                return Err(Error::ReceiverDown { label, leavers });
             }
             if self.faults.is_paused(survivor) {
                 return Err(Error::NodePaused { label });

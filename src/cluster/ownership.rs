@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::plan::{effective_shares, primary_shares};
-use super::report::{NodeReport, OwnerReport, RingReport, StatusReport, TokenReport, Vitality};
+use super::report::{NodeReport, NodeStatus, OwnerReport, RingReport, StatusReport, TokenReport};
 use super::{Cluster, NodeId, Simulation};
 use crate::ring::{Member, Ring};
 use crate::types::Epoch;
@@ -12,7 +12,7 @@ impl Cluster {
     /// Each member as `nodetool status` shows it, by label. O(tokens).
     pub fn status(&self) -> Vec<StatusReport> {
         let ring = self.ring();
-        self.stats().nodes.into_iter().map(|node| StatusReport::of(self.home.uid(&node.id), node, &ring)).collect()
+        self.stats().nodes.into_iter().map(|node| StatusReport::of(self.dir.uid(&node.id), node, &ring)).collect()
     }
 }
 
@@ -20,7 +20,7 @@ impl StatusReport {
     /// Reports a node as `nodetool status` does.
     pub fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
         StatusReport {
-            vitality: if node.state == "down" { Vitality::Down } else { Vitality::Up },
+            vitality: if node.state == "down" { NodeStatus::Down } else { NodeStatus::Up },
             phase: match node.state {
                 "joining" => 'J',
                 "leaving" => 'L',

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::account::{RingAccount, tokens};
-use super::look::{Holdings, balance};
+use super::account::{MoveTracker, tokens};
+use super::look::{StoredKeys, balance};
 use super::report::{PairReport, PlannedMember, PlannedTraffic, RingChangeReport, RingPlan};
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
@@ -27,7 +27,7 @@ impl Cluster {
 impl Simulation {
     fn plan(&self, change: &Change) -> Result<RingPlan, Error> {
         let is_up = |node: NodeId| self.nodes.get(&node).is_some_and(|node| node.process.is_some());
-        RingPlan::of(&self.topology, change, &self.holdings(), &is_up, &|node, key| self.stored_value(node, key))
+        RingPlan::of(&self.topology, change, &self.stored_keys(), &is_up, &|node, key| self.stored_value(node, key))
     }
 
     /// Returns the members of the ring in force, in the order in which they joined.
@@ -38,7 +38,7 @@ impl Simulation {
     /// Returns each key's token and its bytes with the value, sorted by token. Only replicas that are up are read.
     pub fn key_sizes(&self) -> Result<Vec<(Token, u64)>, Error> {
         let mut sizes = Vec::new();
-        for key in self.holdings().keys {
+        for key in self.stored_keys().keys {
             let replicas = self.topology.replicas(key.token()).as_slice();
             let value = replicas.iter().find_map(|node| self.stored_value(*node, &key).transpose()).transpose()?;
             sizes.extend(value.map(|value| (key.token(), (key.bytes().len() + value.len()) as u64)));
@@ -61,11 +61,11 @@ impl RingPlan {
     pub fn of(
         topology: &Topology,
         change: &Change,
-        holdings: &Holdings,
+        holdings: &StoredKeys,
         is_up: &dyn Fn(NodeId) -> bool,
         value_of: ValueOf<'_>,
     ) -> Result<RingPlan, Error> {
-        let Some(account) = RingAccount::open(topology, change, holdings) else {
+        let Some(account) = MoveTracker::open(topology, change, holdings) else {
             unreachable!("a node that joins or is a member has an account");
         };
         let before = &topology.record().members;
@@ -74,11 +74,11 @@ impl RingPlan {
         let staying = before.iter().filter(|member| !leaves(member));
         let after: Vec<Member> = staying.chain(account.members.iter().filter(|_| joins)).cloned().collect();
         let (old, new) = (topology.ring(), Ring::new(&after, topology.record().copies));
-        let Holdings { keys, copies: held } = holdings;
+        let StoredKeys { keys, copies: held } = holdings;
         let moves = planned_moves(topology, keys, &new, is_up, value_of)?;
         let pairs = named_pairs(topology, &account.members, moves);
         let next_held = copies_by_node(keys, &new);
-        let RingAccount { counts, members, copies, fair_share, .. } = account;
+        let MoveTracker { counts, members, copies, fair_share, .. } = account;
         Ok(RingPlan {
             joins,
             is_forced: matches!(change, Change::ForceRemove(_)),
@@ -135,7 +135,7 @@ impl RingPlan {
 }
 
 /// Keys and bytes by (donor, receiver).
-type Moves = BTreeMap<(NodeId, NodeId), (u64, u64)>;
+type PlannedMoves = BTreeMap<(NodeId, NodeId), (u64, u64)>;
 
 /// Returns the donor and the receiver of each new copy of a key. A new owner copies from the replica that it replaces.
 /// Otherwise it merges the old replicas that are up, and the first of them counts as the donor.
@@ -158,8 +158,8 @@ fn planned_moves(
     new: &Ring,
     is_up: &dyn Fn(NodeId) -> bool,
     value_of: ValueOf<'_>,
-) -> Result<Moves, Error> {
-    let mut moves = Moves::new();
+) -> Result<PlannedMoves, Error> {
+    let mut moves = PlannedMoves::new();
     for key in keys {
         for (donor, gainer) in transfers(topology.replicas(key.token()), new.owners(key.token()), is_up) {
             let sum = moves.entry((donor, gainer)).or_default();
@@ -171,7 +171,7 @@ fn planned_moves(
 }
 
 /// The same with the nodes' names. One that is yet to join has none in the topology.
-fn named_pairs(topology: &Topology, changed: &[Member], moves: Moves) -> Vec<PairReport> {
+fn named_pairs(topology: &Topology, changed: &[Member], moves: PlannedMoves) -> Vec<PairReport> {
     let joiner = |node| changed.iter().find(|member| member.id == node).map(|member| &member.label);
     let label =
         |node| topology.label(node).or_else(|| joiner(node)).map_or_else(String::new, |label| label.to_string());

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ledger::Loss;
+use super::ledger::UnsyncedLoss;
 use super::report::PowerLossReport;
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
@@ -30,21 +30,21 @@ impl Cluster {
         if self.simulation.nodes.get(&id).is_none_or(|node| node.process.is_none()) {
             return Err(Error::NodeDown { label: label.to_owned() });
         }
-        let held = self.held(id);
-        self.checkers.met_crash(&self.simulation, id);
+        let held = self.versions_at(id);
+        self.checkers.probe_crash(&self.simulation, id);
         self.stop_process(id);
-        self.checkers.watch_power_loss(id);
+        self.checkers.on_power_loss(id);
         if let Some(node) = self.simulation.nodes.get_mut(&id) {
             node.held_at_power_loss = Some((Arc::clone(&self.simulation.topology), held));
         }
         self.note(TraceEvent { node: Some(id), what: "power loss", ..self.event("kill") });
         self.end_pause(id);
         self.orphan_clients_of(id);
-        let disk = self.simulation.home.disk_of(label);
+        let disk = self.simulation.dir.disk_of(label);
         // What fails is the node's own use of its disk, and that is over.
-        disk.mend();
+        disk.clear_faults();
         // First: a node that has lost something and does not know it would answer reads.
-        self.simulation.home.note_power_loss(label)?;
+        self.simulation.dir.note_power_loss(label)?;
         let crash = &mut self.crash;
         let cut = disk.power_loss_torn(&mut || crash.next_u64());
         let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
@@ -57,18 +57,18 @@ impl Cluster {
         let Some(node) = self.simulation.nodes.get_mut(&id) else { return };
         let Some((topology, had)) = node.held_at_power_loss.take() else { return };
         node.was_disk_damaged = false;
-        let kept = self.held(id);
+        let kept = self.versions_at(id);
         for (key, had) in had {
             let kept = kept.get(&key).copied().unwrap_or(Stamp::ZERO);
             let quorum = Level::Quorum.need(topology.replicas(key.token()).len());
-            self.checkers.ledger.lost_power(key, Loss { node: id, had, kept, quorum });
+            self.checkers.acks.on_power_loss(key, UnsyncedLoss { node: id, had, kept, quorum });
         }
     }
 }
 
 impl Simulation {
     /// The newest version of each key that a node which is up has in its table.
-    pub(super) fn held(&self, id: NodeId) -> BTreeMap<Key, Stamp> {
+    pub(super) fn versions_at(&self, id: NodeId) -> BTreeMap<Key, Stamp> {
         let store = self.process(id).map(|process| process.replica().store());
         store.into_iter().flat_map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX).0).collect()
     }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::{Checkers, Cluster, NodeId, Simulation};
-use crate::protocol::hints::HintEnd;
+use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::Refusal;
 use crate::topology::Stage;
 use crate::types::{Stamp, named_enum};
@@ -86,29 +86,29 @@ impl Cluster {
     /// How often each situation was met since the observer was [turned on](Cluster::watch); those that never were are
     /// missing.
     pub fn probes(&self) -> BTreeMap<Probe, u64> {
-        let Some(watch) = &self.checkers.watch else { return BTreeMap::new() };
+        let Some(watch) = &self.checkers.observer else { return BTreeMap::new() };
         let counted = [
             (Probe::ReadRepair, self.clients.metrics.read_repairs),
-            (Probe::HintExpired, self.hint_counts().ended(HintEnd::Expired)),
-            (Probe::NoRoomForHint, self.hint_counts().ended(HintEnd::NoRoom)),
+            (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
+            (Probe::NoRoomForHint, self.hint_counts().ended(HintOutcome::NoRoom)),
             (Probe::Cleared, u64::from(self.topology.record().cleared_before > Stamp::ZERO)),
-            (Probe::LostToSkew, self.checkers.ledger.lost_to_skew.count),
+            (Probe::LostToSkew, self.checkers.acks.lost_to_skew.count),
             (Probe::StaleAtOne, self.checkers.values.stale),
         ];
-        let counted = counted.into_iter().chain(watch.met.iter().map(|(probe, count)| (*probe, *count)));
+        let counted = counted.into_iter().chain(watch.probes.iter().map(|(probe, count)| (*probe, *count)));
         counted.filter(|(_, count)| *count > 0).collect()
     }
 }
 
 impl Checkers {
-    pub(super) fn met(&mut self, probe: Probe, count: u64) {
-        if let Some(watch) = self.watch.as_mut().filter(|_| count > 0) {
-            *watch.met.entry(probe).or_default() += count;
+    pub(super) fn hit(&mut self, probe: Probe, count: u64) {
+        if let Some(watch) = self.observer.as_mut().filter(|_| count > 0) {
+            *watch.probes.entry(probe).or_default() += count;
         }
     }
 
     /// The process of `node` is about to die.
-    pub(super) fn met_crash(&mut self, sim: &Simulation, node: NodeId) {
+    pub(super) fn probe_crash(&mut self, sim: &Simulation, node: NodeId) {
         let stage = sim.topology.stage().map(|stage| match stage {
             Stage::Fencing => Probe::CrashAtFencing,
             Stage::Copying => Probe::CrashAtCopying,
@@ -117,20 +117,20 @@ impl Checkers {
         });
         let Some(process) = sim.nodes.get(&node).and_then(|node| node.process.as_ref()) else { return };
         let recovering = process.replica().is_recovering().then_some(Probe::CrashInRecovery);
-        stage.into_iter().chain(recovering).for_each(|probe| self.met(probe, 1));
+        stage.into_iter().chain(recovering).for_each(|probe| self.hit(probe, 1));
     }
 
     /// A replica refuses what it was asked.
-    pub(super) fn met_refusal(&mut self, refusal: &Refusal) {
+    pub(super) fn probe_refusal(&mut self, refusal: &Refusal) {
         match refusal {
-            Refusal::BelowFloor { .. } => self.met(Probe::BelowFloor, 1),
-            Refusal::Recovering => self.met(Probe::KeptOutOfReads, 1),
+            Refusal::BelowFloor { .. } => self.hit(Probe::BelowFloor, 1),
+            Refusal::Recovering => self.hit(Probe::KeptOutOfReads, 1),
             _ => {}
         }
     }
 
     /// What a log was given did not reach its disk.
-    pub(super) fn met_failed_log(&mut self, refusal: &Refusal) {
-        self.met(if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed }, 1);
+    pub(super) fn probe_failed_log(&mut self, refusal: &Refusal) {
+        self.hit(if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed }, 1);
     }
 }

@@ -14,13 +14,14 @@ use std::collections::VecDeque;
 
 pub use state::{figures_event, network_event, view_of};
 
-use super::ledger::Ledger;
-use super::{Answer, Cluster, OperationId, Simulation, ToldWrite};
+use super::ledger::AckHistory;
+use super::{Cluster, OpReport, OperationId, Simulation, WriteSummary};
 use crate::error::Error;
 use crate::node::Node;
-use crate::protocol::envelope::{About, Envelope};
+use crate::protocol::envelope::{Envelope, RequestId};
 use crate::sim::recording::{
-    Activity, Label, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue, Text, TimedEvent,
+    Activity, AsText, Label, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue,
+    TimedEvent,
 };
 use crate::sim::trace::TraceEvent;
 use crate::types::{Key, Level, NodeId, Stamp, Value, escape};
@@ -35,7 +36,7 @@ pub(super) struct Recorder {
     state: StateRecorder,
     logs: LogRecorder,
     /// True if the ring, a fault or the state of a node may have changed.
-    is_shape_due: bool,
+    is_state_stale: bool,
     /// Marks that wait for that change to be recorded.
     marks: Vec<RecordedEvent>,
     /// Commands, answers and paragraphs, each with its position. The oldest are dropped.
@@ -53,7 +54,7 @@ pub(super) struct Recorder {
 impl Cluster {
     /// Starts to record.
     pub fn start_recording(&mut self) {
-        self.recorder = Some(Box::new(Recorder { is_shape_due: true, ..Recorder::default() }));
+        self.recorder = Some(Box::new(Recorder { is_state_stale: true, ..Recorder::default() }));
         self.record(Recorder::between_commands);
     }
 
@@ -133,7 +134,7 @@ impl Recorder {
 
     /// Records what a command has changed, before time moves on.
     pub(super) fn before_event(&mut self, simulation: &Simulation) {
-        if self.is_shape_due {
+        if self.is_state_stale {
             self.record_state(simulation, false);
         }
     }
@@ -143,7 +144,7 @@ impl Recorder {
     }
 
     fn record_state(&mut self, simulation: &Simulation, is_forced: bool) {
-        if std::mem::take(&mut self.is_shape_due) {
+        if std::mem::take(&mut self.is_state_stale) {
             self.state.record_shape(simulation, &mut self.tape);
         }
         self.state.record_details(simulation, &mut self.tape, is_forced || !self.marks.is_empty());
@@ -155,7 +156,7 @@ impl Recorder {
         let node = || event.node.map(|node| simulation.label(node)).unwrap_or_default();
         let (kind, text) = match event.kind {
             "commit" | "upkeep" => {
-                self.is_shape_due |= event.what == "failed";
+                self.is_state_stale |= event.what == "failed";
                 self.logs.on_commit(simulation, &mut self.tape);
                 return self.state.figures_limit.has_changed = true;
             }
@@ -163,7 +164,7 @@ impl Recorder {
             "suspect" | "refuted" | "dead" | "return" | "left" | "removed" | "depose" => {
                 return self.state.views_limit.has_changed = true;
             }
-            "fault" | "heal" | "stage" | "change" | "stop" => return self.is_shape_due = true,
+            "fault" | "heal" | "stage" | "change" | "stop" => return self.is_state_stale = true,
             "kill" if event.what.is_empty() => ("fault", format!("{} is killed", node())),
             "kill" => ("fault", format!("{} loses its power", node())),
             "restart" => {
@@ -175,7 +176,7 @@ impl Recorder {
             "remove" => ("ring", format!("{} begins to leave the ring", node())),
             _ => return,
         };
-        self.is_shape_due = true;
+        self.is_state_stale = true;
         self.marks.push(mark(kind, text));
     }
 
@@ -212,7 +213,7 @@ impl Recorder {
             what: envelope.name(),
             op,
             key: envelope.key().map(text),
-            version: envelope.body.stamp().map(Text),
+            version: envelope.body.stamp().map(AsText),
         });
         id
     }
@@ -285,11 +286,11 @@ impl Recorder {
         OperationId(op): OperationId,
         key: &Key,
         outcome: &'static str,
-        answer: &Result<Answer, Error>,
+        answer: &Result<OpReport, Error>,
     ) {
         let (acks, version, value, missed) = match answer {
-            Ok(Answer::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
-            Ok(Answer::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref()),
+            Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
+            Ok(OpReport::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref()),
             Err(Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. }) => (acks.clone(), None, None, None),
             Err(_) => (Vec::new(), None, None, None),
         };
@@ -297,9 +298,9 @@ impl Recorder {
         self.push(
             simulation,
             Some(op),
-            RecordedEvent::End { op, outcome, acks, version: version.map(Text), value, error },
+            RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error },
         );
-        self.tape.end_operation(op, version.filter(|_| matches!(answer, Ok(Answer::Written(_)))));
+        self.tape.end_operation(op, version.filter(|_| matches!(answer, Ok(OpReport::Written(_)))));
         let [ok, failed, stale] = [answer.is_ok(), answer.is_err(), missed.is_some()].map(u64::from);
         self.tape.count(simulation.now, Activity { ok, failed, stale, ..Activity::default() });
         let name = ShortKey(key.clone());
@@ -314,7 +315,7 @@ impl Recorder {
 
     /// Records the writes that the acknowledgement of `op` has made lost.
     #[cold]
-    pub(super) fn on_losses(&mut self, simulation: &Simulation, OperationId(op): OperationId, ledger: &Ledger) {
+    pub(super) fn on_losses(&mut self, simulation: &Simulation, OperationId(op): OperationId, ledger: &AckHistory) {
         let kinds =
             [(&ledger.lost_to_conflict, "neither write saw the other"), (&ledger.lost_to_skew, "a clock is wrong")];
         let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
@@ -322,7 +323,7 @@ impl Recorder {
             let Some(loss) = losses.newest.back().filter(|_| losses.count > known) else { continue };
             self.tape.count(simulation.now, Activity { lost: losses.count - known, ..Activity::default() });
             let describe = || {
-                let [lost, winner] = [&loss.lost, &loss.winner].map(|write| written(&simulation.told_write(write)));
+                let [lost, winner] = [&loss.lost, &loss.winner].map(|write| written(&simulation.write_summary(write)));
                 format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
             };
             let versions = [Some(loss.lost.stamp), Some(loss.winner.stamp)];
@@ -376,20 +377,20 @@ fn mark(kind: &'static str, text: String) -> RecordedEvent {
     RecordedEvent::Mark { kind, text, key: None, ops: Vec::new() }
 }
 
-fn text(key: &Key) -> Text<ShortKey> {
-    Text(ShortKey(key.clone()))
+fn text(key: &Key) -> AsText<ShortKey> {
+    AsText(ShortKey(key.clone()))
 }
 
-fn written(write: &ToldWrite) -> String {
+fn written(write: &WriteSummary) -> String {
     match &write.value {
-        Some(value) => escape::shown(value),
+        Some(value) => escape::abbreviated(value),
         None if write.is_deletion => "a delete".to_owned(),
         None => "a long value".to_owned(),
     }
 }
 
 fn operation_of(envelope: &Envelope) -> Option<u64> {
-    if let About::Task { operation, .. } = envelope.about { Some(operation.0) } else { None }
+    if let RequestId::Task { operation, .. } = envelope.request_id { Some(operation.0) } else { None }
 }
 
 /// The number of a message that is not recorded.

@@ -2,9 +2,9 @@
 //! leader began by itself.
 
 use super::report::{PairReport, RepairCounts, RepairReport};
-use super::{Cluster, Done, NodeId, Order};
+use super::{AdminCommand, AdminResult, Cluster, NodeId};
 use crate::error::Error;
-use crate::protocol::ring_change::Moved;
+use crate::protocol::ring_change::TransferStats;
 use crate::types::Time;
 
 impl Cluster {
@@ -14,8 +14,8 @@ impl Cluster {
     ///
     /// E135 without nodes; E136 when none of them answers; E301 while the ring changes.
     pub fn repair(&mut self) -> Result<RepairReport, Error> {
-        match self.carry_out(Order::Repair)? {
-            Done::Repaired(report) => Ok(report),
+        match self.carry_out(AdminCommand::Repair)? {
+            AdminResult::Repaired(report) => Ok(report),
             _ => unreachable!("a repair ends with a report of it"),
         }
     }
@@ -36,7 +36,7 @@ impl Cluster {
 
 impl RepairReport {
     /// Reports a repair that is complete, with the nodes' names.
-    pub fn of(moved: &Moved, label: impl Fn(NodeId) -> String, took: Time) -> RepairReport {
+    pub fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Time) -> RepairReport {
         let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
         let left_out = moved.left_out.iter().copied().map(label).collect();
         RepairReport { pairs, left_out, compared: moved.compared, took }
@@ -45,7 +45,7 @@ impl RepairReport {
 
 impl RepairCounts {
     /// A pass is complete.
-    pub(super) fn count(&mut self, moved: &Moved) {
+    pub(super) fn count(&mut self, moved: &TransferStats) {
         self.passes += 1;
         self.digests += moved.compared.digests;
         self.versions_streamed += versions(moved);
@@ -56,6 +56,6 @@ impl RepairCounts {
 }
 
 /// How many versions were news to the nodes that a repair brought them to.
-pub(super) fn versions(moved: &Moved) -> u64 {
+pub(super) fn versions(moved: &TransferStats) -> u64 {
     moved.pairs.values().map(|pair| pair.keys).sum()
 }

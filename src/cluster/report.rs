@@ -14,12 +14,12 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
-use crate::protocol::ring_change::Compared;
+use crate::protocol::ring_change::RepairStats;
 use crate::types::{Epoch, Stamp, Time, Value};
 
 /// What opening found.
 #[derive(Clone, Debug, Default)]
-pub struct Opened {
+pub struct OpenReport {
     /// Whether the directory (or memory) held no cluster.
     pub is_new: bool,
     /// Per recovered node: its label and how many records were kept.
@@ -94,14 +94,14 @@ pub struct ReadReport {
 #[derive(Clone, Debug)]
 pub struct MissedWrite {
     /// The write.
-    pub write: ToldWrite,
+    pub write: WriteSummary,
     /// How long before the read it was acknowledged.
     pub before: Time,
 }
 
 /// The answer of an operation that was started without waiting.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum OpReport {
     /// Of a put.
     Written(WriteReport),
     /// Of a get.
@@ -199,18 +199,18 @@ pub struct Explanation {
     pub took: Time,
     /// Its messages in the order in which they were sent, as far as the trace still has them. What was still on its
     /// way when the client was answered arrives later.
-    pub messages: Vec<Message>,
+    pub messages: Vec<TracedMessage>,
     /// Replicas that the coordinator did not ask because it takes them for dead.
     pub taken_for_dead: Vec<String>,
     /// Replicas for which the coordinator keeps the version until they are back.
     pub hinted: Vec<String>,
     /// The answer.
-    pub answer: Result<Answer, Error>,
+    pub answer: Result<OpReport, Error>,
 }
 
 /// A message of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Message {
+pub struct TracedMessage {
     /// When it was sent.
     pub sent: Time,
     /// What became of it.
@@ -229,7 +229,7 @@ pub struct Message {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MessageEnd {
     /// Nothing yet.
-    OnItsWay,
+    InFlight,
     /// It arrived then.
     Arrived(Time),
     /// It was lost then: at random, to a partition, or because its receiver was down.
@@ -284,7 +284,7 @@ pub struct StatusReport {
     /// Its label.
     pub id: String,
     /// Whether it is up: its process, or by the belief of the node that was asked.
-    pub vitality: Vitality,
+    pub vitality: NodeStatus,
     /// `N`ormal, `J`oining or `L`eaving.
     pub phase: char,
     /// Bytes of its log; none while it is down, or where another node was asked.
@@ -344,7 +344,7 @@ pub struct RepairReport {
     /// Nodes that did not answer.
     pub left_out: Vec<String>,
     /// What it took to find that out, and how many tombstones may be dropped now.
-    pub compared: Compared,
+    pub compared: RepairStats,
     /// How long it took, in virtual time.
     pub took: Time,
 }

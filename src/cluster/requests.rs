@@ -5,17 +5,17 @@ mod reports;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::event::Event;
-use super::host::Process;
-use super::ledger::Acknowledged;
-use super::metrics::{Ending, Metrics, OperationKind};
+use super::event::SimEvent;
+use super::host::HostProcess;
+use super::ledger::AckedWrite;
+use super::metrics::{Metrics, OpStatus, OperationKind};
 use super::probes::Probe;
 use super::recorder::Recorder;
-use super::report::{Answer, OperationCounts, ReadReport, WriteReport};
-use super::shortfall::{DOWN, SeenFrom};
+use super::report::{OpReport, OperationCounts, ReadReport, WriteReport};
+use super::shortfall::{CoordinatorFacts, DOWN};
 use super::{Cluster, NodeId, OperationId, RequestOptions};
 use crate::error::Error;
-use crate::error::outcome::{self, Attempt};
+use crate::error::outcome::{self, ReadOrWrite};
 use crate::node::{self, ClientOp, ClientRequest};
 use crate::protocol::hints::HintCounts;
 use crate::protocol::operation::{NodeList, Outcome};
@@ -24,9 +24,9 @@ use crate::types::{Entry, Epoch, Key, Level, LimitError, Stamp, Time};
 
 /// Clients that wait, and answers that wait for them.
 #[derive(Debug, Default)]
-pub(super) struct Clients {
-    open: BTreeMap<OperationId, Box<Client>>,
-    answers: BTreeMap<OperationId, Result<Answer, Error>>,
+pub(super) struct PendingClients {
+    open: BTreeMap<OperationId, Box<PendingClient>>,
+    answers: BTreeMap<OperationId, Result<OpReport, Error>>,
     counts: OperationCounts,
     pub(super) metrics: Metrics,
     /// The accounts of hints that nodes kept which are gone.
@@ -36,10 +36,10 @@ pub(super) struct Clients {
 
 /// Somebody who has asked.
 #[derive(Debug)]
-struct Client {
+struct PendingClient {
     coordinator: NodeId,
     key: Key,
-    wish: Wish,
+    wish: ClientIntent,
     level: Level,
     started: Time,
     /// The epoch of its coordinator then.
@@ -48,10 +48,10 @@ struct Client {
 }
 
 #[derive(Clone, Debug)]
-enum Wish {
+enum ClientIntent {
     Put {
         value: Arc<[u8]>,
-        expires: Option<Expiry>,
+        expires: Option<PutExpiry>,
     },
     Delete {
         /// Whether to tell if there was a value.
@@ -62,23 +62,23 @@ enum Wish {
 
 /// When a value goes.
 #[derive(Clone, Copy, Debug)]
-enum Expiry {
+enum PutExpiry {
     /// So long after the put has come to its coordinator.
     After(Time),
     At(Time),
 }
 
-impl Expiry {
+impl PutExpiry {
     /// Returns the moment, for a put that has come to its coordinator at the time `asked`.
     fn after(self, asked: Time) -> Time {
         match self {
-            Expiry::After(ttl) => asked.plus(ttl),
-            Expiry::At(at) => at,
+            PutExpiry::After(ttl) => asked.plus(ttl),
+            PutExpiry::At(at) => at,
         }
     }
 }
 
-impl Clients {
+impl PendingClients {
     /// The accounts of operations (STAT-1).
     pub(super) fn counts(&self) -> OperationCounts {
         OperationCounts { in_flight: self.open.len() as u64, ..self.counts }
@@ -93,7 +93,7 @@ impl Clients {
     fn refused(&mut self, kind: OperationKind) {
         self.counts.issued += 1;
         self.counts.failed += 1;
-        self.metrics.ended(None, kind, Ending::Failed, Time(0));
+        self.metrics.ended(None, kind, OpStatus::Failed, Time(0));
     }
 
     /// Whether `node` coordinates an operation that waits for its answer.
@@ -126,8 +126,8 @@ impl Cluster {
     pub fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
         let id = self.start_get(key, options)?;
         match self.wait(id)? {
-            Answer::Read(report) => Ok(report),
-            Answer::Written(_) => unreachable!("a get is answered by what was read"),
+            OpReport::Read(report) => Ok(report),
+            OpReport::Written(_) => unreachable!("a get is answered by what was read"),
         }
     }
 
@@ -137,18 +137,18 @@ impl Cluster {
         if value.len() > max {
             return Err(LimitError::Value { len: value.len(), max }.into());
         }
-        let expires = options.ttl.map(Expiry::After);
-        self.start(Key::new(key)?, Wish::Put { value: Arc::from(value), expires }, options)
+        let expires = options.ttl.map(PutExpiry::After);
+        self.start(Key::new(key)?, ClientIntent::Put { value: Arc::from(value), expires }, options)
     }
 
     /// Starts a delete without waiting.
     pub fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        self.start(Key::new(key)?, Wish::Delete { asks: true }, options)
+        self.start(Key::new(key)?, ClientIntent::Delete { asks: true }, options)
     }
 
     /// Starts a get without waiting.
     pub fn start_get(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        self.start(Key::new(key)?, Wish::Get, options)
+        self.start(Key::new(key)?, ClientIntent::Get, options)
     }
 
     /// Starts a put of what expires `at` a moment of virtual time, or, of nothing, a delete that asks not what was there.
@@ -159,24 +159,24 @@ impl Cluster {
         at: Option<Time>,
     ) -> Result<OperationId, Error> {
         let wish = match value {
-            Some(value) => Wish::Put { value: Arc::clone(value), expires: at.map(Expiry::At) },
-            None => Wish::Delete { asks: false },
+            Some(value) => ClientIntent::Put { value: Arc::clone(value), expires: at.map(PutExpiry::At) },
+            None => ClientIntent::Delete { asks: false },
         };
         self.start(key.clone(), wish, &RequestOptions::default())
     }
 
     /// The answer of an operation that was started, once it is there.
-    pub fn take_answer(&mut self, id: OperationId) -> Option<Result<Answer, Error>> {
+    pub fn take_answer(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
         self.clients.answers.remove(&id)
     }
 
     /// The answers that are there of some operations.
-    pub fn take_answers(&mut self, of: impl Fn(OperationId) -> bool) -> BTreeMap<OperationId, Result<Answer, Error>> {
+    pub fn take_answers(&mut self, of: impl Fn(OperationId) -> bool) -> BTreeMap<OperationId, Result<OpReport, Error>> {
         self.clients.answers.extract_if(.., |id, _| of(*id)).collect()
     }
 
     /// Plays events until an operation that was started has its answer.
-    pub(crate) fn wait(&mut self, id: OperationId) -> Result<Answer, Error> {
+    pub(crate) fn wait(&mut self, id: OperationId) -> Result<OpReport, Error> {
         loop {
             if let Some(answer) = self.take_answer(id) {
                 return answer;
@@ -187,26 +187,26 @@ impl Cluster {
 
     fn wait_for_write(&mut self, id: OperationId) -> Result<WriteReport, Error> {
         match self.wait(id)? {
-            Answer::Written(report) => Ok(report),
-            Answer::Read(_) => unreachable!("a put is answered by what was written"),
+            OpReport::Written(report) => Ok(report),
+            OpReport::Read(_) => unreachable!("a put is answered by what was written"),
         }
     }
 
-    fn start(&mut self, key: Key, wish: Wish, options: &RequestOptions) -> Result<OperationId, Error> {
+    fn start(&mut self, key: Key, wish: ClientIntent, options: &RequestOptions) -> Result<OperationId, Error> {
         let id = OperationId(self.clients.next_operation);
         self.with_branch(|branch, _| branch.on_request(id, &key));
         let started = self.admit(key, wish, options);
         started.inspect_err(|error| self.with_branch(|branch, simulation| branch.on_error(id, error, simulation.now)))
     }
 
-    fn admit(&mut self, key: Key, wish: Wish, options: &RequestOptions) -> Result<OperationId, Error> {
+    fn admit(&mut self, key: Key, wish: ClientIntent, options: &RequestOptions) -> Result<OperationId, Error> {
         let levels = self.simulation.config.levels;
-        let level = options.level.unwrap_or(if matches!(wish, Wish::Get) { levels.read } else { levels.write });
+        let level = options.level.unwrap_or(if matches!(wish, ClientIntent::Get) { levels.read } else { levels.write });
         let in_flight = self.clients.open.len();
         let admitted = match wish {
             _ if in_flight >= MAX_IN_FLIGHT => Err(Error::Busy { in_flight }),
-            Wish::Get => Ok(()),
-            Wish::Put { .. } | Wish::Delete { .. } => self.check_room(),
+            ClientIntent::Get => Ok(()),
+            ClientIntent::Put { .. } | ClientIntent::Delete { .. } => self.check_room(),
         };
         if admitted.is_err() {
             self.clients.refused(wish.kind());
@@ -228,14 +228,14 @@ impl Cluster {
             number: id.0,
             ..self.event("start")
         });
-        let value = if let Wish::Put { value, .. } = &wish { Some(value) } else { None };
+        let value = if let ClientIntent::Put { value, .. } = &wish { Some(value) } else { None };
         self.record(|recorder, simulation| recorder.on_start(simulation, id, coordinator, (what, &key, value), level));
         let deadline = self.simulation.now.plus(self.simulation.config.timeout);
         let epoch = self.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
         let is_foreign = options.via.is_some() && !self.topology.is_replica(coordinator, key.token());
-        self.checkers.met(Probe::ForeignCoordinator, u64::from(is_foreign));
-        let client = Client { coordinator, key, wish, level, started: self.simulation.now, epoch, deadline };
-        self.checkers.watch_asked(&self.simulation, id, &client.key, client.level);
+        self.checkers.hit(Probe::ForeignCoordinator, u64::from(is_foreign));
+        let client = PendingClient { coordinator, key, wish, level, started: self.simulation.now, epoch, deadline };
+        self.checkers.on_request(&self.simulation, id, &client.key, client.level);
         self.clients.open.insert(id, Box::new(client));
         self.ask(id, coordinator, deadline);
         // What cannot even begin is answered at once: nothing was sent.
@@ -249,10 +249,10 @@ impl Cluster {
     /// The client's wish comes to its coordinator. One that stands still finds it when it goes on; if that is too late,
     /// the client has given up.
     fn ask(&mut self, operation: OperationId, node: NodeId, deadline: Time) {
-        let asked = Event::Asked { node, operation };
+        let asked = SimEvent::ClientRequest { node, operation };
         if self.has_to_wait(&asked) {
             self.keep_waiting(asked);
-            self.queue.schedule(deadline, Event::Orphaned(operation));
+            self.queue.schedule(deadline, SimEvent::ClientTimeout(operation));
         } else {
             self.on_asked(operation);
         }
@@ -263,13 +263,13 @@ impl Cluster {
         let Some(client) = self.clients.open.get_mut(&id) else { return };
         let now = self.simulation.clients_now_at(client.coordinator);
         let op = match &mut client.wish {
-            Wish::Put { value, expires } => {
-                *expires = expires.map(|expires| Expiry::At(expires.after(now)));
+            ClientIntent::Put { value, expires } => {
+                *expires = expires.map(|expires| PutExpiry::At(expires.after(now)));
                 ClientOp::Put { value: Some(Arc::clone(value)), expires: expires.map(|expires| expires.after(now)) }
             }
-            Wish::Delete { asks: false } => ClientOp::Put { value: None, expires: None },
-            Wish::Delete { asks: true } => ClientOp::Delete,
-            Wish::Get => ClientOp::Get,
+            ClientIntent::Delete { asks: false } => ClientOp::Put { value: None, expires: None },
+            ClientIntent::Delete { asks: true } => ClientOp::Delete,
+            ClientIntent::Get => ClientOp::Get,
         };
         let (key, level, deadline, node) = (client.key.clone(), client.level, client.deadline, client.coordinator);
         let request =
@@ -305,7 +305,7 @@ impl Cluster {
     }
 
     /// A coordinator gives a write its version.
-    pub(super) fn on_stamped(
+    pub(super) fn on_versioned(
         &mut self,
         node: NodeId,
         operation: OperationId,
@@ -314,55 +314,57 @@ impl Cluster {
         replicas: NodeList,
     ) {
         self.simulation.newest = self.simulation.newest.max(entry.stamp);
-        self.watch_stamped(node, key, entry.stamp);
+        self.check_new_version(node, key, entry.stamp);
         // Only the stamp is the node's business.
         let (value, expires) = match self.clients.open.get(&operation).map(|client| &client.wish) {
-            Some(Wish::Put { value, expires }) => (Some(Arc::clone(value)), expires.map(|at| at.after(self.now))),
-            Some(Wish::Delete { .. } | Wish::Get) => (None, None),
+            Some(ClientIntent::Put { value, expires }) => {
+                (Some(Arc::clone(value)), expires.map(|at| at.after(self.now)))
+            }
+            Some(ClientIntent::Delete { .. } | ClientIntent::Get) => (None, None),
             None => (entry.value.clone(), entry.expires),
         };
-        self.checkers.ledger.wrote(key, &Entry { value, stamp: entry.stamp, expires });
-        let is_known = |process: &Process| process.beginnings.contains_key(&operation);
+        self.checkers.acks.on_write(key, &Entry { value, stamp: entry.stamp, expires });
+        let is_known = |process: &HostProcess| process.beginnings.contains_key(&operation);
         if self.simulation.nodes.get(&node).and_then(|host| host.process.as_ref()).is_none_or(is_known) {
             return;
         }
         let holds = |node: NodeId, stamp: Stamp| self.held_of(node, key).is_some_and(|(held, _)| held >= stamp);
-        let beginning = self.checkers.ledger.begins(key, replicas, self.simulation.now, holds);
+        let beginning = self.checkers.acks.start_write(key, replicas, self.simulation.now, holds);
         if let Some(process) = self.simulation.process_mut(node) {
             process.beginnings.insert(operation, beginning);
         }
     }
 
     /// A coordinator answers a client.
-    pub(super) fn on_outcome(&mut self, node: NodeId, answer: node::Answer) {
+    pub(super) fn on_outcome(&mut self, node: NodeId, answer: node::ClientAnswer) {
         match &answer.outcome {
             Ok(Outcome::Stored { .. }) => {
-                self.checkers.watch_acknowledged(&self.simulation, node, &answer);
+                self.checkers.on_acknowledged(&self.simulation, node, &answer);
                 // One confirmation less would have been too few.
                 let is_exact = answer.confirmed.len() == usize::from(answer.planned.needed);
-                self.checkers.met(Probe::ExactQuorum, u64::from(is_exact));
-                self.checkers.watch_stored(&self.simulation, node, &answer);
+                self.checkers.hit(Probe::ExactQuorum, u64::from(is_exact));
+                self.checkers.on_stored(&self.simulation, node, &answer);
             }
-            Ok(Outcome::Found { .. }) => self.checkers.met(Probe::ThreeVersions, u64::from(answer.versions_met > 2)),
-            Ok(Outcome::Failed(_)) => self.watch_failed(node, &answer),
+            Ok(Outcome::Found { .. }) => self.checkers.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2)),
+            Ok(Outcome::Failed(_)) => self.check_failed_put(node, &answer),
             Ok(Outcome::Indeterminate(_)) | Err(_) => {}
         }
         self.enter_in_ledger(node, &answer);
         let id = answer.operation;
         let Some(client) = self.clients.open.get(&id) else { return };
-        self.checkers.watch_available(&self.simulation, node, &answer, (client.started, client.epoch));
+        self.checkers.check_available(&self.simulation, node, &answer, (client.started, client.epoch));
         let answered = match &answer.outcome {
-            Ok(Outcome::Stored { .. }) => self.write_report(node, &answer).map(Answer::Written).ok_or(Error::NoNodes),
-            Ok(Outcome::Found { .. }) => self.read_report(node, &answer).map(Answer::Read).ok_or(Error::NoNodes),
+            Ok(Outcome::Stored { .. }) => self.write_report(node, &answer).map(OpReport::Written).ok_or(Error::NoNodes),
+            Ok(Outcome::Found { .. }) => self.read_report(node, &answer).map(OpReport::Read).ok_or(Error::NoNodes),
             failed => {
-                let attempt = if answer.is_write { Attempt::Write } else { Attempt::Read };
-                Err(outcome::error(failed, attempt, node, &SeenFrom { cluster: self, coordinator: node }))
+                let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
+                Err(outcome::error(failed, attempt, node, &CoordinatorFacts { cluster: self, coordinator: node }))
             }
         };
         self.finish(id, answered);
     }
 
-    fn enter_in_ledger(&mut self, node: NodeId, answer: &node::Answer) {
+    fn enter_in_ledger(&mut self, node: NodeId, answer: &node::ClientAnswer) {
         let Some(entry) = &answer.written else { return };
         let beginnings = self.simulation.process_mut(node).map(|process| &mut process.beginnings);
         let Some(beginning) = beginnings.and_then(|beginnings| beginnings.remove(&answer.operation)) else { return };
@@ -373,11 +375,13 @@ impl Cluster {
                 let is_settled = self.simulation.topology.stage().is_none();
                 let holds = |node: &NodeId| !is_settled || self.simulation.topology.is_replica(*node, key.token());
                 let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
-                let mut acknowledged = Acknowledged::new(entry, confirmed, answer.planned.everybody);
-                acknowledged.promised = Some((answer.planned.epoch, answer.level));
-                self.checkers.ledger.completes(key, acknowledged, beginning, *newer, self.simulation.now);
+                let mut acknowledged = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
+                acknowledged.guarantee = Some((answer.planned.epoch, answer.level));
+                self.checkers.acks.on_stored(key, acknowledged, beginning, *newer, self.simulation.now);
             }
-            Ok(Outcome::Indeterminate(_)) => self.checkers.ledger.doubts(key, entry, &beginning, self.simulation.now),
+            Ok(Outcome::Indeterminate(_)) => {
+                self.checkers.acks.on_indeterminate(key, entry, &beginning, self.simulation.now)
+            }
             Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
         }
     }
@@ -395,31 +399,33 @@ impl Cluster {
         let needed = client.level.need(self.simulation.topology.replicas(client.key.token()).len());
         let missing = vec![(self.label(client.coordinator), why.into())];
         let error = match client.wish {
-            Wish::Get => Error::ReadTimeout { needed, acks: Vec::new(), missing },
-            Wish::Put { .. } | Wish::Delete { .. } => Error::WriteTimeout { needed, acks: Vec::new(), missing },
+            ClientIntent::Get => Error::ReadTimeout { needed, acks: Vec::new(), missing },
+            ClientIntent::Put { .. } | ClientIntent::Delete { .. } => {
+                Error::WriteTimeout { needed, acks: Vec::new(), missing }
+            }
         };
         self.finish(id, Err(error));
     }
 
     /// Answers the client.
-    fn finish(&mut self, id: OperationId, answer: Result<Answer, Error>) {
+    fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) {
         let Some(client) = self.clients.open.remove(&id) else { return };
         let counts = &mut self.clients.counts;
         let (count, ending, what) = match &answer {
-            Ok(_) => (&mut counts.ok, Ending::Ok, "ok"),
+            Ok(_) => (&mut counts.ok, OpStatus::Ok, "ok"),
             Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. }) => {
-                (&mut counts.indeterminate, Ending::Indeterminate, "indeterminate")
+                (&mut counts.indeterminate, OpStatus::Indeterminate, "indeterminate")
             }
-            Err(_) => (&mut counts.failed, Ending::Failed, "failed"),
+            Err(_) => (&mut counts.failed, OpStatus::Failed, "failed"),
         };
         *count += 1;
         let took = self.simulation.now.since(client.started);
-        self.checkers.watch_answered(&self.simulation, id, client.coordinator, took);
+        self.checkers.on_answered(&self.simulation, id, client.coordinator, took);
         self.clients.metrics.ended(Some(client.coordinator), client.wish.kind(), ending, took);
         self.note_mishaps(id, &client.key, &answer);
         if let Some(recorder) = &mut self.recorder {
             recorder.on_end(&self.simulation, id, &client.key, what, &answer);
-            recorder.on_losses(&self.simulation, id, &self.checkers.ledger);
+            recorder.on_losses(&self.simulation, id, &self.checkers.acks);
         }
         self.note(TraceEvent {
             node: Some(client.coordinator),
@@ -437,25 +443,25 @@ impl Cluster {
     /// Clients of a coordinator that has died, or stands still, give up at their deadlines.
     pub(super) fn orphan_clients_of(&mut self, node: NodeId) {
         for (id, deadline) in self.clients.of_coordinator(node) {
-            self.queue.schedule(deadline.max(self.simulation.now), Event::Orphaned(id));
+            self.queue.schedule(deadline.max(self.simulation.now), SimEvent::ClientTimeout(id));
         }
     }
 }
 
-impl Wish {
+impl ClientIntent {
     fn name(&self) -> &'static str {
         match self {
-            Wish::Put { .. } => "put",
-            Wish::Delete { .. } => "del",
-            Wish::Get => "get",
+            ClientIntent::Put { .. } => "put",
+            ClientIntent::Delete { .. } => "del",
+            ClientIntent::Get => "get",
         }
     }
 
     fn kind(&self) -> OperationKind {
         match self {
-            Wish::Put { .. } => OperationKind::Put,
-            Wish::Delete { .. } => OperationKind::Delete,
-            Wish::Get => OperationKind::Get,
+            ClientIntent::Put { .. } => OperationKind::Put,
+            ClientIntent::Delete { .. } => OperationKind::Delete,
+            ClientIntent::Get => OperationKind::Get,
         }
     }
 }

@@ -2,13 +2,13 @@
 //! what it lost. Its agent and the leader's see to that by themselves; here an operator waits for it, and is told what
 //! came of it.
 
-use super::change::LEADER_PATIENCE;
+use super::change::LEADER_TIMEOUT;
 use super::host::Host;
 use super::watch::believed;
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
-use crate::protocol::agent::{Agent, Errand};
-use crate::protocol::ring_change::Ended;
+use crate::protocol::agent::{Agent, LeaderTask};
+use crate::protocol::ring_change::ChangeOutcome;
 use crate::types::Time;
 
 impl Cluster {
@@ -23,7 +23,7 @@ impl Cluster {
     /// Nodes have just started. Until when they may stay unheard.
     pub(super) fn begin_to_settle(&mut self) -> Time {
         self.changes.errands.clear();
-        self.simulation.now.plus(LEADER_PATIENCE)
+        self.simulation.now.plus(LEADER_TIMEOUT)
     }
 
     /// The nodes that were `started` are settled, or that cannot be now: what is to be told of it.
@@ -46,7 +46,7 @@ impl Cluster {
                 notes.extend(unsettled().map(|node| behind_note(&self.label(node), &error)));
                 Ok(())
             }
-            Err(Error::NoLeader { .. } | Error::ChangeUnled { .. }) => {
+            Err(Error::NoLeader { .. } | Error::ChangeHasNoLeader { .. }) => {
                 notes.extend(started.iter().map(|node| self.waiting_note(*node)));
                 Ok(())
             }
@@ -73,7 +73,7 @@ impl Cluster {
         }
         let Some(leader) = self.ready_leader().and_then(|leader| self.agent(leader)) else { return true };
         let are_heard = started.iter().all(|node| self.is_heard_by(leader, *node));
-        leader.errand(self.monotonic()).is_some() || (self.simulation.now < give_up && !are_heard)
+        leader.next_task(self.monotonic()).is_some() || (self.simulation.now < give_up && !are_heard)
     }
 }
 
@@ -88,36 +88,40 @@ impl Simulation {
     fn is_settled(&self, node: NodeId) -> bool {
         let Some(process) = self.nodes.get(&node).and_then(|node| node.process.as_ref()) else { return false };
         let condition = process.replica().condition();
-        !condition.owing && !condition.recovering && process.replica().topology().epoch() == self.topology.epoch()
+        !condition.has_foreign_data
+            && !condition.recovering
+            && process.replica().topology().epoch() == self.topology.epoch()
     }
 
     /// Whether the leader knows what the node says of itself, and the node knows the topology in force.
     fn is_heard_by(&self, leader: &Agent, node: NodeId) -> bool {
-        let said = self.agent(node).map(|agent| agent.membership().said(node));
-        said.is_some_and(|said| said == leader.membership().said(node) && said.epoch == self.topology.epoch())
+        let said = self.agent(node).map(|agent| agent.membership().self_report(node));
+        said.is_some_and(|said| said == leader.membership().self_report(node) && said.epoch == self.topology.epoch())
     }
 
     /// What is told of something that the leader has seen to.
-    fn errand_note(&self, errand: Errand, ended: &Ended) -> Option<String> {
+    fn errand_note(&self, errand: LeaderTask, ended: &ChangeOutcome) -> Option<String> {
         match (errand, ended) {
-            (Errand::Return(node), Ended::Aborted { silent }) => Some(self.could_not_hand_over(node, *silent)),
-            (Errand::Restore(node), Ended::Complete(moved)) if moved.possible_loss => Some(format!(
+            (LeaderTask::HandOff(node), ChangeOutcome::Aborted { silent }) => {
+                Some(self.could_not_hand_over(node, *silent))
+            }
+            (LeaderTask::Restore(node), ChangeOutcome::Complete(moved)) if moved.possible_loss => Some(format!(
                 "{} may have lost data, and has merged it from fewer replicas than a quorum needs: writes that only the \
                  lost part held are gone",
                 self.label(node)
             )),
-            (Errand::Restore(node), Ended::Complete(_)) => {
+            (LeaderTask::Restore(node), ChangeOutcome::Complete(_)) => {
                 Some(format!("{} may have lost data, and has merged it from its replicas", self.label(node)))
             }
-            (Errand::Restore(node), Ended::Aborted { silent }) if node == *silent => {
+            (LeaderTask::Restore(node), ChangeOutcome::Aborted { silent }) if node == *silent => {
                 let label = self.label(node);
                 Some(format!("{label} may have lost data and takes only writes: it does not answer the leader"))
             }
-            (Errand::Restore(node), Ended::Aborted { silent }) => {
+            (LeaderTask::Restore(node), ChangeOutcome::Aborted { silent }) => {
                 let until = format!("{} answers", self.label(*silent));
                 Some(only_writes(&self.label(node), &until, "nobody else knows what it lacks"))
             }
-            (Errand::Return(_) | Errand::SeatVoters | Errand::Repair, _) => None,
+            (LeaderTask::HandOff(_) | LeaderTask::ReplaceVoters | LeaderTask::Repair, _) => None,
         }
     }
 

@@ -5,15 +5,15 @@ use std::borrow::Cow;
 use super::{Cluster, NodeId, Simulation};
 use crate::error::outcome::{FLUSH_FAILED, NodeFacts};
 use crate::protocol::hlc::MAX_AHEAD;
-use crate::protocol::operation::Silence;
+use crate::protocol::operation::FailureReason;
 
 /// What an operator knows who looks at a coordinator.
-pub(super) struct SeenFrom<'a> {
+pub(super) struct CoordinatorFacts<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) coordinator: NodeId,
 }
 
-impl NodeFacts for SeenFrom<'_> {
+impl NodeFacts for CoordinatorFacts<'_> {
     fn name(&self, node: NodeId) -> String {
         self.cluster.label(node)
     }
@@ -22,10 +22,10 @@ impl NodeFacts for SeenFrom<'_> {
         self.cluster.is_believed_alive(self.coordinator, node)
     }
 
-    fn why(&self, node: NodeId, silence: Silence, known: Cow<'static, str>) -> Cow<'static, str> {
+    fn why(&self, node: NodeId, silence: FailureReason, known: Cow<'static, str>) -> Cow<'static, str> {
         let ahead = self.cluster.now_at(self.coordinator).since(self.cluster.now_at(node));
         let known = match silence {
-            Silence::Future if ahead > MAX_AHEAD => {
+            FailureReason::Future if ahead > MAX_AHEAD => {
                 format!("refused, its clock is {} ms behind", ahead.0 / 1_000).into()
             }
             _ => known,

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use super::ClusterConfig;
 use super::faults::Faults;
-use super::home::Home;
+use super::home::ClusterDir;
 use super::node_map::NodeMap;
 use crate::error::Error;
-use crate::sim::network::{Network, Struck};
+use crate::sim::network::{Network, RandomFaults};
 use crate::sim::trace::TraceEvent;
 use crate::topology::Topology;
 use crate::types::{NodeId, Stamp, Time};
@@ -18,7 +18,7 @@ use crate::types::{NodeId, Stamp, Time};
 #[derive(Debug)]
 pub struct Simulation {
     pub(super) config: ClusterConfig,
-    pub(super) home: Home,
+    pub(super) dir: ClusterDir,
     /// Virtual time.
     pub(super) now: Time,
     pub(super) network: Network,
@@ -64,8 +64,8 @@ impl Simulation {
     }
 
     /// What the network did to messages at random.
-    pub fn struck(&self) -> Struck {
-        self.network.struck()
+    pub fn random_faults(&self) -> RandomFaults {
+        self.network.random_faults()
     }
 
     pub(super) fn event(&self, kind: &'static str) -> TraceEvent {

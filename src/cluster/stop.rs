@@ -11,30 +11,30 @@ use crate::types::Time;
 
 /// Where a command that is executed again is to stop.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StopAt {
+pub enum ReplayPoint {
     /// When it looks for this time, counted from 0.
-    Look(u64),
+    Poll(u64),
     /// When virtual time has come so far: what is due later does not happen.
     Time(Time),
 }
 
 /// Whether the command that runs is to stop.
 #[derive(Debug, Default)]
-pub(super) struct Stop {
+pub(super) struct InterruptState {
     flag: Arc<AtomicBool>,
-    planned: Option<StopAt>,
+    planned: Option<ReplayPoint>,
     looks: Cell<u64>,
     stopped: Cell<Option<u64>>,
 }
 
-impl Stop {
+impl InterruptState {
     /// From here on `flag` stops what runs.
     pub(super) fn heed(&mut self, flag: Arc<AtomicBool>) {
         self.flag = flag;
     }
 
     /// Another command begins.
-    pub(super) fn begin(&mut self, planned: Option<StopAt>) {
+    pub(super) fn begin(&mut self, planned: Option<ReplayPoint>) {
         self.planned = planned;
         self.looks.set(0);
         self.stopped.set(None);
@@ -42,15 +42,15 @@ impl Stop {
 
     /// Until when a command that would go on until then does.
     pub(super) fn bound(&self, until: Time) -> Time {
-        if let Some(StopAt::Time(at)) = self.planned { until.min(at) } else { until }
+        if let Some(ReplayPoint::Time(at)) = self.planned { until.min(at) } else { until }
     }
 
     /// Looks whether the command is to stop.
     pub(super) fn look(&self, now: Time) -> bool {
         let look = self.looks.replace(self.looks.get() + 1);
         let is_planned = match self.planned {
-            Some(StopAt::Look(at)) => look >= at,
-            Some(StopAt::Time(at)) => now >= at,
+            Some(ReplayPoint::Poll(at)) => look >= at,
+            Some(ReplayPoint::Time(at)) => now >= at,
             None => false,
         };
         let stops = is_planned || self.flag.load(Ordering::Relaxed);

@@ -1,6 +1,6 @@
 //! The story of one operation, told from the trace: who sent what to whom, and when it arrived.
 
-use super::report::{Answer, Explanation, Message, MessageEnd};
+use super::report::{Explanation, MessageEnd, OpReport, TracedMessage};
 use super::{Cluster, NodeId, OperationId, Simulation};
 use crate::error::Error;
 use crate::sim::trace::TraceEvent;
@@ -8,12 +8,12 @@ use crate::types::Time;
 
 impl Cluster {
     /// How an operation that was `started` then went.
-    pub(crate) fn tell(
+    pub(crate) fn explain(
         &mut self,
         id: OperationId,
         key: &[u8],
         started: Time,
-        answer: Result<Answer, Error>,
+        answer: Result<OpReport, Error>,
     ) -> Result<Explanation, Error> {
         self.record(|recorder, _| recorder.on_explained(id));
         let placement = self.locate(key)?;
@@ -49,20 +49,20 @@ impl Cluster {
     }
 
     /// The messages about a key, of all operations that are still in the trace, in the order in which they were sent.
-    pub fn messages_about(&self, key: &[u8]) -> Vec<Message> {
+    pub fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
         let events = self.trace.latest(usize::MAX, None, Some("start"));
         let is_about = |event: &&TraceEvent| event.key.as_ref().is_some_and(|of| of.bytes() == key);
         let operations: Vec<u64> = events.into_iter().filter(is_about).map(|event| event.number).collect();
-        let mut messages: Vec<Message> =
+        let mut messages: Vec<TracedMessage> =
             operations.into_iter().flat_map(|number| self.messages_of(OperationId(number)).1).collect();
         messages.sort_by_key(|message| message.sent);
         messages
     }
 
     /// The coordinator of an operation and its messages, in the order in which they were sent.
-    fn messages_of(&self, id: OperationId) -> (Option<NodeId>, Vec<Message>) {
+    fn messages_of(&self, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
         let mut coordinator = None;
-        let mut messages: Vec<Message> = Vec::new();
+        let mut messages: Vec<TracedMessage> = Vec::new();
         for event in self.trace.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
             let (Some(node), peer) = (event.node, event.peer) else { continue };
             match (event.kind, peer) {
@@ -70,12 +70,12 @@ impl Cluster {
                 ("send" | "duplicate", Some(peer)) => messages.push(self.message(event, node, peer)),
                 ("local", Some(_)) => {
                     let end = MessageEnd::Arrived(event.at);
-                    messages.push(Message { end, ..self.message(event, node, node) });
+                    messages.push(TracedMessage { end, ..self.message(event, node, node) });
                 }
                 ("deliver" | "drop" | "cut", Some(peer)) => {
                     let (from, to) = (self.label(peer), self.label(node));
-                    let is_it = |message: &&mut Message| {
-                        message.end == MessageEnd::OnItsWay
+                    let is_it = |message: &&mut TracedMessage| {
+                        message.end == MessageEnd::InFlight
                             && (&message.from, &message.to, message.what) == (&from, &to, event.what)
                     };
                     if let Some(message) = messages.iter_mut().find(is_it) {
@@ -91,10 +91,10 @@ impl Cluster {
 }
 
 impl Simulation {
-    fn message(&self, event: &TraceEvent, from: NodeId, to: NodeId) -> Message {
-        Message {
+    fn message(&self, event: &TraceEvent, from: NodeId, to: NodeId) -> TracedMessage {
+        TracedMessage {
             sent: event.at,
-            end: MessageEnd::OnItsWay,
+            end: MessageEnd::InFlight,
             from: self.label(from),
             to: self.label(to),
             what: event.what,
@@ -103,18 +103,19 @@ impl Simulation {
     }
 }
 
-impl Message {
+impl TracedMessage {
     /// The moments of `messages` in order, with the message of each: when it was sent if it never came to its end, when it
     /// ended otherwise.
-    pub fn in_order(messages: &[Message]) -> Vec<(Time, &Message)> {
-        let mut each: Vec<(Time, &Message)> = messages.iter().map(|message| (message.moment(), message)).collect();
+    pub fn in_order(messages: &[TracedMessage]) -> Vec<(Time, &TracedMessage)> {
+        let mut each: Vec<(Time, &TracedMessage)> =
+            messages.iter().map(|message| (message.moment(), message)).collect();
         each.sort_by_key(|(at, _)| *at);
         each
     }
 
     fn moment(&self) -> Time {
         match self.end {
-            MessageEnd::OnItsWay => self.sent,
+            MessageEnd::InFlight => self.sent,
             MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
         }
     }

@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::change::{LEADER_PATIENCE, Purpose, Running, TAKEN_OVER, stage_name};
+use super::change::{ChangeKind, LEADER_TIMEOUT, ObservedChange, TAKEN_OVER, stage_name};
 use super::host::Host;
-use super::report::Absence;
+use super::report::NoLeaderReason;
 use super::{Cluster, NodeId, OPERATOR, Simulation};
 use crate::error::Error;
 use crate::protocol::agent::ChangeId;
-use crate::protocol::ring_change::{Ended, Moved};
+use crate::protocol::ring_change::{ChangeOutcome, TransferStats};
 use crate::ring::{Member, RangeMove};
 use crate::sim::trace::TraceEvent;
 use crate::topology::{Stage, Topology, founding_voters};
@@ -22,7 +22,7 @@ use crate::types::Key;
 impl Cluster {
     /// Plays events until there is a leader that can propose; E204 if none comes, E120 as soon as a node finds its disk full.
     pub(super) fn await_leader(&mut self) -> Result<NodeId, Error> {
-        let give_up = self.simulation.now.plus(LEADER_PATIENCE);
+        let give_up = self.simulation.now.plus(LEADER_TIMEOUT);
         loop {
             if let Some(full) = self.simulation.nodes.values().find_map(Host::full_disk) {
                 return Err(full.into());
@@ -35,35 +35,35 @@ impl Cluster {
     }
 
     pub(super) fn no_leader(&self) -> Error {
-        let Absence { why, remedy } = self.absence();
+        let NoLeaderReason { why, remedy } = self.no_leader_reason();
         match self.ring_change() {
-            Some((_, percent)) => Error::ChangeUnled { percent, why, remedy },
+            Some((_, percent)) => Error::ChangeHasNoLeader { percent, why, remedy },
             None => Error::NoLeader { why, remedy },
         }
     }
 
     /// A topology is committed, as `node` has learned.
     pub(super) fn on_agreed(&mut self, node: NodeId, topology: &Arc<Topology>) {
-        self.checkers.watch_agreed(&self.simulation, node, topology);
+        self.checkers.on_committed(&self.simulation, node, topology);
         if topology.epoch() > self.simulation.topology.epoch() {
             let what = stage_name(topology.stage());
             self.note(TraceEvent { node: Some(node), what, number: topology.epoch().0, ..self.event("stage") });
             let before = std::mem::replace(&mut self.simulation.topology, Arc::clone(topology));
             if before.record().voters != topology.record().voters {
                 // One of those that went may have led.
-                self.simulation.faults.upheaval = self.simulation.now;
+                self.simulation.faults.last_disruption = self.simulation.now;
             }
             self.doom(before.stage(), topology.stage());
             // Its operator may have been told of a failure before.
-            self.checkers.ledger.cleared(topology.record().cleared_before);
+            self.checkers.acks.on_cleared(topology.record().cleared_before);
             match before.stage().filter(|_| topology.stage().is_none()) {
                 Some(Stage::Retiring) => {
-                    self.checkers.ledger.moved(|key| move_of(&before, key).map(|moved| moved.old.without(&moved.new)));
+                    self.checkers.acks.on_moved(|key| move_of(&before, key).map(|moved| moved.old.without(&moved.new)));
                 }
                 Some(_) => {
                     self.checkers
-                        .ledger
-                        .called_off(|key| move_of(&before, key).map(|moved| moved.new.without(&moved.old)));
+                        .acks
+                        .on_aborted(|key| move_of(&before, key).map(|moved| moved.new.without(&moved.old)));
                 }
                 None => {}
             }
@@ -89,12 +89,12 @@ impl Cluster {
     }
 
     fn go_on_with(&mut self, resumed: Option<ChangeId>, leader: NodeId) {
-        self.changes.running = resumed.map(|change| self.running(leader, change, Purpose::Resume, None));
+        self.changes.running = resumed.map(|change| self.running(leader, change, ChangeKind::Resume, None));
     }
 
     /// The leader that carried out the change is gone: `leader` goes on with it, or finds that it has ended.
-    fn take_over(&mut self, mut running: Running, leader: NodeId, resumed: Option<ChangeId>) {
-        if matches!(running.purpose, Purpose::Errand(_)) {
+    fn take_over(&mut self, mut running: ObservedChange, leader: NodeId, resumed: Option<ChangeId>) {
+        if matches!(running.purpose, ChangeKind::Errand(_)) {
             // This leader sees to it anew, when it has heard of it.
             return self.go_on_with(resumed, leader);
         }
@@ -104,7 +104,7 @@ impl Cluster {
         let moved = self.machine(&running).map(|machine| machine.moved().clone());
         running.moved_before.add_earlier(moved.unwrap_or_default());
         let gone = std::mem::replace(&mut running.leader, leader);
-        if matches!(running.purpose, Purpose::Clear(_) | Purpose::Repair) {
+        if matches!(running.purpose, ChangeKind::Clear(_) | ChangeKind::Repair) {
             // It changes no ring, so it is begun again.
             self.changes.again = Some(running.purpose);
             return self.go_on_with(resumed, leader);
@@ -114,8 +114,11 @@ impl Cluster {
             self.changes.running = Some(running);
             return;
         }
-        let ended =
-            if self.is_done(&running) { Ended::Complete(Moved::default()) } else { Ended::Aborted { silent: gone } };
+        let ended = if self.is_done(&running) {
+            ChangeOutcome::Complete(TransferStats::default())
+        } else {
+            ChangeOutcome::Aborted { silent: gone }
+        };
         self.changes.running = Some(running);
         self.on_change_done(ended);
     }
@@ -125,8 +128,8 @@ impl Cluster {
     /// the dead do not return.
     pub(super) fn replace_dead_voters(&mut self) -> Result<(), Error> {
         let record = self.simulation.topology.record();
-        let survivors: Vec<_> = record.members.iter().filter(|member| self.is_at_work(member.id)).cloned().collect();
-        let votes = |member: &&Member| !self.is_forgetful(member.id);
+        let survivors: Vec<_> = record.members.iter().filter(|member| self.is_responsive(member.id)).cloned().collect();
+        let votes = |member: &&Member| !self.has_lost_vote(member.id);
         let voters = founding_voters(&survivors.iter().filter(votes).cloned().collect::<Vec<_>>());
         if voters.is_empty() && !survivors.is_empty() {
             return Err(self.no_leader());
@@ -141,8 +144,8 @@ impl Cluster {
         }
         self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
         self.simulation.topology = Arc::clone(&topology);
-        self.simulation.faults.upheaval = self.simulation.now;
-        self.checkers.watch_agreed(&self.simulation, OPERATOR, &topology);
+        self.simulation.faults.last_disruption = self.simulation.now;
+        self.checkers.on_committed(&self.simulation, OPERATOR, &topology);
         self.hurry_election();
         Ok(())
     }
@@ -165,34 +168,34 @@ impl Simulation {
     }
 
     pub(super) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
-        let votes = |voter: NodeId| self.is_at_work(voter) && !self.is_forgetful(voter);
+        let votes = |voter: NodeId| self.is_responsive(voter) && !self.has_lost_vote(voter);
         let missing: BTreeSet<NodeId> = voters.iter().copied().filter(|voter| !votes(*voter)).collect();
         if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
     }
 
     /// Whether it is up, and does not vote any more because it lost what it promised.
-    pub(super) fn is_forgetful(&self, node: NodeId) -> bool {
-        self.agent(node).is_some_and(|agent| agent.election().is_forgetful())
+    pub(super) fn has_lost_vote(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
     }
 
     /// Whether no member votes any more, because all that are there have lost what they promised. Who starts alone, or with
     /// all others, votes again.
     pub fn nobody_votes(&self) -> bool {
         let members = &self.topology.record().members;
-        !members.is_empty() && members.iter().all(|member| self.is_forgetful(member.id))
+        !members.is_empty() && members.iter().all(|member| self.has_lost_vote(member.id))
     }
 
-    pub(super) fn is_at_work(&self, node: NodeId) -> bool {
+    pub(super) fn is_responsive(&self, node: NodeId) -> bool {
         !self.is_down(node) && !self.faults.is_paused(node)
     }
 
     /// Whether the ring is the one that the change was to bring about.
-    fn is_done(&self, running: &Running) -> bool {
+    fn is_done(&self, running: &ObservedChange) -> bool {
         let members = &self.topology.record().members;
         let is_member = |node: &NodeId| members.iter().any(|member| member.id == *node);
         let nodes = running.account.as_ref().map(|account| account.nodes()).unwrap_or_default();
         match running.purpose {
-            Purpose::Add(_) => nodes.iter().all(is_member),
+            ChangeKind::Add(_) => nodes.iter().all(is_member),
             _ => !nodes.iter().any(is_member),
         }
     }

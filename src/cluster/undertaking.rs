@@ -1,20 +1,20 @@
 //! What an operator has begun and waits for: the ring changed, the replicas made equal, all data deleted, a node started.
 //!
-//! An [`Undertaking`] is polled between events, by whoever plays them. A command of the prompt plays on until it is over;
+//! An [`AdminJob`] is polled between events, by whoever plays them. A command of the prompt plays on until it is over;
 //! `kvsim serve` looks at it again and again while the requests of other clients go on.
 
-use super::change::{LEADER_PATIENCE, Purpose, Wait};
+use super::change::{ChangeKind, ChangeTimeout, LEADER_TIMEOUT};
 use super::report::{RepairReport, RestartReport, RingChangeReport};
 use super::{Cluster, NodeId};
 use crate::error::Error;
 use crate::node::{Node, Now};
-use crate::protocol::ring_change::{Change, Ended};
+use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::sim::trace::TraceEvent;
 use crate::types::Time;
 
 /// What an operator wants done.
 #[derive(Clone, Debug)]
-pub enum Order {
+pub enum AdminCommand {
     /// A node joins.
     AddNode {
         /// Its name.
@@ -44,7 +44,7 @@ pub enum Order {
 
 /// What came of it.
 #[derive(Debug)]
-pub enum Done {
+pub enum AdminResult {
     /// A node has joined.
     Added(RingChangeReport),
     /// Nodes have left.
@@ -59,14 +59,14 @@ pub enum Done {
 
 /// An order that is being carried out.
 #[derive(Debug)]
-pub struct Undertaking {
-    work: Work,
-    phase: Phase,
+pub struct AdminJob {
+    work: AdminWork,
+    phase: AdminState,
     started: Time,
 }
 
 #[derive(Debug)]
-enum Work {
+enum AdminWork {
     Add { label: String, weight: f64, contact: Option<NodeId> },
     Remove { change: Change, nodes: Vec<NodeId>, are_dead: bool },
     Restart { id: NodeId, report: RestartReport, give_up: Time },
@@ -75,62 +75,65 @@ enum Work {
 }
 
 #[derive(Debug)]
-enum Phase {
+enum AdminState {
     /// Voters were appointed, and one of them has to be elected by then.
     Leader { by: Time },
     /// A leader has to have nothing else in hand by then.
-    Turn(Turn),
+    Turn(LeaderWait),
     /// It goes on by itself.
-    UnderWay(Wait),
+    UnderWay(ChangeTimeout),
 }
 
 /// Patience with leaders.
 #[derive(Debug)]
-pub(super) struct Turn {
+pub(super) struct LeaderWait {
     by: Time,
     leader_by: Option<Time>,
 }
 
-impl Turn {
-    pub(super) fn at(now: Time) -> Turn {
-        Turn { by: now.plus(LEADER_PATIENCE), leader_by: None }
+impl LeaderWait {
+    pub(super) fn at(now: Time) -> LeaderWait {
+        LeaderWait { by: now.plus(LEADER_TIMEOUT), leader_by: None }
     }
 }
 
-impl Undertaking {
+impl AdminJob {
     /// Whether nothing has begun yet that goes on by itself.
     fn is_waiting(&self) -> bool {
-        !matches!(self.phase, Phase::UnderWay(_))
+        !matches!(self.phase, AdminState::UnderWay(_))
     }
 }
 
 impl Cluster {
     /// Begins what an order asks for, as far as it does at once. An error: nothing was changed, or it says what.
-    pub(crate) fn undertake(&mut self, order: Order) -> Result<Undertaking, Error> {
-        if !matches!(order, Order::Restart { .. }) {
+    pub(crate) fn start_admin(&mut self, order: AdminCommand) -> Result<AdminJob, Error> {
+        if !matches!(order, AdminCommand::Restart { .. }) {
             self.check_room()?;
         }
         let started = self.simulation.now;
-        let turn = Phase::Turn(Turn::at(self.simulation.now));
+        let turn = AdminState::Turn(LeaderWait::at(self.simulation.now));
         let (work, phase) = match order {
-            Order::AddNode { label, weight, via } => self.begin_joining(label, weight, via.as_deref())?,
-            Order::RemoveNodes { labels, force } => self.begin_leaving(&labels, force)?,
-            Order::Restart { label } => self.begin_restart(label)?,
-            Order::Repair => {
+            AdminCommand::AddNode { label, weight, via } => self.begin_joining(label, weight, via.as_deref())?,
+            AdminCommand::RemoveNodes { labels, force } => self.begin_leaving(&labels, force)?,
+            AdminCommand::Restart { label } => self.begin_restart(label)?,
+            AdminCommand::Repair => {
                 self.check_repair()?;
-                (Work::Repair, turn)
+                (AdminWork::Repair, turn)
             }
-            Order::ClearData => {
+            AdminCommand::ClearData => {
                 let keys = self.check_clear()?;
                 let is_empty = self.simulation.nodes.is_empty();
-                (Work::Clear { keys }, if is_empty { Phase::UnderWay(Wait::from(self.simulation.now)) } else { turn })
+                (
+                    AdminWork::Clear { keys },
+                    if is_empty { AdminState::UnderWay(ChangeTimeout::from(self.simulation.now)) } else { turn },
+                )
             }
         };
-        Ok(Undertaking { work, phase, started })
+        Ok(AdminJob { work, phase, started })
     }
 
     /// Whether an undertaking is over: what came of it.
-    pub(crate) fn poll(&mut self, undertaking: &mut Undertaking) -> Option<Result<Done, Error>> {
+    pub(crate) fn poll_admin(&mut self, undertaking: &mut AdminJob) -> Option<Result<AdminResult, Error>> {
         if let Some(Err(error)) = self.poll_beginning(undertaking) {
             return Some(Err(error));
         }
@@ -138,10 +141,10 @@ impl Cluster {
     }
 
     /// Carries an order out, playing events until it is over.
-    pub(super) fn carry_out(&mut self, order: Order) -> Result<Done, Error> {
-        let mut undertaking = self.undertake(order)?;
+    pub(super) fn carry_out(&mut self, order: AdminCommand) -> Result<AdminResult, Error> {
+        let mut undertaking = self.start_admin(order)?;
         loop {
-            if let Some(done) = self.poll(&mut undertaking) {
+            if let Some(done) = self.poll_admin(&mut undertaking) {
                 return done;
             }
             assert!(self.step(), "who waits for a leader or a change has a timer or a message in the queue");
@@ -149,8 +152,8 @@ impl Cluster {
     }
 
     /// Plays events until an order is under way.
-    pub(super) fn set_out(&mut self, order: Order) -> Result<(), Error> {
-        let mut undertaking = self.undertake(order)?;
+    pub(super) fn set_out(&mut self, order: AdminCommand) -> Result<(), Error> {
+        let mut undertaking = self.start_admin(order)?;
         while undertaking.is_waiting() {
             match self.poll_beginning(&mut undertaking) {
                 Some(begun) => begun?,
@@ -161,24 +164,24 @@ impl Cluster {
     }
 
     /// Goes on until it is under way, or has to wait.
-    fn poll_beginning(&mut self, undertaking: &mut Undertaking) -> Option<Result<(), Error>> {
-        if let Phase::Leader { by } = undertaking.phase {
+    fn poll_beginning(&mut self, undertaking: &mut AdminJob) -> Option<Result<(), Error>> {
+        if let AdminState::Leader { by } = undertaking.phase {
             match self.look_for_leader(by)? {
                 Err(error) => return Some(Err(error)),
                 Ok(_) => {
                     undertaking.phase = match undertaking.work {
-                        Work::Restart { .. } => self.begin_settling(&mut undertaking.work),
-                        _ => Phase::Turn(Turn::at(self.simulation.now)),
+                        AdminWork::Restart { .. } => self.begin_settling(&mut undertaking.work),
+                        _ => AdminState::Turn(LeaderWait::at(self.simulation.now)),
                     };
                 }
             }
         }
-        if let Phase::Turn(turn) = &mut undertaking.phase {
+        if let AdminState::Turn(turn) = &mut undertaking.phase {
             let begun = self.look_for_turn(turn)?.and_then(|()| self.begin_work(&undertaking.work));
             if let Err(error) = begun {
                 return Some(Err(error));
             }
-            undertaking.phase = Phase::UnderWay(Wait::from(self.simulation.now));
+            undertaking.phase = AdminState::UnderWay(ChangeTimeout::from(self.simulation.now));
         }
         Some(Ok(()))
     }
@@ -197,8 +200,8 @@ impl Cluster {
 
     /// Whether a leader can take an operator's change: a new one sees first to what waited for it. E204 if none comes, E301
     /// if what is under way does not end.
-    pub(super) fn look_for_turn(&self, turn: &mut Turn) -> Option<Result<(), Error>> {
-        let leader_by = *turn.leader_by.get_or_insert(self.simulation.now.plus(LEADER_PATIENCE));
+    pub(super) fn look_for_turn(&self, turn: &mut LeaderWait) -> Option<Result<(), Error>> {
+        let leader_by = *turn.leader_by.get_or_insert(self.simulation.now.plus(LEADER_TIMEOUT));
         let leader = match self.look_for_leader(leader_by)? {
             Ok(leader) => leader,
             Err(error) => return Some(Err(error)),
@@ -214,80 +217,91 @@ impl Cluster {
         is_over.then(|| Err(self.in_the_way()))
     }
 
-    fn begin_work(&mut self, work: &Work) -> Result<(), Error> {
+    fn begin_work(&mut self, work: &AdminWork) -> Result<(), Error> {
         match work {
-            Work::Add { label, weight, contact } => {
+            AdminWork::Add { label, weight, contact } => {
                 let member = self.joiner(label, *weight)?;
                 self.create_node(&member, *contact)?;
                 let number = u64::from(member.vnodes);
                 self.note(TraceEvent { node: Some(member.id), number, ..self.event("add") });
-                self.begin_change(Purpose::Add(member.id), Change::Add(member));
+                self.begin_change(ChangeKind::Add(member.id), Change::Add(member));
             }
-            Work::Remove { change, nodes, are_dead } => {
+            AdminWork::Remove { change, nodes, are_dead } => {
                 for node in nodes {
                     self.note(TraceEvent { node: Some(*node), ..self.event("remove") });
                 }
-                self.begin_change(Purpose::Remove { are_dead: *are_dead }, change.clone());
+                self.begin_change(ChangeKind::Remove { are_dead: *are_dead }, change.clone());
             }
-            Work::Repair => self.begin_change(Purpose::Repair, Change::Repair),
-            Work::Clear { .. } => {
+            AdminWork::Repair => self.begin_change(ChangeKind::Repair, Change::Repair),
+            AdminWork::Clear { .. } => {
                 // Above every version given so far.
                 let newest = self.simulation.newest;
                 let stamp = |node: &mut Node, now: &Now| node.stamp(&Now { newest, ..*now });
                 let before = self.ready_leader().and_then(|leader| self.with_node(leader, stamp));
                 if let Some(before) = before {
-                    self.begin_change(Purpose::Clear(before), Change::Clear(before));
+                    self.begin_change(ChangeKind::Clear(before), Change::Clear(before));
                 }
             }
-            Work::Restart { .. } => {}
+            AdminWork::Restart { .. } => {}
         }
         Ok(())
     }
 
-    fn poll_end(&mut self, undertaking: &mut Undertaking) -> Option<Result<Done, Error>> {
-        let Undertaking { work, phase: Phase::UnderWay(wait), started } = undertaking else { return None };
-        if let Work::Restart { id, report, give_up } = work {
+    fn poll_end(&mut self, undertaking: &mut AdminJob) -> Option<Result<AdminResult, Error>> {
+        let AdminJob { work, phase: AdminState::UnderWay(wait), started } = undertaking else { return None };
+        if let AdminWork::Restart { id, report, give_up } = work {
             let (id, give_up) = (*id, *give_up);
             let settled = self.look_whether(wait, |cluster| !cluster.has_to_settle(&[id], give_up))?;
             let settled = self.settled(&[id], settled, &mut report.notes);
-            return Some(settled.map(|()| Done::Restarted(report.clone())));
+            return Some(settled.map(|()| AdminResult::Restarted(report.clone())));
         }
         if let Err(error) = self.look_whether(wait, Cluster::has_no_change)? {
             return Some(Err(error));
         }
         Some(match work {
-            Work::Add { .. } | Work::Remove { .. } => match self.take_ring_change() {
-                Some(ended) => ended.map(if matches!(work, Work::Add { .. }) { Done::Added } else { Done::Removed }),
+            AdminWork::Add { .. } | AdminWork::Remove { .. } => match self.take_ring_change() {
+                Some(ended) => ended.map(if matches!(work, AdminWork::Add { .. }) {
+                    AdminResult::Added
+                } else {
+                    AdminResult::Removed
+                }),
                 None => unreachable!("a change of the ring ends with a report or an error"),
             },
-            Work::Repair => match self.changes.last.take() {
-                Some(Ended::Aborted { silent }) => Err(Error::NodeDown { label: self.label(silent) }),
-                Some(Ended::Complete(moved)) => {
-                    Ok(Done::Repaired(RepairReport::of(&moved, |node| self.label(node), self.now.since(*started))))
-                }
+            AdminWork::Repair => match self.changes.last.take() {
+                Some(ChangeOutcome::Aborted { silent }) => Err(Error::NodeDown { label: self.label(silent) }),
+                Some(ChangeOutcome::Complete(moved)) => Ok(AdminResult::Repaired(RepairReport::of(
+                    &moved,
+                    |node| self.label(node),
+                    self.now.since(*started),
+                ))),
                 None => unreachable!("a repair that is over has ended somehow"),
             },
-            Work::Clear { keys } => match self.changes.last.take() {
-                Some(Ended::Aborted { silent }) => Err(Error::ChangeAborted { label: self.label(silent) }),
-                _ => Ok(Done::Cleared(*keys)),
+            AdminWork::Clear { keys } => match self.changes.last.take() {
+                Some(ChangeOutcome::Aborted { silent }) => Err(Error::ChangeAborted { label: self.label(silent) }),
+                _ => Ok(AdminResult::Cleared(*keys)),
             },
-            Work::Restart { .. } => return None,
+            AdminWork::Restart { .. } => return None,
         })
     }
 
-    fn begin_joining(&mut self, label: String, weight: f64, via: Option<&str>) -> Result<(Work, Phase), Error> {
+    fn begin_joining(
+        &mut self,
+        label: String,
+        weight: f64,
+        via: Option<&str>,
+    ) -> Result<(AdminWork, AdminState), Error> {
         let contact = via.map(|via| self.named_coordinator(via)).transpose()?;
         self.joiner(&label, weight)?;
         let phase = if self.simulation.topology.nodes().is_empty() {
             self.start_first_node(&label, weight)?;
-            Phase::UnderWay(Wait::from(self.simulation.now))
+            AdminState::UnderWay(ChangeTimeout::from(self.simulation.now))
         } else {
-            Phase::Turn(Turn::at(self.simulation.now))
+            AdminState::Turn(LeaderWait::at(self.simulation.now))
         };
-        Ok((Work::Add { label, weight, contact }, phase))
+        Ok((AdminWork::Add { label, weight, contact }, phase))
     }
 
-    fn begin_leaving(&mut self, labels: &[String], force: bool) -> Result<(Work, Phase), Error> {
+    fn begin_leaving(&mut self, labels: &[String], force: bool) -> Result<(AdminWork, AdminState), Error> {
         let change = self.removal(labels, force)?;
         let (nodes, are_dead) = match &change {
             Change::ForceRemove(nodes) => (nodes.iter().copied().collect(), true),
@@ -297,34 +311,37 @@ impl Cluster {
         let phase = if are_dead && !self.missing_voters().is_empty() {
             self.check_survivors(&nodes)?;
             self.replace_dead_voters()?;
-            Phase::Leader { by: self.simulation.now.plus(LEADER_PATIENCE) }
+            AdminState::Leader { by: self.simulation.now.plus(LEADER_TIMEOUT) }
         } else {
-            Phase::Turn(Turn::at(self.simulation.now))
+            AdminState::Turn(LeaderWait::at(self.simulation.now))
         };
-        Ok((Work::Remove { change, nodes, are_dead }, phase))
+        Ok((AdminWork::Remove { change, nodes, are_dead }, phase))
     }
 
-    fn begin_restart(&mut self, label: String) -> Result<(Work, Phase), Error> {
+    fn begin_restart(&mut self, label: String) -> Result<(AdminWork, AdminState), Error> {
         let (id, records, notes) = self.start_again_from_log(&label)?;
         let knows_it =
             self.topology_at(id).is_some_and(|topology| topology.epoch() >= self.simulation.topology.epoch());
         let is_voter = self.simulation.topology.record().voters.contains(&id) && knows_it;
-        let mut work =
-            Work::Restart { id, report: RestartReport { node: label, records, notes }, give_up: self.simulation.now };
+        let mut work = AdminWork::Restart {
+            id,
+            report: RestartReport { node: label, records, notes },
+            give_up: self.simulation.now,
+        };
         let phase = if self.simulation.nodes.len() == 1 && !is_voter {
             // Who could tell it what was agreed on, or have it vote, is gone for good.
             self.replace_dead_voters()?;
-            Phase::Leader { by: self.simulation.now.plus(LEADER_PATIENCE) }
+            AdminState::Leader { by: self.simulation.now.plus(LEADER_TIMEOUT) }
         } else {
             self.begin_settling(&mut work)
         };
         Ok((work, phase))
     }
 
-    fn begin_settling(&mut self, work: &mut Work) -> Phase {
-        if let Work::Restart { give_up, .. } = work {
+    fn begin_settling(&mut self, work: &mut AdminWork) -> AdminState {
+        if let AdminWork::Restart { give_up, .. } = work {
             *give_up = self.begin_to_settle();
         }
-        Phase::UnderWay(Wait::from(self.simulation.now))
+        AdminState::UnderWay(ChangeTimeout::from(self.simulation.now))
     }
 }

@@ -18,21 +18,21 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) use disks::promises;
 
 use self::durability::Confirmations;
-use self::troubles::Troubles;
-use super::event::Event;
+use self::troubles::Impairments;
+use super::event::SimEvent;
 use super::ledger::MAX_FINDINGS;
 use super::probes::Probe;
 use super::{Checkers, Cluster, NodeId, OPERATOR, Simulation};
 use crate::protocol::agent::{self, Agent};
 use crate::protocol::election::ELECTION_BOUND;
-use crate::protocol::election::{Ballot, Message};
+use crate::protocol::election::{ElectionMessage, HardState};
 use crate::protocol::envelope::{Body, Envelope};
+use crate::protocol::membership::MemberState;
 use crate::protocol::membership::MemberView;
-use crate::protocol::membership::Standing;
 use crate::sim::checkers::Finding;
-use crate::sim::checkers::election::{Elections, Held, Promised, led};
-use crate::sim::checkers::membership::{Believed, Facts, Memberships};
-use crate::sim::checkers::moves::Moves;
+use crate::sim::checkers::election::{ElectionChecker, VoterPromises, VoterState, led};
+use crate::sim::checkers::membership::{GroundTruth, MemberBelief, MembershipChecker};
+use crate::sim::checkers::moves::RebalanceChecker;
 use crate::sim::latency::Latency;
 use crate::storage::store::Store;
 use crate::topology::Topology;
@@ -40,18 +40,18 @@ use crate::types::{Epoch, Key, Stamp, Time, TokenRange};
 
 /// The judges, and what they have found.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
-    pub(super) elections: Elections,
-    pub(super) memberships: Memberships,
-    pub(super) moves: Moves,
-    troubles: Troubles,
+pub(super) struct Observer {
+    pub(super) elections: ElectionChecker,
+    pub(super) memberships: MembershipChecker,
+    pub(super) moves: RebalanceChecker,
+    troubles: Impairments,
     /// The highest stamp up to which a clear or a repair has had replicas refuse writes.
     floor: Option<Stamp>,
     /// The versions that were refused for that reason.
     overtaken: BTreeSet<Stamp>,
     confirmed: BTreeMap<NodeId, Confirmations>,
     /// Situations that were met, and how often.
-    pub(super) met: BTreeMap<Probe, u64>,
+    pub(super) probes: BTreeMap<Probe, u64>,
     /// What each voter's disk was seen to have accepted.
     accepted: BTreeMap<NodeId, (u64, Epoch)>,
     /// What a quorum of the old owners held when the copying of the change under way began, and who had it then.
@@ -59,41 +59,41 @@ pub(super) struct Watch {
     /// The epoch at which each node was seen last.
     epochs: BTreeMap<NodeId, Epoch>,
     /// The view of each node that was judged last.
-    judged: BTreeMap<NodeId, JudgedView>,
+    checked_views: BTreeMap<NodeId, CheckedView>,
 }
 
 /// A view that was judged, and what the judgement rested on.
 #[derive(Debug)]
-struct JudgedView {
+struct CheckedView {
     at: Time,
     adopted: Option<Epoch>,
-    view: Vec<Believed>,
+    view: Vec<MemberBelief>,
 }
 
 /// What a node held before it was given a message that must not change it, or not everything.
-pub(super) enum Before {
-    Election { term: u64, is_leaders: bool, held: Held },
-    Damaged { believed: Beliefs, dropped: u64 },
+pub(super) enum StateBefore {
+    Election { term: u64, is_leaders: bool, held: VoterState },
+    Damaged { believed: GossipState, dropped: u64 },
 }
 
 /// All that gossip could change.
-type Beliefs = (Vec<MemberView>, Option<NodeId>, u64);
+type GossipState = (Vec<MemberView>, Option<NodeId>, u64);
 
 impl Cluster {
     /// Turns the observer on, or off: from here on every event is judged, and [`Cluster::check`] tells what was found. Slow,
     /// for tests of small clusters. It changes nothing in the run.
     pub fn watch(&mut self, on: bool) {
-        self.checkers.watch = on.then(|| {
-            let mut watch = Box::<Watch>::default();
+        self.checkers.observer = on.then(|| {
+            let mut watch = Box::<Observer>::default();
             watch.moves.begin(self.simulation.topology.record());
             watch.elections.begin(self.simulation.nodes.keys().map(|node| self.term_of(*node)).max().unwrap_or(0));
             for node in self.simulation.nodes.keys() {
                 let confirmations = watch.confirmed.entry(*node).or_default();
-                self.held(*node).iter().for_each(|(key, stamp)| confirmations.on_held(key, Some(*stamp)));
+                self.versions_at(*node).iter().for_each(|(key, stamp)| confirmations.on_held(key, Some(*stamp)));
             }
             watch
         });
-        self.checkers.watch_faults(&self.simulation);
+        self.checkers.on_faults_changed(&self.simulation);
     }
 
     /// Returns the first violation that was found as it happened, with its time.
@@ -103,64 +103,68 @@ impl Cluster {
 
     /// Whether every event is judged.
     pub fn is_watched(&self) -> bool {
-        self.checkers.watch.is_some()
+        self.checkers.observer.is_some()
     }
 }
 
 impl Checkers {
-    fn convict(&mut self, sim: &Simulation, findings: impl IntoIterator<Item = Finding>) {
+    fn report(&mut self, sim: &Simulation, findings: impl IntoIterator<Item = Finding>) {
         for finding in findings {
             if self.violations.len() < MAX_FINDINGS {
-                self.violations.push((sim.now, finding.told(|node| sim.label(node))));
+                self.violations.push((sim.now, finding.describe(|node| sim.label(node))));
             }
         }
     }
 
     /// A message is given to the network.
-    pub(super) fn watch_sent(&mut self, sim: &Simulation, envelope: &Envelope) {
+    pub(super) fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) {
         let (from, to) = (envelope.from, envelope.to);
         let Body::Agent(message) = &envelope.body else { return };
-        if self.watch.is_none() {
+        if self.observer.is_none() {
             return;
         }
         match message {
-            agent::Message::Gossip { .. } => self.watch_incarnation(sim, from),
-            agent::Message::Election(Message::VoteAnswer { term, granted: true }) => {
+            agent::AgentMessage::Gossip { .. } => self.watch_incarnation(sim, from),
+            agent::AgentMessage::Election(ElectionMessage::VoteAnswer { term, granted: true }) => {
                 self.watch_vote(sim, from, to, *term)
             }
-            agent::Message::Election(Message::VoteRequest { term, .. }) => self.watch_vote(sim, from, from, *term),
-            agent::Message::Election(Message::Progress { newest, .. }) => {
+            agent::AgentMessage::Election(ElectionMessage::VoteRequest { term, .. }) => {
+                self.watch_vote(sim, from, from, *term)
+            }
+            agent::AgentMessage::Election(ElectionMessage::Progress { newest, .. }) => {
                 self.watch_acceptance(sim, from, (newest.term, newest.epoch));
             }
-            agent::Message::Election(Message::Heartbeat { term, .. } | Message::Propose { term, .. }) => {
-                let found = self.watch.as_mut().and_then(|watch| watch.elections.on_leader(from, *term));
-                self.convict(sim, found);
+            agent::AgentMessage::Election(
+                ElectionMessage::Heartbeat { term, .. } | ElectionMessage::Propose { term, .. },
+            ) => {
+                let found = self.observer.as_mut().and_then(|watch| watch.elections.on_leader(from, *term));
+                self.report(sim, found);
             }
-            agent::Message::Election(_) | agent::Message::Fetch | agent::Message::Topology(_) => {}
+            agent::AgentMessage::Election(_) | agent::AgentMessage::Fetch | agent::AgentMessage::Topology(_) => {}
         }
     }
 
     fn watch_vote(&mut self, sim: &Simulation, voter: NodeId, candidate: NodeId, term: u64) {
         let Some(promised) = sim.promised_on_disk(voter) else { return };
-        let found = self.watch.as_mut().map(|watch| watch.elections.on_vote(voter, candidate, term, promised));
-        self.convict(sim, found.into_iter().flatten());
+        let found = self.observer.as_mut().map(|watch| watch.elections.on_vote(voter, candidate, term, promised));
+        self.report(sim, found.into_iter().flatten());
     }
 
     fn watch_acceptance(&mut self, sim: &Simulation, voter: NodeId, accepted: (u64, Epoch)) {
-        let is_known = |watch: &Watch| watch.accepted.get(&voter).is_some_and(|known| *known >= accepted);
-        if self.watch.as_deref().is_none_or(is_known) {
+        let is_known = |watch: &Observer| watch.accepted.get(&voter).is_some_and(|known| *known >= accepted);
+        if self.observer.as_deref().is_none_or(is_known) {
             return;
         }
         let Some(promised) = sim.promised_on_disk(voter) else { return };
-        let Some(watch) = &mut self.watch else { return };
+        let Some(watch) = &mut self.observer else { return };
         watch.accepted.insert(voter, accepted);
         let found = watch.elections.on_acceptance(voter, accepted, promised);
-        self.convict(sim, found);
+        self.report(sim, found);
     }
 
     /// A node is made. One of this number that never came to join may have been made before.
-    pub(super) fn watch_created(&mut self, node: NodeId) {
-        if let Some(watch) = &mut self.watch {
+    pub(super) fn on_created(&mut self, node: NodeId) {
+        if let Some(watch) = &mut self.observer {
             watch.memberships.on_created(node);
         }
     }
@@ -170,47 +174,47 @@ impl Checkers {
         let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
         let Some((began, agent)) = process.map(|process| (process.started, process.agent())) else { return };
         let incarnation = agent.membership().incarnation();
-        if self.watch.as_ref().is_none_or(|watch| watch.memberships.is_told(node, began, incarnation)) {
+        if self.observer.as_ref().is_none_or(|watch| watch.memberships.is_told(node, began, incarnation)) {
             return;
         }
-        let found = self.watch.as_mut().and_then(|watch| watch.memberships.on_told(node, began, incarnation));
-        self.convict(sim, found);
-        let own = Believed { node, incarnation, is_dead: false, is_up: true };
+        let found = self.observer.as_mut().and_then(|watch| watch.memberships.on_told(node, began, incarnation));
+        self.report(sim, found);
+        let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
         self.watch_beliefs(sim, node, &[own]);
     }
 
-    fn watch_beliefs(&mut self, sim: &Simulation, observer: NodeId, view: &[Believed]) {
-        let unproven: Vec<NodeId> = self.watch.iter().flat_map(|watch| watch.memberships.unproven(view)).collect();
+    fn watch_beliefs(&mut self, sim: &Simulation, observer: NodeId, view: &[MemberBelief]) {
+        let unproven: Vec<NodeId> = self.observer.iter().flat_map(|watch| watch.memberships.unproven(view)).collect();
         for node in unproven {
             if let Some(incarnation) = sim.incarnation_on_disk(node)
-                && let Some(watch) = &mut self.watch
+                && let Some(watch) = &mut self.observer
             {
                 watch.memberships.on_disk(node, incarnation);
             }
         }
-        let Some(mut watch) = self.watch.take() else { return };
+        let Some(mut watch) = self.observer.take() else { return };
         let adopted = sim.topology_at(observer);
         let is_removed = |node| adopted.as_ref().is_some_and(|topology| is_removed(topology, node));
-        let facts = Facts {
+        let facts = GroundTruth {
             is_removed,
             is_well: |node| sim.is_well(observer, node),
             is_gone: |node| sim.is_gone(observer, node),
         };
         let found = watch.memberships.on_view(observer, view, &facts);
-        self.watch = Some(watch);
-        self.convict(sim, found);
+        self.observer = Some(watch);
+        self.report(sim, found);
     }
 
     /// A node says that it was elected.
-    pub(super) fn watch_elected(&mut self, sim: &Simulation, node: NodeId, term: u64) {
-        let Some(watch) = &mut self.watch else { return };
+    pub(super) fn on_elected(&mut self, sim: &Simulation, node: NodeId, term: u64) {
+        let Some(watch) = &mut self.observer else { return };
         let found = watch.elections.on_elected(node, term, &sim.topology.record().voters);
-        self.convict(sim, found);
+        self.report(sim, found);
     }
 
     /// A topology is committed, as `node` knows.
-    pub(super) fn watch_agreed(&mut self, sim: &Simulation, node: NodeId, topology: &Topology) {
-        let Some(watch) = &mut self.watch else { return };
+    pub(super) fn on_committed(&mut self, sim: &Simulation, node: NodeId, topology: &Topology) {
+        let Some(watch) = &mut self.observer else { return };
         watch.floor = watch.floor.max(Some(topology.record().cleared_before));
         let is_news = !watch.moves.is_agreed(topology.record());
         let found = watch.moves.on_agreed(node, topology.record());
@@ -223,67 +227,67 @@ impl Checkers {
                 .filter(|voter| !topology.record().voters.contains(voter));
             watch.elections.on_appointed(out.copied());
         }
-        self.convict(sim, found);
+        self.report(sim, found);
         if is_news {
             self.watch_copying(sim, topology);
         }
     }
 
     /// A node is about to be given a message.
-    pub(super) fn watch_before(
+    pub(super) fn before_message(
         &self,
         sim: &Simulation,
         node: NodeId,
-        message: &agent::Message,
+        message: &agent::AgentMessage,
         is_damaged: bool,
-    ) -> Option<Before> {
-        self.watch.as_ref()?;
+    ) -> Option<StateBefore> {
+        self.observer.as_ref()?;
         let agent = sim.agent(node)?;
         match message {
-            agent::Message::Election(message) => {
-                let is_leaders = matches!(message, Message::Heartbeat { .. } | Message::Propose { .. });
-                Some(Before::Election { term: message.term(), is_leaders, held: held(agent) })
+            agent::AgentMessage::Election(message) => {
+                let is_leaders = matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. });
+                Some(StateBefore::Election { term: message.term(), is_leaders, held: held(agent) })
             }
             _ if is_damaged => {
                 let believed = (agent.view(sim.monotonic()), agent.election().leader(), agent.election().term());
-                Some(Before::Damaged { believed, dropped: agent.membership().dropped() })
+                Some(StateBefore::Damaged { believed, dropped: agent.membership().dropped() })
             }
             _ => None,
         }
     }
 
     /// The node has done with the message what it does.
-    pub(super) fn watch_after(&mut self, sim: &Simulation, node: NodeId, before: Option<Before>) {
+    pub(super) fn after_message(&mut self, sim: &Simulation, node: NodeId, before: Option<StateBefore>) {
         let Some(before) = before else { return };
-        let Some(mut watch) = self.watch.take() else { return };
+        let Some(mut watch) = self.observer.take() else { return };
         let mut found = Vec::new();
         if let Some(agent) = sim.agent(node) {
             match before {
-                Before::Election { term, is_leaders, held: before } => {
+                StateBefore::Election { term, is_leaders, held: before } => {
                     let is_stale = is_leaders && term < before.promised.term;
-                    *watch.met.entry(Probe::StaleLeader).or_default() += u64::from(is_stale);
+                    *watch.probes.entry(Probe::StaleLeader).or_default() += u64::from(is_stale);
                     found.extend(watch.elections.on_message(node, term, &before, &held(agent)));
                 }
-                Before::Damaged { believed, dropped } => {
+                StateBefore::Damaged { believed, dropped } => {
                     let now = (agent.view(sim.monotonic()), agent.election().leader(), agent.election().term());
                     let after = (&now, agent.membership().dropped());
                     found = watch.memberships.on_damaged(node, (&believed, dropped), after);
                 }
             }
         }
-        self.watch = Some(watch);
-        self.convict(sim, found);
+        self.observer = Some(watch);
+        self.report(sim, found);
     }
 
     /// An event was played at `node`.
-    pub(super) fn watch_played(&mut self, sim: &Simulation, node: NodeId, is_agents: bool) {
+    pub(super) fn after_event(&mut self, sim: &Simulation, node: NodeId, is_agents: bool) {
         self.watch_epoch(sim, node);
         if !is_agents {
             return;
         }
         let electing = sim.electing();
         if !electing.is_empty() {
-            self.convict(sim, led(&electing, sim.leaders()));
+            self.report(sim, led(&electing, sim.leaders()));
         }
         if let Some(agent) = sim.agent(node) {
             let view = believed(agent, sim.monotonic());
@@ -292,25 +296,25 @@ impl Checkers {
     }
 
     /// A view that is as it was is judged again only now and then: what is so changes with time alone.
-    fn watch_view(&mut self, sim: &Simulation, observer: NodeId, view: Vec<Believed>) {
-        let Some(watch) = &self.watch else { return };
+    fn watch_view(&mut self, sim: &Simulation, observer: NodeId, view: Vec<MemberBelief>) {
+        let Some(watch) = &self.observer else { return };
         let adopted = watch.epochs.get(&observer).copied();
-        let is_judged = watch.judged.get(&observer).is_some_and(|judged| {
+        let is_judged = watch.checked_views.get(&observer).is_some_and(|judged| {
             judged.view == view && judged.adopted == adopted && sim.now < judged.at.plus(JUDGED_EVERY)
         });
         if is_judged {
             return;
         }
         self.watch_beliefs(sim, observer, &view);
-        if let Some(watch) = &mut self.watch {
-            watch.judged.insert(observer, JudgedView { at: sim.now, adopted, view });
+        if let Some(watch) = &mut self.observer {
+            watch.checked_views.insert(observer, CheckedView { at: sim.now, adopted, view });
         }
     }
 
     /// RING-7: a node adopts only what is agreed on, and never goes back.
     fn watch_epoch(&mut self, sim: &Simulation, node: NodeId) {
         let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
-        let (Some(process), Some(watch)) = (process, &mut self.watch) else { return };
+        let (Some(process), Some(watch)) = (process, &mut self.observer) else { return };
         let epoch = process.replica().topology_epoch();
         if watch.epochs.insert(node, epoch) == Some(epoch) || epoch < watch.moves.first() {
             return;
@@ -322,7 +326,7 @@ impl Checkers {
                 nodes: vec![node],
                 what: format!("has adopted a topology of epoch {} that is not agreed on", epoch.0),
             };
-            self.convict(sim, [finding]);
+            self.report(sim, [finding]);
         }
     }
 }
@@ -337,7 +341,7 @@ impl Simulation {
             let process = self.nodes.get(&node).and_then(|node| node.process.as_ref());
             process.is_some_and(|process| {
                 process.started.plus(bound) <= self.now && process.replica().store().failure().is_none()
-            }) && self.faults.spare(node)
+            }) && self.faults.is_healthy(node)
         };
         sound.plus(bound) <= self.now && is_well(observer) && is_well(node)
     }
@@ -364,7 +368,7 @@ impl Simulation {
         let knows = |voter: &NodeId| self.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0));
         let can_elect =
             |voters: &[NodeId]| voters.is_empty() || self.missing_of(voters).is_empty() && voters.iter().all(knows);
-        let mut accepted = self.agents().filter_map(|(_, agent)| agent.election().ballot().accepted.as_ref());
+        let mut accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
         // A leader may crash before anybody has noted its commit. Then the former voters are needed once more.
         let known = self.agents().map(|(_, agent)| agent.election().committed().epoch()).max().unwrap_or_default();
         let is_able = can_elect(voters)
@@ -379,11 +383,11 @@ impl Simulation {
     /// the bounds are promised. `None` while that is not so.
     fn calm_since(&self) -> Option<Time> {
         let is_usual =
-            self.config.latency == Latency::NETWORK && self.config.agents.is_usual() && !self.config.rare_branches;
+            self.config.latency == Latency::NETWORK && self.config.agents.is_default() && !self.config.rare_branches;
         let mut processes = self.nodes.values().filter_map(|node| node.process.as_ref());
         let is_sound = self.faults.are_off() && processes.all(|process| process.replica().store().failure().is_none());
         let sound = self.network_sound_since().filter(|_| is_usual && is_sound)?;
-        Some(sound.max(self.faults.upheaval))
+        Some(sound.max(self.faults.last_disruption))
     }
 
     fn has_passed(&self, since: Time, bound: Time) -> bool {
@@ -412,11 +416,11 @@ impl Simulation {
     }
 
     /// Whether an agent may believe something else after `event`, which is about to be played.
-    pub(super) fn is_agents(&self, event: &Event) -> bool {
+    pub(super) fn involves_agent(&self, event: &SimEvent) -> bool {
         match event {
-            Event::Timer { node, .. } => self.agent(*node).is_some_and(|agent| agent.wake_at() <= self.monotonic()),
-            Event::Committed { .. } => true,
-            Event::Arrive { envelope, .. } => envelope.body.is_topology() || matches!(envelope.body, Body::Agent(_)),
+            SimEvent::Timer { node, .. } => self.agent(*node).is_some_and(|agent| agent.wake_at() <= self.monotonic()),
+            SimEvent::Committed { .. } => true,
+            SimEvent::Arrive { envelope, .. } => envelope.body.is_topology() || matches!(envelope.body, Body::Agent(_)),
             _ => false,
         }
     }
@@ -428,28 +432,28 @@ pub(super) fn is_removed(topology: &Topology, node: NodeId) -> bool {
 }
 
 /// Ascending by number.
-pub(super) fn believed(agent: &Agent, now: Time) -> Vec<Believed> {
-    let believed = |(node, incarnation, standing)| Believed {
+pub(super) fn believed(agent: &Agent, now: Time) -> Vec<MemberBelief> {
+    let believed = |(node, incarnation, standing)| MemberBelief {
         node,
         incarnation,
-        is_dead: standing == Standing::Down,
-        is_up: standing <= Standing::Suspect,
+        is_dead: standing == MemberState::Down,
+        is_up: standing <= MemberState::Suspect,
     };
     let mut view = Vec::with_capacity(agent.adopted().record().members.len() + 1);
-    view.extend(agent.membership().standings(now).map(believed));
+    view.extend(agent.membership().states(now).map(believed));
     view.sort_unstable_by_key(|believed| believed.node);
     view
 }
 
-pub(super) fn promised(ballot: &Ballot) -> Promised {
+pub(super) fn promised(ballot: &HardState) -> VoterPromises {
     let accepted = ballot.accepted.as_ref().map(|accepted| (accepted.term, accepted.topology.epoch()));
-    Promised { term: ballot.term, vote: ballot.vote, accepted }
+    VoterPromises { term: ballot.term, vote: ballot.vote, accepted }
 }
 
-fn held(agent: &Agent) -> Held {
+fn held(agent: &Agent) -> VoterState {
     let election = agent.election();
-    Held {
-        promised: promised(election.ballot()),
+    VoterState {
+        promised: promised(election.hard_state()),
         leader: (election.leader(), election.is_leader()),
         committed: election.committed().epoch(),
     }

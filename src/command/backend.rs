@@ -1,6 +1,6 @@
 //! What commands are executed on: a simulated cluster, the embedded store, or live nodes.
 //!
-//! A [`Request`] takes time: it is started, and polled for its answer. Everything else is answered at once. Commands that a
+//! A [`BackendRequest`] takes time: it is started, and polled for its answer. Everything else is answered at once. Commands that a
 //! backend does not have are refused before it is asked ([`alternative`](super::alternative) and the like), so it need not
 //! implement them.
 
@@ -9,15 +9,15 @@ use super::parse::FaultCommand;
 use super::response::Response;
 use super::simulated;
 use crate::cluster::{
-    self, ChangeUnderWay, Cluster, Explanation, LeaderReport, MembersReport, NodeReport, Order, Placement, ReadReport,
-    RequestOptions, RingPlan, RingReport, StatsReport, StatusReport, WriteReport,
+    self, AdminCommand, ChangeUnderWay, Cluster, Explanation, LeaderReport, MembersReport, NodeReport, Placement,
+    ReadReport, RequestOptions, RingPlan, RingReport, StatsReport, StatusReport, WriteReport,
 };
-use crate::error::{Error, of_plan};
+use crate::error::{Error, reword_for_plan};
 use crate::types::{Levels, Time};
 
 /// Something that takes time.
 #[derive(Debug)]
-pub enum Request<'a> {
+pub enum BackendRequest<'a> {
     /// Reads a key.
     Get(&'a [u8], &'a RequestOptions),
     /// Writes a value.
@@ -25,14 +25,14 @@ pub enum Request<'a> {
     /// Deletes a key.
     Delete(&'a [u8], &'a RequestOptions),
     /// Changes the ring, or all of the data.
-    Admin(Order),
+    Admin(AdminCommand),
 }
 
-/// The answer to a [`Request`].
+/// The answer to a [`BackendRequest`].
 #[derive(Debug)]
-pub enum Answer {
+pub enum BackendReply {
     /// To a get, a put or a delete.
-    Operation(cluster::Answer),
+    Operation(cluster::OpReport),
     /// To what an administrator asked for.
     Done(Response),
 }
@@ -43,10 +43,10 @@ pub trait Backend {
     type Pending;
 
     /// Starts a request. An error means that nothing was sent.
-    fn start(&mut self, request: Request<'_>) -> Result<Self::Pending, Error>;
+    fn start(&mut self, request: BackendRequest<'_>) -> Result<Self::Pending, Error>;
 
     /// The answer to a request, once it is there.
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<Answer, Error>>;
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<BackendReply, Error>>;
 
     /// The simulated cluster.
     fn cluster(&mut self) -> &mut Cluster {
@@ -141,7 +141,7 @@ pub trait Backend {
 
     /// What the nodes believe of each other, or one of them.
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
-        self.cluster().beliefs(seen_by)
+        self.cluster().member_views(seen_by)
     }
 
     /// Who leads.
@@ -151,12 +151,12 @@ pub trait Backend {
 
     /// What a new node would change.
     fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {
-        self.cluster().plan_add_node(label, weight).map_err(of_plan)
+        self.cluster().plan_add_node(label, weight).map_err(reword_for_plan)
     }
 
     /// What the removal of nodes would change.
     fn removal_plan(&mut self, labels: &[String]) -> Result<RingPlan, Error> {
-        self.cluster().plan_remove_nodes(labels).map_err(of_plan)
+        self.cluster().plan_remove_nodes(labels).map_err(reword_for_plan)
     }
 
     /// Kills a node.
@@ -175,14 +175,14 @@ pub trait Backend {
         _operation: &Self::Pending,
         _key: &[u8],
         _began: Time,
-        _answer: Result<cluster::Answer, Error>,
+        _answer: Result<cluster::OpReport, Error>,
     ) -> Result<Explanation, Error> {
         unreachable!("only messages that are simulated can be told of")
     }
 }
 
 /// Starts a request, and waits for the answer.
-pub(super) fn ask(backend: &mut impl Backend, request: Request<'_>) -> Result<Answer, Error> {
+pub(super) fn ask(backend: &mut impl Backend, request: BackendRequest<'_>) -> Result<BackendReply, Error> {
     let mut pending = backend.start(request)?;
     loop {
         if let Some(answer) = backend.poll(&mut pending) {
@@ -192,11 +192,11 @@ pub(super) fn ask(backend: &mut impl Backend, request: Request<'_>) -> Result<An
     }
 }
 
-impl Answer {
+impl BackendReply {
     /// Of a get.
     pub(super) fn read(self) -> ReadReport {
         match self {
-            Answer::Operation(cluster::Answer::Read(report)) => report,
+            BackendReply::Operation(cluster::OpReport::Read(report)) => report,
             other => unreachable!("a get is answered by what was read: {other:?}"),
         }
     }
@@ -204,7 +204,7 @@ impl Answer {
     /// Of a put or a delete.
     pub(super) fn written(self) -> WriteReport {
         match self {
-            Answer::Operation(cluster::Answer::Written(report)) => report,
+            BackendReply::Operation(cluster::OpReport::Written(report)) => report,
             other => unreachable!("a write is answered by what was written: {other:?}"),
         }
     }
@@ -212,7 +212,7 @@ impl Answer {
     /// Of what an administrator asked for.
     pub(super) fn done(self) -> Response {
         match self {
-            Answer::Done(response) => response,
+            BackendReply::Done(response) => response,
             other => unreachable!("an administrator is told what was done: {other:?}"),
         }
     }

@@ -8,10 +8,10 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-use super::backend::{Answer, Backend, Request, ask};
+use super::backend::{Backend, BackendReply, BackendRequest, ask};
 use super::error::CommandError;
 use super::escape;
-use super::load::{EXACT, is_of_windows};
+use super::load::{EXACT, has_windows_marks};
 use super::response::Response;
 use crate::cluster::RequestOptions;
 
@@ -20,7 +20,7 @@ pub(super) fn dump(
     path: &Path,
     options: &RequestOptions,
 ) -> Result<Response, CommandError> {
-    let name = escape::shown(path.as_os_str().as_encoded_bytes());
+    let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
     let file = File::create_new(path).map_err(|error| failed(&name, &error))?;
     let written = write(backend, file, &name, options);
     if written.is_err() {
@@ -33,7 +33,7 @@ pub(super) fn dump(
 /// What a dump does to a cluster: it reads every key.
 pub(super) fn read(backend: &mut impl Backend, options: &RequestOptions) {
     for key in backend.key_list(None).unwrap_or_default() {
-        if backend.must_stop() || ask(backend, Request::Get(&key, options)).is_err() {
+        if backend.must_stop() || ask(backend, BackendRequest::Get(&key, options)).is_err() {
             return;
         }
     }
@@ -51,7 +51,9 @@ fn write(
         if backend.must_stop() {
             return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
         }
-        let Some(value) = ask(backend, Request::Get(&key, options)).map(Answer::read)?.value else { continue };
+        let Some(value) = ask(backend, BackendRequest::Get(&key, options)).map(BackendReply::read)?.value else {
+            continue;
+        };
         check(&key, &value).map_err(|problem| CommandError::File {
             path: name.to_owned(),
             problem,
@@ -59,7 +61,7 @@ fn write(
             remedy: "delete the key, or read it with get",
         })?;
         let line = [&key[..], b"\t", &value, b"\n"].concat();
-        if keys == 0 && is_of_windows(&line) {
+        if keys == 0 && has_windows_marks(&line) {
             output.write_all(EXACT).map_err(|error| failed(name, &error))?;
         }
         output.write_all(&line).map_err(|error| failed(name, &error))?;

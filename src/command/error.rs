@@ -4,7 +4,7 @@
 use std::io;
 
 use super::grammar::{self, Spec};
-use super::render::hint_apart;
+use super::render::split_hint;
 use super::split::{MAX_LINE, MAX_WORDS, Word};
 use super::{escape, suggest, topics};
 use crate::error::Error;
@@ -320,7 +320,7 @@ pub(crate) fn without_code(text: &str, code: Option<&str>) -> String {
 
 /// The text of an error, with what was acknowledged before it in front of what to do.
 fn with_done(text: &str, lines_are: &str) -> String {
-    let (what, hint) = hint_apart(text);
+    let (what, hint) = split_hint(text);
     let hint = hint.map_or(String::new(), |hint| format!("; {hint}"));
     format!("{what} ({lines_are} acknowledged){hint}")
 }
@@ -343,11 +343,11 @@ impl Spec {
 impl UsageError {
     /// An unknown command, with the known one that means the same, or whose name is near.
     pub(super) fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
-        let typed = escape::shown(&typed.bytes);
-        if suggest::meant(&typed).is_none() && topics::find(&typed).is_some() {
+        let typed = escape::abbreviated(&typed.bytes);
+        if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {
             return UsageError::UnknownCommand { meant: Some(format!("help {typed}")), typed };
         }
-        let command = suggest::meant(&typed).or_else(|| grammar::nearest(&typed));
+        let command = suggest::synonym(&typed).or_else(|| grammar::nearest(&typed));
         let meant = command.map(|command| {
             // add node node4
             let arguments = arguments.iter().skip_while(|word| command.ends_with("node") && word.bytes == b"node");

@@ -1,23 +1,23 @@
 //! Executes commands on a [`Backend`]. What comes back is data; nothing is printed here.
 
-use super::backend::{Answer, Backend, Request};
+use super::backend::{Backend, BackendReply, BackendRequest};
 use super::error::{CommandError, UsageError};
 use super::parse::Command;
 use super::render::clock;
-use super::response::{Keyed, Loaded, Response, Written};
+use super::response::{KeyResult, LoadProgress, PutResponse, Response};
 use super::{dump, load};
-use crate::cluster::{Cluster, Order, RequestOptions, WriteReport, down_note};
+use crate::cluster::{AdminCommand, Cluster, RequestOptions, WriteReport, down_note};
 use crate::error::Error;
 use crate::types::{Key, Levels, LimitError, MAX_VNODES, Time};
 
 /// Called now and then while a long command runs. An error stops a `load`.
-pub type Progress<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
+pub type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
 
 /// How far a long command has come.
 #[derive(Clone, Copy, Debug)]
 pub enum Milestone {
     /// A `load` has read this much.
-    Loaded(Loaded),
+    Loaded(LoadProgress),
     /// An `advance` or a `goto` has played the first duration out of the second.
     Advanced(Time, Time),
 }
@@ -32,7 +32,11 @@ const EVENTS_PER_REPORT: u64 = 50_000;
 ///
 /// Once the backend is told to stop ([`Cluster::set_interrupt`]), a command that takes long ends with
 /// [`CommandError::Stopped`], which says what holds.
-pub fn execute(backend: &mut impl Backend, command: Command, progress: Progress<'_>) -> Result<Response, CommandError> {
+pub fn execute(
+    backend: &mut impl Backend,
+    command: Command,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
     match command {
         Command::Load { path, options } => load::load(backend, &path, &options, progress).map(Response::Loaded),
         Command::Dump { path, options } => dump::dump(backend, &path, &options),
@@ -58,7 +62,7 @@ pub fn execute(backend: &mut impl Backend, command: Command, progress: Progress<
 }
 
 /// Executes a command again, of which nothing but its effect on the cluster is wanted: nothing is answered, and no file written.
-pub fn repeat(cluster: &mut Cluster, command: Command, progress: Progress<'_>) {
+pub fn repeat(cluster: &mut Cluster, command: Command, progress: ProgressFn<'_>) {
     match command {
         Command::Dump { options, .. } => dump::read(cluster, &options),
         command => drop(execute(cluster, command, progress)),
@@ -71,11 +75,11 @@ pub struct Execution<P> {
     command: Option<Command>,
     /// The request that has no answer yet, and when it began.
     pending: Option<(P, Time)>,
-    answers: Vec<Answered<P>>,
+    answers: Vec<FinishedRequest<P>>,
 }
 
 /// What came of a request. The first field is missing where it was refused before it began.
-type Answered<P> = (Option<(P, Time)>, Result<Answer, Error>);
+type FinishedRequest<P> = (Option<(P, Time)>, Result<BackendReply, Error>);
 
 impl<P> Execution<P> {
     /// Begins with the first poll. Commands that take files or move virtual time are for [`execute`] alone.
@@ -109,30 +113,32 @@ impl<P> Execution<P> {
 }
 
 /// The requests that a command makes, one after the other.
-pub(crate) fn request(command: &Command, nth: usize) -> Option<Request<'_>> {
+pub(crate) fn request(command: &Command, nth: usize) -> Option<BackendRequest<'_>> {
     match command {
-        Command::GetMany { keys, options } => return keys.get(nth).map(|key| Request::Get(key, options)),
+        Command::GetMany { keys, options } => return keys.get(nth).map(|key| BackendRequest::Get(key, options)),
         Command::PutMany { pairs, options } => {
-            return pairs.get(nth).map(|(key, value)| Request::Put(key, value, options));
+            return pairs.get(nth).map(|(key, value)| BackendRequest::Put(key, value, options));
         }
         _ if nth > 0 => return None,
         _ => {}
     }
     Some(match command {
         Command::Get { key, options, .. } | Command::Exists { key, options } | Command::ExplainGet { key, options } => {
-            Request::Get(key, options)
+            BackendRequest::Get(key, options)
         }
         Command::Put { key, value, options } | Command::ExplainPut { key, value, options } => {
-            Request::Put(key, value, options)
+            BackendRequest::Put(key, value, options)
         }
-        Command::Delete { key, options } => Request::Delete(key, options),
+        Command::Delete { key, options } => BackendRequest::Delete(key, options),
         Command::AddNode { id, weight, via } => {
-            Request::Admin(Order::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
+            BackendRequest::Admin(AdminCommand::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
         }
-        Command::RemoveNode { ids, force } => Request::Admin(Order::RemoveNodes { labels: ids.clone(), force: *force }),
-        Command::Restart { id } => Request::Admin(Order::Restart { label: id.clone() }),
-        Command::Repair => Request::Admin(Order::Repair),
-        Command::ClearData { confirmed: true } => Request::Admin(Order::ClearData),
+        Command::RemoveNode { ids, force } => {
+            BackendRequest::Admin(AdminCommand::RemoveNodes { labels: ids.clone(), force: *force })
+        }
+        Command::Restart { id } => BackendRequest::Admin(AdminCommand::Restart { label: id.clone() }),
+        Command::Repair => BackendRequest::Admin(AdminCommand::Repair),
+        Command::ClearData { confirmed: true } => BackendRequest::Admin(AdminCommand::ClearData),
         _ => return None,
     })
 }
@@ -141,7 +147,7 @@ pub(crate) fn request(command: &Command, nth: usize) -> Option<Request<'_>> {
 fn answer<B: Backend>(
     backend: &mut B,
     command: Command,
-    mut answers: impl Iterator<Item = Answered<B::Pending>>,
+    mut answers: impl Iterator<Item = FinishedRequest<B::Pending>>,
 ) -> Result<Response, CommandError> {
     let mut next = || answers.next().unwrap_or((None, Err(Error::NoNodes)));
     Ok(match command {
@@ -152,13 +158,13 @@ fn answer<B: Backend>(
         }
         Command::Delete { .. } => Response::Deleted(next().1?.written()),
         Command::GetMany { keys, .. } => {
-            let each = keys.into_iter().map(|key| Keyed { key, result: next().1.map(Answer::read) });
+            let each = keys.into_iter().map(|key| KeyResult { key, result: next().1.map(BackendReply::read) });
             Response::GetMany(each.collect())
         }
         Command::PutMany { pairs, options } => {
             let each = pairs.into_iter().map(|(key, value)| {
-                let report = next().1.map(Answer::written);
-                Keyed { key, result: report.map(|report| written(report, value, &options, backend.time())) }
+                let report = next().1.map(BackendReply::written);
+                KeyResult { key, result: report.map(|report| written(report, value, &options, backend.time())) }
             });
             Response::PutMany(each.collect())
         }
@@ -219,7 +225,7 @@ fn not_asked(backend: &mut impl Backend) -> Vec<String> {
 fn on_simulated(cluster: &mut Cluster, command: Command) -> Result<Response, CommandError> {
     Ok(match command {
         Command::Step { count } => {
-            let events = cluster.step_seen(count);
+            let events = cluster.step_traced(count);
             Response::Stepped { events, now: cluster.now() }
         }
         Command::Clients(options) => {
@@ -250,18 +256,18 @@ fn explained<B: Backend>(
     backend: &mut B,
     key: Vec<u8>,
     put: Option<Vec<u8>>,
-    (request, answer): Answered<B::Pending>,
+    (request, answer): FinishedRequest<B::Pending>,
 ) -> Result<Response, Error> {
-    let Some((operation, began)) = request else { return answer.map(Answer::done) };
+    let Some((operation, began)) = request else { return answer.map(BackendReply::done) };
     let answer = answer.map(|answer| match answer {
-        Answer::Operation(answer) => answer,
-        Answer::Done(response) => unreachable!("an operation is no administrator's: {response:?}"),
+        BackendReply::Operation(answer) => answer,
+        BackendReply::Done(response) => unreachable!("an operation is no administrator's: {response:?}"),
     });
     let explanation = backend.explanation(&operation, &key, began, answer)?;
     Ok(Response::Explained { key, put, explanation: Box::new(explanation) })
 }
 
-fn advance(cluster: &mut Cluster, duration: Time, progress: Progress<'_>) -> Result<Response, CommandError> {
+fn advance(cluster: &mut Cluster, duration: Time, progress: ProgressFn<'_>) -> Result<Response, CommandError> {
     let (start, mut events) = (cluster.now(), 0_u64);
     let until = start.plus(duration);
     cluster.advance_with_progress(duration, |now| {
@@ -281,7 +287,7 @@ fn advance(cluster: &mut Cluster, duration: Time, progress: Progress<'_>) -> Res
 /// A change of the ring that is interrupted goes on beside the commands that follow.
 fn stopped(backend: &mut impl Backend, command: &'static str, error: Error) -> CommandError {
     match error {
-        Error::ChangeGoesOn { percent } if backend.must_stop() => {
+        Error::ChangeUnfinished { percent } if backend.must_stop() => {
             let holds = format!(
                 " at {percent} %: the ring change goes on while virtual time moves (at the prompt: advance 5s)"
             );
@@ -291,8 +297,8 @@ fn stopped(backend: &mut impl Backend, command: &'static str, error: Error) -> C
     }
 }
 
-fn written(report: WriteReport, value: Vec<u8>, options: &RequestOptions, now: Option<Time>) -> Written {
-    Written { value, report, ttl: options.ttl.zip(now) }
+fn written(report: WriteReport, value: Vec<u8>, options: &RequestOptions, now: Option<Time>) -> PutResponse {
+    PutResponse { value, report, ttl: options.ttl.zip(now) }
 }
 
 /// Refuses a command that cannot be meant, or is outside the limits: of several keys as a whole, while nothing is written.
@@ -306,9 +312,9 @@ fn check(command: &Command, backend: &mut impl Backend) -> Result<(), CommandErr
             let max = backend.max_value();
             for request in (0..).map_while(|nth| request(command, nth)) {
                 let (key, len) = match request {
-                    Request::Put(key, value, _) => (key, value.len()),
-                    Request::Get(key, _) | Request::Delete(key, _) => (key, 0),
-                    Request::Admin(_) => continue,
+                    BackendRequest::Put(key, value, _) => (key, value.len()),
+                    BackendRequest::Get(key, _) | BackendRequest::Delete(key, _) => (key, 0),
+                    BackendRequest::Admin(_) => continue,
                 };
                 Key::new(key).map_err(Error::from)?;
                 if len > max {

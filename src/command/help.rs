@@ -1,13 +1,13 @@
 //! The texts of `help`, made of the grammar and the topics.
 
 use super::availability;
-use super::grammar::{Group, SPECS, Spec};
+use super::grammar::{HelpGroup, SPECS, Spec};
 use super::render::{flow, fold};
 use super::topics::{self, TOPICS, Topic};
 
 /// What `help` is asked about.
 #[derive(Clone, Copy, Debug)]
-pub enum About {
+pub enum HelpSubject {
     /// All commands.
     Everything,
     /// One of them.
@@ -16,11 +16,11 @@ pub enum About {
     Topic(&'static Topic),
 }
 
-impl About {
+impl HelpSubject {
     /// Finds the command or topic of that name, in any case. Of several words (`read repair`) the first known one counts.
-    pub fn find(name: &str) -> Option<About> {
+    pub fn find(name: &str) -> Option<HelpSubject> {
         let find = |word: &str| {
-            super::grammar::find(word).map(About::Command).or_else(|| topics::find(word).map(About::Topic))
+            super::grammar::find(word).map(HelpSubject::Command).or_else(|| topics::find(word).map(HelpSubject::Topic))
         };
         find(&name.replace(' ', "-")).or_else(|| name.split([' ', '-']).find_map(find))
     }
@@ -34,12 +34,12 @@ const INDENT: usize = 7;
 const FOOTER: &str = "help COMMAND or TOPIC explains it, with an example. ; separates commands, # begins a comment.";
 
 /// The overview, a command or a topic, for a window of `width` columns.
-pub fn text(about: About, width: usize) -> Vec<String> {
+pub fn text(about: HelpSubject, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
     match about {
-        About::Everything => overview(width),
-        About::Command(spec) => explain(spec, width),
-        About::Topic(topic) => {
+        HelpSubject::Everything => overview(width),
+        HelpSubject::Command(spec) => explain(spec, width),
+        HelpSubject::Topic(topic) => {
             let mut lines = fold(&topic.text, width, 0);
             lines.push(String::new());
             lines.extend(example(topic.example, width));
@@ -50,12 +50,12 @@ pub fn text(about: About, width: usize) -> Vec<String> {
 }
 
 /// What is to be added where the nodes are processes of their own: that a command, or some of all, are not for them.
-pub fn not_live(about: About, width: usize) -> Vec<String> {
+pub fn not_live(about: HelpSubject, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
     match about {
-        About::Topic(_) => Vec::new(),
-        About::Everything => flow("Simulated only: ", &availability::simulated_only(), ", ", width),
-        About::Command(spec) => {
+        HelpSubject::Topic(_) => Vec::new(),
+        HelpSubject::Everything => flow("Simulated only: ", &availability::simulated_only(), ", ", width),
+        HelpSubject::Command(spec) => {
             let instead = availability::alternative(spec.name).map(|instead| format!("Simulated only: {instead}"));
             instead.map_or_else(Vec::new, |text| fold(&text, width, 0))
         }
@@ -65,7 +65,7 @@ pub fn not_live(about: About, width: usize) -> Vec<String> {
 /// Lists every command without its flags, in groups: at most 24 lines of 80 columns.
 fn overview(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
-    for group in Group::ALL {
+    for group in HelpGroup::ALL {
         let name = group.name();
         let usages: Vec<String> = SPECS.iter().filter(|spec| spec.group == group).map(Spec::short_usage).collect();
         lines.extend(flow(&format!("{name:<INDENT$}"), &usages, "   ", width));

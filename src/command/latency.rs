@@ -25,7 +25,7 @@ pub fn read(spec: &str) -> Result<Latency, CommandError> {
 }
 
 fn measured(path: &str) -> Result<Latency, CommandError> {
-    let name = escape::shown(path.as_bytes());
+    let name = escape::abbreviated(path.as_bytes());
     let problem = |problem: String, remedy| CommandError::File {
         path: name.clone(),
         problem,

@@ -12,11 +12,11 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
-use super::backend::{Answer, Backend, Request, ask};
+use super::backend::{Backend, BackendReply, BackendRequest, ask};
 use super::error::{CommandError, lines_are};
 use super::escape;
-use super::execute::{Milestone, Progress};
-use super::response::Loaded;
+use super::execute::{Milestone, ProgressFn};
+use super::response::LoadProgress;
 use crate::cluster::RequestOptions;
 use crate::types::{Key, Time};
 
@@ -32,9 +32,9 @@ pub(super) fn load(
     backend: &mut impl Backend,
     path: &Path,
     options: &RequestOptions,
-    progress: Progress<'_>,
-) -> Result<Loaded, CommandError> {
-    let name = escape::shown(path.as_os_str().as_encoded_bytes());
+    progress: ProgressFn<'_>,
+) -> Result<LoadProgress, CommandError> {
+    let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
     let problem = |problem: String, keys: u64, remedy| CommandError::File {
         path: name.clone(),
         problem,
@@ -46,7 +46,7 @@ pub(super) fn load(
     let total = file.metadata().map_or(0, |metadata| metadata.len());
     let mut reader = BufReader::new(file);
     let longest = Key::MAX_LEN + 1 + backend.max_value();
-    let mut so_far = Loaded { keys: 0, bytes: (0, total), is_cleaned: false, done: false, took: Time(0) };
+    let mut so_far = LoadProgress { keys: 0, bytes: (0, total), is_cleaned: false, done: false, took: Time(0) };
     let (mut line, mut has_returns) = (Vec::new(), false);
     loop {
         if backend.must_stop() {
@@ -60,7 +60,7 @@ pub(super) fn load(
         let read = reader.by_ref().take(limit).read_until(b'\n', &mut line);
         let read = read.map_err(|error| unreadable(error, so_far.keys))?;
         if read == 0 {
-            return Ok(Loaded { done: true, ..so_far });
+            return Ok(LoadProgress { done: true, ..so_far });
         }
         let is_first = so_far.bytes.0 == 0;
         so_far.bytes.0 += u64::try_from(read).unwrap_or(0);
@@ -71,7 +71,7 @@ pub(super) fn load(
             if line.starts_with(UTF_16_MARK) {
                 return Err(problem("is UTF-16".to_owned(), 0, "save it as UTF-8 and load again"));
             }
-            so_far.is_cleaned = is_of_windows(&line);
+            so_far.is_cleaned = has_windows_marks(&line);
             has_returns = line.ends_with(b"\r\n");
         }
         let number = so_far.keys + 1;
@@ -79,7 +79,7 @@ pub(super) fn load(
         let text = text.strip_suffix(b"\r\n").filter(|_| has_returns).unwrap_or(text);
         let (key, value) = pair(text, longest)
             .map_err(|what| problem(format!("line {number} {what}"), so_far.keys, "mend the line and load again"))?;
-        let written = ask(backend, Request::Put(key, value, options)).map(Answer::written);
+        let written = ask(backend, BackendRequest::Put(key, value, options)).map(BackendReply::written);
         let written = written.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?;
         so_far.keys = number;
         so_far.took = so_far.took.plus(written.took);
@@ -99,7 +99,7 @@ fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Whether a file that begins with this line was written by a program on Windows.
-pub(super) fn is_of_windows(first: &[u8]) -> bool {
+pub(super) fn has_windows_marks(first: &[u8]) -> bool {
     first.starts_with(BYTE_ORDER_MARK) || first.starts_with(UTF_16_MARK) || first.ends_with(b"\r\n")
 }
 

@@ -31,8 +31,8 @@ pub mod units;
 pub use availability::alternative;
 pub use backend::Backend;
 pub use error::{CommandError, UsageError};
-pub use execute::{Execution, Milestone, Progress, execute, repeat};
-pub use parse::{Command, Parsed, parse};
+pub use execute::{Execution, Milestone, ProgressFn, execute, repeat};
+pub use parse::{Command, ParsedCommand, parse};
 pub use query::Query;
 pub use response::Response;
 

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use super::error::UsageError;
 use super::escape;
-use super::grammar::{self, Argument, Datum, Flag, Given, Spec};
-use super::help::About;
+use super::grammar::{self, ArgValue, Args, Argument, Flag, Spec};
+use super::help::HelpSubject;
 use super::split::{Statement, Word};
 use super::{suggest, topics};
-use crate::cluster::{ClientsOptions, DiskFault, DoomedAt, HealScope, RequestOptions};
+use crate::cluster::{ClientsOptions, DiskFault, HealScope, KillStage, RequestOptions};
 use crate::types::{Level, Time};
 
 /// A command that can be executed.
@@ -265,7 +265,7 @@ pub enum Command {
     /// `help [COMMAND|TOPIC]`
     Help {
         /// What is to be explained.
-        about: About,
+        about: HelpSubject,
     },
     /// `exit`
     Exit,
@@ -279,7 +279,7 @@ pub enum FaultCommand {
         /// The node.
         id: String,
         /// When.
-        at: DoomedAt,
+        at: KillStage,
         /// Whether its disk loses what was not synced.
         power_loss: bool,
     },
@@ -361,7 +361,7 @@ impl Command {
 
 /// A command and the specification it was read by.
 #[derive(Clone, Debug)]
-pub struct Parsed {
+pub struct ParsedCommand {
     /// Its specification, whose name JSON shows.
     pub spec: &'static Spec,
     /// The command.
@@ -371,37 +371,37 @@ pub struct Parsed {
 }
 
 /// Reads one statement. O(words).
-pub fn parse(statement: Statement) -> Result<Parsed, UsageError> {
+pub fn parse(statement: Statement) -> Result<ParsedCommand, UsageError> {
     let commented = statement.commented;
     let mut words = statement.words.into_iter();
     let name = words.next().unwrap_or_default();
     let spec = std::str::from_utf8(&name.bytes).ok().and_then(grammar::find);
     let Some(spec) = spec else { return Err(UsageError::unknown_command(&name, words.as_slice())) };
-    let mut reader = Reader { spec, given: Given::new(spec), commented, opens_file: false };
+    let mut reader = ArgReader { spec, given: Args::new(spec), commented, opens_file: false };
     if spec.name == "help" && words.len() > 1 {
         // A topic may have several words: help stale read.
         let topic = words.map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
         words = vec![Word { bytes: topic, quoted: true }].into_iter();
     }
     reader.read(words)?;
-    Ok(Parsed { spec, command: (spec.build)(&mut reader.given)?, opens_file: reader.opens_file })
+    Ok(ParsedCommand { spec, command: (spec.build)(&mut reader.given)?, opens_file: reader.opens_file })
 }
 
 /// Sorts words into arguments and flags.
-struct Reader {
+struct ArgReader {
     spec: &'static Spec,
-    given: Given,
+    given: Args,
     commented: bool,
     opens_file: bool,
 }
 
 /// A flag, and what stood behind its `=`.
-struct Typed {
+struct TypedFlag {
     flag: &'static Flag,
     value: Option<Vec<u8>>,
 }
 
-impl Reader {
+impl ArgReader {
     fn read(&mut self, mut words: impl Iterator<Item = Word>) -> Result<(), UsageError> {
         let mut flags_may_follow = true;
         while let Some(word) = words.next() {
@@ -418,7 +418,7 @@ impl Reader {
 
     /// Which flag `word` is, with the value behind its `=`. A word that begins with two dashes is always meant as
     /// one; a single dash may begin a value (`put a -5`).
-    fn flag(&self, word: &Word) -> Result<Option<Typed>, UsageError> {
+    fn flag(&self, word: &Word) -> Result<Option<TypedFlag>, UsageError> {
         if word.quoted || word.bytes.first() != Some(&b'-') {
             return Ok(None);
         }
@@ -429,23 +429,23 @@ impl Reader {
         };
         let name = name.and_then(|name| std::str::from_utf8(name).ok()).unwrap_or_default();
         match self.spec.flag(&name.to_ascii_lowercase()) {
-            Some(flag) => Ok(Some(Typed { flag, value })),
+            Some(flag) => Ok(Some(TypedFlag { flag, value })),
             None if long => {
                 let name = if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
                 let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
-                Err(UsageError::UnknownFlag { spec: self.spec, typed: escape::shown(&word.bytes), nearest })
+                Err(UsageError::UnknownFlag { spec: self.spec, typed: escape::abbreviated(&word.bytes), nearest })
             }
             None => Ok(None),
         }
     }
 
-    fn take_flag(&mut self, typed: Typed, words: &mut impl Iterator<Item = Word>) -> Result<(), UsageError> {
-        let Typed { flag, value: inline } = typed;
+    fn take_flag(&mut self, typed: TypedFlag, words: &mut impl Iterator<Item = Word>) -> Result<(), UsageError> {
+        let TypedFlag { flag, value: inline } = typed;
         let spec = self.spec;
         let problem = |problem| UsageError::BadFlag { spec, flag: flag.name, problem };
         let datum = match flag.value {
             None if inline.is_some() => return Err(problem("takes no value")),
-            None => Datum::Present,
+            None => ArgValue::Present,
             Some(value) => {
                 let bytes = inline.or_else(|| words.next().map(|word| word.bytes));
                 self.datum(bytes.ok_or_else(|| problem("needs a value"))?, value)?
@@ -456,19 +456,19 @@ impl Reader {
 
     fn take_argument(&mut self, word: Word) -> Result<(), UsageError> {
         let Some(argument) = self.spec.arguments.get(self.spec.place(self.given.len())) else {
-            return Err(UsageError::ExtraArgument { spec: self.spec, typed: escape::shown(&word.bytes) });
+            return Err(UsageError::ExtraArgument { spec: self.spec, typed: escape::abbreviated(&word.bytes) });
         };
         let datum = self.datum(word.bytes, *argument)?;
         self.given.push(datum);
         Ok(())
     }
 
-    fn datum(&mut self, bytes: Vec<u8>, argument: Argument) -> Result<Datum, UsageError> {
+    fn datum(&mut self, bytes: Vec<u8>, argument: Argument) -> Result<ArgValue, UsageError> {
         self.opens_file |= argument.kind.names_file(&bytes);
-        let typed = escape::shown(&bytes);
+        let typed = escape::abbreviated(&bytes);
         let expected = argument.kind.name();
-        Datum::read(bytes, argument.kind).ok_or_else(|| match argument.kind {
-            grammar::Kind::Command => UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed },
+        ArgValue::read(bytes, argument.kind).ok_or_else(|| match argument.kind {
+            grammar::ArgKind::Command => UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed },
             _ => UsageError::BadArgument { spec: self.spec, typed, expected },
         })
     }

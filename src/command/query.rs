@@ -37,7 +37,8 @@ impl Query {
         expected: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Result<Option<T>, UsageError> {
-        let wrong = |text: &str| self.error(format!("{flag} '{}' is not {expected}", escape::shown(text.as_bytes())));
+        let wrong =
+            |text: &str| self.error(format!("{flag} '{}' is not {expected}", escape::abbreviated(text.as_bytes())));
         self.text(flag).map(|text| parse(text).ok_or_else(|| wrong(text))).transpose()
     }
 

@@ -1,6 +1,6 @@
 //! What a command answers, as data: the cluster's reports, and what rendering needs besides.
 
-use super::help::About;
+use super::help::HelpSubject;
 use crate::cluster::{
     ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, EventReport, Explanation, FaultReport, HealReport,
     LeaderReport, MembersReport, MetricsReport, NodeReport, OperationCounts, PairReport, Placement, PowerLossReport,
@@ -42,7 +42,7 @@ pub enum Response {
         explanation: Box<Explanation>,
     },
     /// Of `put`.
-    Put(Written),
+    Put(PutResponse),
     /// Of `get`.
     Get {
         /// What was read.
@@ -55,11 +55,11 @@ pub enum Response {
     /// Of `exists`.
     Exists(ReadReport),
     /// Of `mput`.
-    PutMany(Vec<Keyed<Written>>),
+    PutMany(Vec<KeyResult<PutResponse>>),
     /// Of `mget`.
-    GetMany(Vec<Keyed<ReadReport>>),
+    GetMany(Vec<KeyResult<ReadReport>>),
     /// Of `load`: while it runs, and at its end.
-    Loaded(Loaded),
+    Loaded(LoadProgress),
     /// Of `where`.
     Where {
         /// The key.
@@ -119,7 +119,7 @@ pub enum Response {
     /// Of `metrics`.
     Metrics(MetricsReport),
     /// Of `metrics` of live nodes.
-    NodeFigures(Vec<NodeFigures>),
+    NodeCounters(Vec<NodeCounters>),
     /// Of `kill`.
     Killed {
         /// The node.
@@ -237,7 +237,7 @@ pub enum Response {
         ops: u64,
     },
     /// Of `help`.
-    Help(About),
+    Help(HelpSubject),
     /// Of `exit`: the session ends.
     Exit,
     /// Any of these where the nodes are processes of their own: times are of the wall clock.
@@ -246,7 +246,7 @@ pub enum Response {
 
 /// What a live node counts, since it was started.
 #[derive(Clone, Debug, Default)]
-pub struct NodeFigures {
+pub struct NodeCounters {
     /// Its label.
     pub id: String,
     /// Operations that it coordinated.
@@ -265,7 +265,7 @@ pub struct NodeFigures {
 
 /// A value that was written.
 #[derive(Debug)]
-pub struct Written {
+pub struct PutResponse {
     /// The value.
     pub value: Vec<u8>,
     /// How it went.
@@ -276,7 +276,7 @@ pub struct Written {
 
 /// One of several keys, which succeed and fail apart.
 #[derive(Debug)]
-pub struct Keyed<T> {
+pub struct KeyResult<T> {
     /// The key.
     pub key: Vec<u8>,
     /// What became of it.
@@ -285,7 +285,7 @@ pub struct Keyed<T> {
 
 /// How far a `load` has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Loaded {
+pub struct LoadProgress {
     /// The first so many lines of the file are acknowledged.
     pub keys: u64,
     /// Bytes of the file read, of how many (0 if that is unknown).

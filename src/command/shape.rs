@@ -13,7 +13,7 @@ use crate::types::{MAX_COPIES, MAX_NODES, MAX_VNODES};
 
 /// What a script may say of its cluster.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Shape {
+pub struct ScriptHeader {
     /// `--nodes`
     pub nodes: Option<u16>,
     /// `--replicas`
@@ -26,44 +26,51 @@ pub struct Shape {
     pub latency: Option<Latency>,
 }
 
-impl Shape {
+impl ScriptHeader {
     /// Of the script in a file. What is no plain file may be read only once, and is not looked at; nor is one that cannot be
     /// read, since running it will say why.
-    pub fn of_file(path: &Path) -> Result<Shape, String> {
+    pub fn from_file(path: &Path) -> Result<ScriptHeader, String> {
         let is_plain = path.metadata().is_ok_and(|metadata| metadata.is_file());
-        let Some(file) = std::fs::File::open(path).ok().filter(|_| is_plain) else { return Ok(Shape::default()) };
+        let Some(file) = std::fs::File::open(path).ok().filter(|_| is_plain) else {
+            return Ok(ScriptHeader::default());
+        };
         let lines = BufReader::new(file.take(MAX_HEADER)).split(b'\n').map_while(Result::ok);
         for line in lines {
             let line = String::from_utf8_lossy(&line).into_owned();
             let line = line.trim_start_matches('\u{feff}');
-            match Shape::of_line(line) {
+            match ScriptHeader::from_line(line) {
                 Some(shape) => return shape,
                 None if line.starts_with('#') => {}
                 None => break,
             }
         }
-        Ok(Shape::default())
+        Ok(ScriptHeader::default())
     }
 
     /// What a line says of it; nothing if it is another line.
-    pub fn of_line(line: &str) -> Option<Result<Shape, String>> {
-        line.strip_prefix("# with:").map(Shape::read)
+    pub fn from_line(line: &str) -> Option<Result<ScriptHeader, String>> {
+        line.strip_prefix("# with:").map(ScriptHeader::read)
     }
 
     /// Reads the flags behind `# with:`.
-    pub fn read(flags: &str) -> Result<Shape, String> {
-        let mut shape = Shape::default();
+    pub fn read(flags: &str) -> Result<ScriptHeader, String> {
+        let mut shape = ScriptHeader::default();
         let mut words = flags.split_whitespace();
         while let Some(flag) = words.next() {
             let (name, value) = flag.split_once('=').unwrap_or_else(|| (flag, words.next().unwrap_or_default()));
-            let wrong = || format!("`# with:` has an invalid value: {name} {}", escape::shown(value.as_bytes()));
+            let wrong = || format!("`# with:` has an invalid value: {name} {}", escape::abbreviated(value.as_bytes()));
             match name {
                 "--nodes" => shape.nodes = Some(number(value, 0..=MAX_NODES as u16).ok_or_else(wrong)?),
                 "--replicas" => shape.replicas = Some(number(value, 1..=MAX_COPIES as u8).ok_or_else(wrong)?),
                 "--vnodes" => shape.vnodes = Some(number(value, 1..=MAX_VNODES).ok_or_else(wrong)?),
                 "--seed" => shape.seed = Some(number(value, 0..=u64::MAX).ok_or_else(wrong)?),
                 "--latency" => shape.latency = Some(latency::read(value).map_err(|_| wrong())?),
-                _ => return Err(format!("`# with:` does not take {}: only {ALLOWED}", escape::shown(name.as_bytes()))),
+                _ => {
+                    return Err(format!(
+                        "`# with:` does not take {}: only {ALLOWED}",
+                        escape::abbreviated(name.as_bytes())
+                    ));
+                }
             }
         }
         Ok(shape)

@@ -1,48 +1,48 @@
 //! The simulated cluster as a [`Backend`]. Virtual time passes while a request has no answer, and only then.
 
-use super::backend::{Answer, Backend, Request};
+use super::backend::{Backend, BackendReply, BackendRequest};
 use super::error::CommandError;
 use super::latency;
 use super::parse::FaultCommand;
 use super::response::Response;
-use crate::cluster::{self, Cluster, Done, Explanation, OperationId, Undertaking};
+use crate::cluster::{self, AdminJob, AdminResult, Cluster, Explanation, OperationId};
 use crate::error::Error;
 use crate::types::Time;
 
 /// A request that a simulated cluster works on.
 #[derive(Debug)]
-pub enum Pending {
+pub enum SimulatedRequest {
     /// A client's.
     Operation(OperationId),
     /// An administrator's.
-    Admin(Box<Undertaking>),
+    Admin(Box<AdminJob>),
 }
 
 impl Backend for Cluster {
-    type Pending = Pending;
+    type Pending = SimulatedRequest;
 
-    fn start(&mut self, request: Request<'_>) -> Result<Pending, Error> {
+    fn start(&mut self, request: BackendRequest<'_>) -> Result<SimulatedRequest, Error> {
         let operation = match request {
-            Request::Get(key, options) => self.start_get(key, options),
-            Request::Put(key, value, options) => self.start_put(key, value, options),
-            Request::Delete(key, options) => self.start_delete(key, options),
-            Request::Admin(order) => return Ok(Pending::Admin(Box::new(self.undertake(order)?))),
+            BackendRequest::Get(key, options) => self.start_get(key, options),
+            BackendRequest::Put(key, value, options) => self.start_put(key, value, options),
+            BackendRequest::Delete(key, options) => self.start_delete(key, options),
+            BackendRequest::Admin(order) => return Ok(SimulatedRequest::Admin(Box::new(self.start_admin(order)?))),
         };
-        operation.map(Pending::Operation)
+        operation.map(SimulatedRequest::Operation)
     }
 
-    fn poll(&mut self, pending: &mut Pending) -> Option<Result<Answer, Error>> {
+    fn poll(&mut self, pending: &mut SimulatedRequest) -> Option<Result<BackendReply, Error>> {
         match pending {
-            Pending::Operation(id) => Some(self.take_answer(*id)?.map(Answer::Operation)),
-            Pending::Admin(job) => {
-                let done = Cluster::poll(self, job)?;
+            SimulatedRequest::Operation(id) => Some(self.take_answer(*id)?.map(BackendReply::Operation)),
+            SimulatedRequest::Admin(job) => {
+                let done = Cluster::poll_admin(self, job)?;
                 Some(done.map(|done| {
-                    Answer::Done(match done {
-                        Done::Added(report) => Response::NodeAdded(report),
-                        Done::Removed(report) => Response::NodeRemoved(report),
-                        Done::Restarted(report) => Response::Restarted(report),
-                        Done::Repaired(report) => Response::Repaired(report),
-                        Done::Cleared(keys) => Response::Cleared(keys),
+                    BackendReply::Done(match done {
+                        AdminResult::Added(report) => Response::NodeAdded(report),
+                        AdminResult::Removed(report) => Response::NodeRemoved(report),
+                        AdminResult::Restarted(report) => Response::Restarted(report),
+                        AdminResult::Repaired(report) => Response::Repaired(report),
+                        AdminResult::Cleared(keys) => Response::Cleared(keys),
                     })
                 }))
             }
@@ -55,13 +55,13 @@ impl Backend for Cluster {
 
     fn explanation(
         &mut self,
-        operation: &Pending,
+        operation: &SimulatedRequest,
         key: &[u8],
         began: Time,
-        answer: Result<cluster::Answer, Error>,
+        answer: Result<cluster::OpReport, Error>,
     ) -> Result<Explanation, Error> {
-        let Pending::Operation(id) = operation else { unreachable!("only operations are explained") };
-        self.tell(*id, key, began, answer)
+        let SimulatedRequest::Operation(id) = operation else { unreachable!("only operations are explained") };
+        self.explain(*id, key, began, answer)
     }
 }
 

@@ -40,7 +40,7 @@ pub fn statements(line: &[u8]) -> Result<Statements<'_>, UsageError> {
     if line.len() > MAX_LINE {
         return Err(UsageError::LineTooLong);
     }
-    let all = Statements { scanner: Scanner { rest: line } };
+    let all = Statements { scanner: WordScanner { rest: line } };
     all.clone().try_for_each(|statement| statement.map(drop))?;
     Ok(all)
 }
@@ -53,7 +53,7 @@ pub fn is_open(line: &[u8]) -> bool {
 /// An iterator over statements. After an error it ends.
 #[derive(Clone, Debug)]
 pub struct Statements<'a> {
-    scanner: Scanner<'a>,
+    scanner: WordScanner<'a>,
 }
 
 impl Iterator for Statements<'_> {
@@ -75,11 +75,11 @@ impl Iterator for Statements<'_> {
 }
 
 #[derive(Clone, Debug)]
-struct Scanner<'a> {
+struct WordScanner<'a> {
     rest: &'a [u8],
 }
 
-impl Scanner<'_> {
+impl WordScanner<'_> {
     fn bump(&mut self) -> Option<u8> {
         let (&first, rest) = self.rest.split_first()?;
         self.rest = rest;

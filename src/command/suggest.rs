@@ -8,7 +8,7 @@
 const MAX_COMPARED: usize = 32;
 
 /// The command for a word that other programs use for the same.
-pub fn meant(typed: &str) -> Option<&'static str> {
+pub fn synonym(typed: &str) -> Option<&'static str> {
     let typed = typed.to_ascii_lowercase();
     SYNONYMS.iter().find(|(_, words)| words.contains(&typed.as_str())).map(|(command, _)| *command)
 }

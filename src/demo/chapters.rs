@@ -3,25 +3,25 @@
 //! The guide describes the marks: [`demo`](crate::guide::demo), and [`lessons`](crate::guide::lessons) for questions and
 //! exercises.
 
-use super::Goal;
+use super::ExerciseGoal;
 use crate::cluster::ClusterConfig;
 use crate::command::grammar;
-use crate::command::shape::Shape;
-use crate::sim::recording::Question;
+use crate::command::shape::ScriptHeader;
+use crate::sim::recording::QuizQuestion;
 
 /// A chapter of the demo, or a lesson.
 #[derive(Debug)]
 pub struct Chapter {
     /// Its title.
     pub title: String,
-    shape: Shape,
+    shape: ScriptHeader,
     /// Its parts, in order.
-    pub steps: Vec<Step>,
+    pub steps: Vec<ChapterStep>,
 }
 
 /// A part of a chapter.
 #[derive(Clone, Debug)]
-pub enum Step {
+pub enum ChapterStep {
     /// A paragraph.
     Say(String),
     /// A conclusion.
@@ -29,7 +29,7 @@ pub enum Step {
     /// A line typed at the prompt, and whether its answers are left out.
     Type(String, bool),
     /// A multiple-choice question.
-    Question(Question),
+    Question(QuizQuestion),
     /// An exercise.
     Exercise(Exercise),
 }
@@ -42,7 +42,7 @@ pub struct Exercise {
     /// The commands that may change the cluster; all if this is empty.
     pub allowed: Vec<&'static str>,
     /// The goals, at least one.
-    pub goals: Vec<Goal>,
+    pub goals: Vec<ExerciseGoal>,
     /// A hint; may be empty.
     pub hint: String,
     /// The lines of a solution; may be empty.
@@ -60,30 +60,30 @@ impl Exercise {
     }
 }
 
-impl Step {
+impl ChapterStep {
     /// Returns the text that a terminal shows for the step.
     pub fn paragraphs(&self) -> Vec<String> {
         match self {
-            Step::Say(text) => vec![text.clone()],
-            Step::Conclude(text) => vec![format!("=> {text}")],
-            Step::Type(line, _) => vec![format!("kvsim> {line}")],
-            Step::Question(question) => {
+            ChapterStep::Say(text) => vec![text.clone()],
+            ChapterStep::Conclude(text) => vec![format!("=> {text}")],
+            ChapterStep::Type(line, _) => vec![format!("kvsim> {line}")],
+            ChapterStep::Question(question) => {
                 let choices = ('a'..).zip(&question.choices).map(|(letter, choice)| format!("  {letter}) {choice}"));
                 [String::new(), format!("Question: {}", question.text)].into_iter().chain(choices).collect()
             }
-            Step::Exercise(exercise) => vec![String::new(), format!("Exercise: {}", exercise.task())],
+            ChapterStep::Exercise(exercise) => vec![String::new(), format!("Exercise: {}", exercise.task())],
         }
     }
 }
 
 /// Returns the reply to a choice; without a choice, the right answer.
-pub fn verdict(question: &Question, choice: Option<usize>) -> Step {
+pub fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
     let letter = ('a'..).nth(question.correct).unwrap_or_default();
     let with_why = |start: &str| format!("{start} {}", question.why).trim_end().to_owned();
     match choice {
-        Some(choice) if choice == question.correct => Step::Conclude(with_why("Right.")),
-        Some(_) => Step::Say(with_why(&format!("No, the answer is {letter}."))),
-        None => Step::Say(with_why(&format!("The answer is {letter}."))),
+        Some(choice) if choice == question.correct => ChapterStep::Conclude(with_why("Right.")),
+        Some(_) => ChapterStep::Say(with_why(&format!("No, the answer is {letter}."))),
+        None => ChapterStep::Say(with_why(&format!("The answer is {letter}."))),
     }
 }
 
@@ -108,37 +108,37 @@ impl Chapter {
             (
                 "#:" | "#=" | "# question:" | "# exercise:",
                 Some(
-                    Step::Say(begun)
-                    | Step::Conclude(begun)
-                    | Step::Question(Question { text: begun, .. })
-                    | Step::Exercise(Exercise { text: begun, .. }),
+                    ChapterStep::Say(begun)
+                    | ChapterStep::Conclude(begun)
+                    | ChapterStep::Question(QuizQuestion { text: begun, .. })
+                    | ChapterStep::Exercise(Exercise { text: begun, .. }),
                 ),
             ) if has_same_mark => append(begun),
-            ("# with:", _) => self.shape = Shape::read(text)?,
-            ("#:", _) => self.steps.push(Step::Say(text.to_owned())),
-            ("#=", _) => self.steps.push(Step::Conclude(text.to_owned())),
+            ("# with:", _) => self.shape = ScriptHeader::read(text)?,
+            ("#:", _) => self.steps.push(ChapterStep::Say(text.to_owned())),
+            ("#=", _) => self.steps.push(ChapterStep::Conclude(text.to_owned())),
             ("# question:", _) => {
-                self.steps.push(Step::Question(Question {
+                self.steps.push(ChapterStep::Question(QuizQuestion {
                     text: text.to_owned(),
                     correct: NOT_GIVEN,
-                    ..Question::default()
+                    ..QuizQuestion::default()
                 }));
             }
             ("# exercise:", _) => {
-                self.steps.push(Step::Exercise(Exercise { text: text.to_owned(), ..Exercise::default() }))
+                self.steps.push(ChapterStep::Exercise(Exercise { text: text.to_owned(), ..Exercise::default() }))
             }
-            ("# wrong:", Some(Step::Question(question))) => question.choices.push(text.to_owned()),
-            ("# right:", Some(Step::Question(question))) => {
+            ("# wrong:", Some(ChapterStep::Question(question))) => question.choices.push(text.to_owned()),
+            ("# right:", Some(ChapterStep::Question(question))) => {
                 if std::mem::replace(&mut question.correct, question.choices.len()) != NOT_GIVEN {
                     return Err("a question has only one right answer".to_owned());
                 }
                 question.choices.push(text.to_owned());
             }
-            ("# why:", Some(Step::Question(question))) => append(&mut question.why),
-            ("# goal:", Some(Step::Exercise(exercise))) => exercise.goals.push(Goal::parse(text)?),
-            ("# hint:", Some(Step::Exercise(exercise))) => append(&mut exercise.hint),
-            ("# solution:", Some(Step::Exercise(exercise))) => exercise.solution.push(text.to_owned()),
-            ("# allowed:", Some(Step::Exercise(exercise))) => {
+            ("# why:", Some(ChapterStep::Question(question))) => append(&mut question.why),
+            ("# goal:", Some(ChapterStep::Exercise(exercise))) => exercise.goals.push(ExerciseGoal::parse(text)?),
+            ("# hint:", Some(ChapterStep::Exercise(exercise))) => append(&mut exercise.hint),
+            ("# solution:", Some(ChapterStep::Exercise(exercise))) => exercise.solution.push(text.to_owned()),
+            ("# allowed:", Some(ChapterStep::Exercise(exercise))) => {
                 for name in text.split([' ', ',']).filter(|name| !name.is_empty()) {
                     exercise.allowed.push(grammar::find(name).ok_or(format!("there is no command '{name}'"))?.name);
                 }
@@ -177,7 +177,7 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 
 /// Reads the chapters of a script. One without a title gets `name`. An error says what is wrong, and where.
 pub fn read(script: &str, name: &str) -> Result<Vec<Chapter>, String> {
-    let new = |title: &str| Chapter { title: title.to_owned(), shape: Shape::default(), steps: Vec::new() };
+    let new = |title: &str| Chapter { title: title.to_owned(), shape: ScriptHeader::default(), steps: Vec::new() };
     let (mut chapters, mut chapter, mut last_mark) = (Vec::new(), new(name), None);
     let is_lesson = is_lesson(script);
     for (number, line) in (1..).zip(script.trim_start_matches('\u{feff}').lines().map(str::trim)) {
@@ -196,7 +196,7 @@ pub fn read(script: &str, name: &str) -> Result<Vec<Chapter>, String> {
                 ));
             }
             None if line.is_empty() || line.starts_with('#') => {}
-            None => chapter.steps.push(Step::Type(line.to_owned(), line.ends_with("# answers not shown"))),
+            None => chapter.steps.push(ChapterStep::Type(line.to_owned(), line.ends_with("# answers not shown"))),
         }
         last_mark = marked.map(|(mark, _)| mark);
     }
@@ -206,12 +206,12 @@ pub fn read(script: &str, name: &str) -> Result<Vec<Chapter>, String> {
     chapters.push(chapter);
     for step in chapters.iter().flat_map(|chapter| &chapter.steps) {
         match step {
-            Step::Question(Question { text, choices, correct, .. })
+            ChapterStep::Question(QuizQuestion { text, choices, correct, .. })
                 if *correct == NOT_GIVEN || !(2..=26).contains(&choices.len()) =>
             {
                 return Err(format!("the question '{text}' needs one `# right:` and 1 to 25 `# wrong:`"));
             }
-            Step::Exercise(Exercise { text, goals, .. }) if goals.is_empty() => {
+            ChapterStep::Exercise(Exercise { text, goals, .. }) if goals.is_empty() => {
                 return Err(format!("the exercise '{text}' needs a `# goal:`"));
             }
             _ => {}

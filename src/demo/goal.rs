@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use crate::cluster::Cluster;
 use crate::command::escape;
-use crate::protocol::hints::HintEnd;
+use crate::protocol::hints::HintOutcome;
 
 /// A measure of the cluster, compared with a number or a word.
 #[derive(Clone, Debug)]
-pub struct Goal {
+pub struct ExerciseGoal {
     text: String,
     measure: Measure,
     accepts: fn(Ordering) -> bool,
@@ -42,7 +42,7 @@ const COUNTERS: [NamedCounter; 9] = [
     ("stale_reads", |cluster| cluster.activity().stale),
     ("lost_writes", |cluster| cluster.activity().lost),
     ("lost_to_skew", |cluster| cluster.metrics().lost_to_skew.count),
-    ("hints_delivered", |cluster| cluster.metrics().hints.ended(HintEnd::Delivered)),
+    ("hints_delivered", |cluster| cluster.metrics().hints.ended(HintOutcome::Delivered)),
     ("read_repairs", |cluster| cluster.metrics().read_repairs),
     ("terms", |cluster| cluster.leader().term),
 ];
@@ -68,9 +68,9 @@ impl Baseline {
     }
 }
 
-impl Goal {
+impl ExerciseGoal {
     /// Reads `MEASURE COMPARISON VALUE`. An error says what is wrong.
-    pub(super) fn parse(text: &str) -> Result<Goal, String> {
+    pub(super) fn parse(text: &str) -> Result<ExerciseGoal, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let [measure @ .., comparison, wanted] = words.as_slice() else { return Err(FORM.to_owned()) };
         let accepts = match *comparison {
@@ -97,7 +97,7 @@ impl Goal {
         if measure.is_number() && number(wanted).is_none() {
             return Err(format!("'{wanted}' is not a number"));
         }
-        Ok(Goal { text: words.join(" "), measure, accepts, wanted: (*wanted).to_owned() })
+        Ok(ExerciseGoal { text: words.join(" "), measure, accepts, wanted: (*wanted).to_owned() })
     }
 
     /// Returns `None` if the goal is reached. Otherwise returns the goal, and the value that the cluster has.
@@ -131,7 +131,7 @@ impl Measure {
             Measure::Leader => cluster.leader().leader?,
             Measure::Primary { key } => cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?,
             Measure::Value { key, node } => {
-                cluster.peek(node, key.as_bytes())?.map_or("(nil)".to_owned(), |value| escape::shown(&value))
+                cluster.peek(node, key.as_bytes())?.map_or("(nil)".to_owned(), |value| escape::abbreviated(&value))
             }
         })
     }

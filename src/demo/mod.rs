@@ -15,16 +15,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::cluster::{Backing, Cluster};
-use crate::command::render::{Look, fold, text};
+use crate::command::render::{TextStyle, fold, text};
 use crate::command::{CommandError, Response, escape, execute, parse, split};
 use crate::error::Error;
 use chapters::CLOSING;
-pub use chapters::{Chapter, Exercise, Step, is_lesson, lessons, read, tour, verdict};
-pub use goal::{Baseline, Goal};
+pub use chapters::{Chapter, ChapterStep, Exercise, is_lesson, lessons, read, tour, verdict};
+pub use goal::{Baseline, ExerciseGoal};
 
 /// What to show.
 #[derive(Clone, Copy, Debug)]
-pub struct Settings {
+pub struct DemoSettings {
     /// One chapter, the first is 1; all without it.
     pub only: Option<usize>,
     /// Where all randomness comes from, unless a chapter says otherwise.
@@ -50,7 +50,7 @@ pub enum NextChapter {
 
 /// How it ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ending {
+pub enum DemoStatus {
     /// All was shown, or all that was wanted.
     Shown,
     /// Ctrl-C.
@@ -72,20 +72,20 @@ pub enum DemoError {
 /// within milliseconds, and the walkthrough with it.
 pub fn run(
     chapters: &[Chapter],
-    settings: Settings,
+    settings: DemoSettings,
     stop: &Arc<AtomicBool>,
     next: &mut dyn FnMut() -> NextChapter,
     out: &mut dyn Write,
-) -> Result<Ending, DemoError> {
-    let mut stage = Stage { settings, stop, out };
+) -> Result<DemoStatus, DemoError> {
+    let mut stage = DemoTerminal { settings, stop, out };
     let mut number = settings.only.unwrap_or(1);
     while let Some(chapter) = number.checked_sub(1).and_then(|at| chapters.get(at)) {
         stage.show((number, chapters.len()), chapter)?;
         if stop.load(Ordering::Relaxed) {
-            return Ok(Ending::Stopped);
+            return Ok(DemoStatus::Stopped);
         }
         if settings.only.is_some() {
-            return Ok(Ending::Shown);
+            return Ok(DemoStatus::Shown);
         }
         number = loop {
             match next() {
@@ -93,22 +93,22 @@ pub fn run(
                 NextChapter::Back => break number.saturating_sub(1).max(1),
                 NextChapter::Chapter(chosen) if (1..=chapters.len()).contains(&chosen) => break chosen,
                 NextChapter::List | NextChapter::Chapter(_) => stage.list(chapters)?,
-                NextChapter::End => return Ok(Ending::Shown),
+                NextChapter::End => return Ok(DemoStatus::Shown),
             }
         };
     }
     CLOSING.iter().try_for_each(|text| stage.say(text))?;
-    Ok(Ending::Shown)
+    Ok(DemoStatus::Shown)
 }
 
 /// Where it is shown.
-struct Stage<'a> {
-    settings: Settings,
+struct DemoTerminal<'a> {
+    settings: DemoSettings,
     stop: &'a Arc<AtomicBool>,
     out: &'a mut dyn Write,
 }
 
-impl Stage<'_> {
+impl DemoTerminal<'_> {
     fn show(&mut self, (number, all): (usize, usize), chapter: &Chapter) -> Result<(), DemoError> {
         self.say(&format!("--- {number} of {all}: {} ---", chapter.title))?;
         let (mut cluster, _) = Cluster::open(chapter.config(self.settings.seed), Backing::Memory)?;
@@ -119,9 +119,11 @@ impl Stage<'_> {
             }
             step.paragraphs().iter().try_for_each(|text| self.say(text))?;
             match step {
-                Step::Say(_) | Step::Conclude(_) => {}
-                Step::Question(_) | Step::Exercise(_) => self.say("[kvsim lesson FILE waits for your answer here]")?,
-                Step::Type(line, is_quiet) => self.type_line(&mut cluster, line, *is_quiet)?,
+                ChapterStep::Say(_) | ChapterStep::Conclude(_) => {}
+                ChapterStep::Question(_) | ChapterStep::Exercise(_) => {
+                    self.say("[kvsim lesson FILE waits for your answer here]")?
+                }
+                ChapterStep::Type(line, is_quiet) => self.type_line(&mut cluster, line, *is_quiet)?,
             }
         }
         Ok(writeln!(self.out)?)
@@ -149,8 +151,8 @@ impl Stage<'_> {
     }
 
     /// As at a prompt, but without colour, and no wider than everybody's window.
-    fn look(&self) -> Look {
-        Look { terminal: true, color: false, width: self.settings.width.min(MAX_WIDTH) }
+    fn look(&self) -> TextStyle {
+        TextStyle { terminal: true, color: false, width: self.settings.width.min(MAX_WIDTH) }
     }
 }
 

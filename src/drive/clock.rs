@@ -85,15 +85,15 @@ fn unpack(word: u64) -> Stamp {
 /// the same again.
 /// Time since a start, by a clock that nobody sets.
 #[derive(Clone, Copy, Debug)]
-pub struct SteadyClock {
+pub struct MonotonicClock {
     started: Instant,
 }
 
-impl SteadyClock {
+impl MonotonicClock {
     /// From now on.
     #[expect(clippy::disallowed_methods, reason = "where a driver asks the machine for the time")]
-    pub fn start() -> SteadyClock {
-        SteadyClock { started: Instant::now() }
+    pub fn start() -> MonotonicClock {
+        MonotonicClock { started: Instant::now() }
     }
 
     /// The time since the start, and a microsecond: 0 is the time before everything.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::lifetime::time;
-use super::shared::Shared;
+use super::shared::StoreInner;
 use super::{Error, KeyValueStore};
 use crate::error::Error as ClusterError;
 use crate::types::{Entry, Key, Time, Value};
@@ -124,7 +124,7 @@ impl KeyValueStore {
     }
 }
 
-impl Shared {
+impl StoreInner {
     /// Writes at once, for whoever has the keys' stripes. An error is that of the first write that failed; all were tried,
     /// or none.
     fn put_all(&self, writes: impl Iterator<Item = (Key, Entry)>) -> Result<(), ClusterError> {

@@ -199,9 +199,9 @@ impl Builder {
         self.copies
     }
 
-    fn options(&self) -> Result<Options, Error> {
-        let defaults = Options::default();
-        let options = Options {
+    fn options(&self) -> Result<StoreSettings, Error> {
+        let defaults = StoreSettings::default();
+        let options = StoreSettings {
             tokens: self.tokens.unwrap_or(defaults.tokens),
             copies: self.copies.unwrap_or(defaults.copies),
             cache_entries: self.cache_entries.unwrap_or(defaults.cache_entries),
@@ -219,7 +219,7 @@ impl Builder {
 
 /// The settings in force.
 #[derive(Clone, Debug)]
-pub(super) struct Options {
+pub(super) struct StoreSettings {
     pub(super) tokens: u16,
     pub(super) copies: u8,
     pub(super) cache_entries: usize,
@@ -234,9 +234,9 @@ pub(super) struct Options {
     pub(super) boot: Option<u128>,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for StoreSettings {
+    fn default() -> StoreSettings {
+        StoreSettings {
             tokens: 150,
             copies: 3,
             cache_entries: 1_000,
@@ -251,7 +251,7 @@ impl Default for Options {
     }
 }
 
-impl Options {
+impl StoreSettings {
     /// Each setting within its limits; E401 otherwise.
     fn validate(&self) -> Result<(), Error> {
         in_limits("tokens", usize::from(self.tokens), 1, usize::from(MAX_VNODES))?;

@@ -1,7 +1,7 @@
 //! Removing all keys, or everything.
 
 use super::ring_lock::RingGuard;
-use super::shared::Shared;
+use super::shared::StoreInner;
 use super::{Error, KeyValueStore};
 use crate::error::Error as ClusterError;
 use crate::protocol::ring_change::Change;
@@ -61,7 +61,7 @@ impl KeyValueStore {
     }
 }
 
-impl Shared {
+impl StoreInner {
     fn clear_data(&self, _alone: &RingGuard<'_>) -> Result<(), ClusterError> {
         let topology = self.changeable_topology()?;
         if topology.record().members.is_empty() {

@@ -2,28 +2,28 @@
 
 use std::borrow::Cow;
 
-use crate::embedded::inline::Inline;
+use crate::embedded::inline::InlineDriver;
 use crate::error::Error;
-pub(super) use crate::error::outcome::Attempt;
+pub(super) use crate::error::outcome::ReadOrWrite;
 use crate::error::outcome::{self, NodeFacts};
-use crate::protocol::operation::{Hopeless, Outcome, Silence};
+use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
 use crate::topology::NoPlan;
 use crate::types::NodeId;
 
 /// Why an attempt through `coordinator` did not succeed. An outcome of the other kind of attempt would be a bug of the
 /// machine.
 pub(super) fn error(
-    outcome: Result<Outcome, Hopeless>,
-    attempt: Attempt,
+    outcome: Result<Outcome, Unavailable>,
+    attempt: ReadOrWrite,
     coordinator: NodeId,
-    inline: &Inline,
+    inline: &InlineDriver,
 ) -> Error {
-    outcome::error(&outcome, attempt, coordinator, &View { coordinator, inline })
+    outcome::error(&outcome, attempt, coordinator, &InlineFacts { coordinator, inline })
 }
 
 /// E135, or E201 where the level asks for more replicas than there are.
-pub(super) fn no_plan(attempt: Attempt) -> impl Fn(NoPlan) -> Error {
-    let is_write = attempt == Attempt::Write;
+pub(super) fn no_plan(attempt: ReadOrWrite) -> impl Fn(NoPlan) -> Error {
+    let is_write = attempt == ReadOrWrite::Write;
     move |no_plan| match no_plan {
         NoPlan::NoNodes => Error::NoNodes,
         NoPlan::TooFewReplicas { need, replicas } => {
@@ -33,12 +33,12 @@ pub(super) fn no_plan(attempt: Attempt) -> impl Fn(NoPlan) -> Error {
 }
 
 /// What the coordinator of an operation knows of the others.
-struct View<'a> {
+struct InlineFacts<'a> {
     coordinator: NodeId,
-    inline: &'a Inline,
+    inline: &'a InlineDriver,
 }
 
-impl NodeFacts for View<'_> {
+impl NodeFacts for InlineFacts<'_> {
     fn name(&self, node: NodeId) -> String {
         let topology = self.inline.topology();
         topology.label(node).map_or_else(|| "a node that left".to_owned(), |label| label.to_string())
@@ -46,13 +46,13 @@ impl NodeFacts for View<'_> {
 
     fn is_alive(&self, node: NodeId) -> bool {
         let nodes = self.inline.nodes();
-        nodes.switches().is_none_or(|switches| switches.is_believed_alive(self.coordinator, node))
+        nodes.faults().is_none_or(|switches| switches.is_believed_alive(self.coordinator, node))
     }
 
     /// A switch, if that explains it.
-    fn why(&self, node: NodeId, _: Silence, known: Cow<'static, str>) -> Cow<'static, str> {
+    fn why(&self, node: NodeId, _: FailureReason, known: Cow<'static, str>) -> Cow<'static, str> {
         let nodes = self.inline.nodes();
-        match nodes.switches() {
+        match nodes.faults() {
             Some(switches) if switches.is_down(node) => "down".into(),
             Some(switches) if switches.are_parted(self.coordinator, node) => {
                 format!("partitioned from {}", self.name(self.coordinator)).into()

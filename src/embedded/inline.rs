@@ -9,7 +9,7 @@
 //! wholes; a flight that planned with an old topology is refused by the replicas and plans again. Replicas answer at
 //! once, so a flight that waits with nothing under way waits for time alone, and is told that it has passed.
 //!
-//! Nodes can be made silent, and parted from each other, by [`Switches`]. They travel with the table of nodes, so that
+//! Nodes can be made silent, and parted from each other, by [`InjectedFaults`]. They travel with the table of nodes, so that
 //! where nothing is broken they cost a look at a pointer.
 
 mod change;
@@ -24,34 +24,34 @@ use crate::drive::clock::ProcessClock;
 use crate::node::{Replica, Staged};
 use crate::protocol::message::{Refusal, Request};
 use crate::protocol::operation::Step;
-use crate::storage::lru::Place;
+use crate::storage::lru::CacheIndex;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Arc, ArcSwap, Guard};
 use crate::topology::{Need, NoPlan, Topology};
 use crate::types::{Entry, Key, Level, NodeId, Time};
 
-pub use flight::Flight;
+pub use flight::RunningOp;
 use flight::{is_cleared, stamp_above};
-pub use nodes::Nodes;
-use round::{Asked, Delivery, Round};
+pub use nodes::NodeTable;
+use round::{CommitRound, InlineDelivery, ReplyStatus};
+pub use switches::InjectedFaults;
 use switches::Passage;
-pub use switches::Switches;
 
 /// The nodes of one process under one topology. Thread-safe; see the module's page.
 #[derive(Debug)]
-pub struct Inline {
+pub struct InlineDriver {
     topology: ArcSwap<Topology>,
-    nodes: ArcSwap<Nodes>,
+    nodes: ArcSwap<NodeTable>,
     clock: ProcessClock,
     missed: AtomicU64,
 }
 
-impl Inline {
+impl InlineDriver {
     /// No nodes yet, at `topology`.
-    pub fn new(topology: Arc<Topology>) -> Inline {
-        Inline {
+    pub fn new(topology: Arc<Topology>) -> InlineDriver {
+        InlineDriver {
             topology: ArcSwap::from(topology),
-            nodes: ArcSwap::from_pointee(Nodes::default()),
+            nodes: ArcSwap::from_pointee(NodeTable::default()),
             clock: ProcessClock::new(),
             missed: AtomicU64::new(0),
         }
@@ -63,7 +63,7 @@ impl Inline {
     }
 
     /// The replicas there are.
-    pub fn nodes(&self) -> Guard<Arc<Nodes>> {
+    pub fn nodes(&self) -> Guard<Arc<NodeTable>> {
         self.nodes.load()
     }
 
@@ -89,14 +89,20 @@ impl Inline {
     }
 
     /// Breaks something, or puts it right. Who is on its way may not have noticed when this returns.
-    pub fn switch(&self, change: impl Fn(&mut Switches)) {
+    pub fn change_faults(&self, change: impl Fn(&mut InjectedFaults)) {
         self.nodes.rcu(|nodes| nodes.switched(&change));
     }
 
-    /// A put at `level` that has a plan and waits for [`Inline::run`]. Its stamp is of this driver's clock; it takes
+    /// A put at `level` that has a plan and waits for [`InlineDriver::run`]. Its stamp is of this driver's clock; it takes
     /// another one when all data is cleared meanwhile. Its coordinator is the node `via`, if one is named.
     #[inline]
-    pub fn start_put(&self, key: Key, mut entry: Entry, level: Level, via: Option<NodeId>) -> Result<Flight, NoPlan> {
+    pub fn start_put(
+        &self,
+        key: Key,
+        mut entry: Entry,
+        level: Level,
+        via: Option<NodeId>,
+    ) -> Result<RunningOp, NoPlan> {
         let topology = self.topology.load();
         let plan = topology.write_plan(key.token(), level)?;
         let nodes = self.nodes.load();
@@ -105,35 +111,35 @@ impl Inline {
             entry.stamp = stamp_above(&topology, &self.clock);
         }
         let outlook = nodes.outlook(via, &plan.current, plan.next.as_ref());
-        Ok(Flight::put(plan, key, entry, level, outlook))
+        Ok(RunningOp::put(plan, key, entry, level, outlook))
     }
 
     /// A get likewise.
     #[inline]
-    pub fn start_get(&self, key: Key, level: Level, via: Option<NodeId>) -> Result<Flight, NoPlan> {
+    pub fn start_get(&self, key: Key, level: Level, via: Option<NodeId>) -> Result<RunningOp, NoPlan> {
         let plans = self.topology.load().read_and_repair_plans(key.token(), level)?;
         let nodes = self.nodes.load();
         prefetch(&nodes, &key, &plans.0.current, usize::from(plans.0.current.need));
         let outlook = nodes.outlook(via, &plans.0.current, plans.0.next.as_ref());
-        Ok(Flight::get(plans, key, level, outlook))
+        Ok(RunningOp::get(plans, key, level, outlook))
     }
 
     /// Runs all flights to their end. They share the commits: one a round on each log they touched.
-    pub fn run(&self, flights: &mut [Flight]) {
-        self.settle(flights, Round::new(self.nodes.load()));
+    pub fn run(&self, flights: &mut [RunningOp]) {
+        self.settle(flights, CommitRound::new(self.nodes.load()));
     }
 
-    /// Starts flights and runs them as [`Inline::run`] does, where they are so many that not all fit into the processor's
+    /// Starts flights and runs them as [`InlineDriver::run`] does, where they are so many that not all fit into the processor's
     /// caches: what has been fetched for one is used before it is pushed out, and who waits for no log lands before others
     /// start. From the first on that has no plan, none is run. Gives what `land` makes of each.
     pub fn start_and_run<T>(
         &self,
-        mut starts: impl Iterator<Item = Result<Flight, NoPlan>>,
-        land: impl Fn(Result<&mut Flight, NoPlan>) -> T,
+        mut starts: impl Iterator<Item = Result<RunningOp, NoPlan>>,
+        land: impl Fn(Result<&mut RunningOp, NoPlan>) -> T,
     ) -> Vec<T> {
-        let mut round = Round::new(self.nodes.load());
+        let mut round = CommitRound::new(self.nodes.load());
         let mut landed = Vec::with_capacity(starts.size_hint().0);
-        let mut flights: Vec<Flight> = Vec::with_capacity(WINDOW);
+        let mut flights: Vec<RunningOp> = Vec::with_capacity(WINDOW);
         let mut unplanned = None;
         while unplanned.is_none() {
             let begun = flights.len();
@@ -166,7 +172,7 @@ impl Inline {
     }
 
     /// Goes on with flights until all are over, whatever replies `round` holds back for them.
-    fn settle(&self, flights: &mut [Flight], mut round: Round<usize>) {
+    fn settle(&self, flights: &mut [RunningOp], mut round: CommitRound<usize>) {
         loop {
             for (index, flight) in flights.iter_mut().enumerate() {
                 self.advance(index, flight, &mut round);
@@ -184,14 +190,14 @@ impl Inline {
     }
 
     /// Polls a flight until it waits for replies that are held back, or is over.
-    fn advance(&self, index: usize, flight: &mut Flight, round: &mut Round<usize>) {
+    fn advance(&self, index: usize, flight: &mut RunningOp, round: &mut CommitRound<usize>) {
         while !flight.is_over() {
             // Read anew: a put that takes a new stamp must not be judged by the time of the old one.
             let now = flight.begun();
             let (awaiting, from) = (flight.is_awaiting(), flight.coordinator());
             let (to, asked) = match flight.poll() {
                 Step::Send { to, request } => (to, self.ask(index, from, to, now, request, round)),
-                Step::Teach { to } => {
+                Step::SendTopology { to } => {
                     let request = Request::Fence { topology: self.topology.load_full() };
                     (to, self.ask(index, from, to, now, &request, round))
                 }
@@ -200,7 +206,7 @@ impl Inline {
                     flight.replan(&self.topology.load(), &self.clock);
                     continue;
                 }
-                Step::Restamp { above } => {
+                Step::NewVersion { above } => {
                     self.clock.observe(above);
                     flight.restamp(self.clock.stamp());
                     continue;
@@ -225,16 +231,24 @@ impl Inline {
                 }
             };
             match asked {
-                Asked::Answered(reply) => flight.on_immediate_reply(to, Ok(reply)),
-                Asked::Held => flight.expect_reply(),
-                Asked::InVain => {}
+                ReplyStatus::Answered(reply) => flight.on_immediate_reply(to, Ok(reply)),
+                ReplyStatus::Held => flight.expect_reply(),
+                ReplyStatus::InVain => {}
             }
         }
     }
 
     /// Asks `to` for `from`. An answer that has to wait for a log is held back in `round`, for whom it is.
     #[inline]
-    fn ask<T>(&self, whose: T, from: NodeId, to: NodeId, now: Time, request: &Request, round: &mut Round<T>) -> Asked {
+    fn ask<T>(
+        &self,
+        whose: T,
+        from: NodeId,
+        to: NodeId,
+        now: Time,
+        request: &Request,
+        round: &mut CommitRound<T>,
+    ) -> ReplyStatus {
         if round.nodes().get(to).is_none() {
             // It may have joined since the round began.
             round.see(self.nodes.load());
@@ -244,19 +258,19 @@ impl Inline {
     }
 
     #[inline]
-    fn deliver(&self, nodes: &Nodes, from: NodeId, to: NodeId, now: Time, request: &Request) -> Delivery {
-        if let Some(switches) = nodes.switches() {
+    fn deliver(&self, nodes: &NodeTable, from: NodeId, to: NodeId, now: Time, request: &Request) -> InlineDelivery {
+        if let Some(switches) = nodes.faults() {
             match switches.passage(from, to, request) {
                 Passage::Open => {}
-                Passage::Cut => return Delivery::Lost,
-                Passage::Mute => return Delivery::Unheard(self.stage(nodes, to, now, request)),
-                Passage::Refused(refusal) => return Delivery::Answered(Err(refusal)),
+                Passage::Cut => return InlineDelivery::Lost,
+                Passage::Mute => return InlineDelivery::Unheard(self.stage(nodes, to, now, request)),
+                Passage::Refused(refusal) => return InlineDelivery::Answered(Err(refusal)),
             }
         }
-        Delivery::Answered(self.stage(nodes, to, now, request))
+        InlineDelivery::Answered(self.stage(nodes, to, now, request))
     }
 
-    fn stage(&self, nodes: &Nodes, to: NodeId, now: Time, request: &Request) -> Result<Staged, Refusal> {
+    fn stage(&self, nodes: &NodeTable, to: NodeId, now: Time, request: &Request) -> Result<Staged, Refusal> {
         // Every stamp is of this process's one clock: none is of the future, however long ago the operation began.
         let now = if let Request::Put { entry, .. } = request { now.max(entry.stamp.time) } else { now };
         match nodes.get(to) {
@@ -281,7 +295,7 @@ impl Inline {
 
 /// The first `asked` replicas will look the key up, one after the other: what they wait for comes to all at once.
 #[inline]
-fn prefetch(nodes: &Nodes, key: &Key, need: &Need, asked: usize) {
+fn prefetch(nodes: &NodeTable, key: &Key, need: &Need, asked: usize) {
     for node in need.replicas.as_slice().iter().take(asked) {
         nodes.get(*node).inspect(|replica| replica.store().prefetch(key));
     }
@@ -289,11 +303,11 @@ fn prefetch(nodes: &Nodes, key: &Key, need: &Need, asked: usize) {
 
 /// Whoever is asked for the value, or has it replaced, finds it in its cache: the way there is longer by two steps, each
 /// taken for all flights before the next.
-fn prefetch_values(nodes: &Nodes, flights: &[Flight]) {
-    let mut places = [Place::NONE; WINDOW];
-    let store = |flight: &Flight| nodes.get(flight.coordinator()).map(|replica| replica.store());
+fn prefetch_values(nodes: &NodeTable, flights: &[RunningOp]) {
+    let mut places = [CacheIndex::NONE; WINDOW];
+    let store = |flight: &RunningOp| nodes.get(flight.coordinator()).map(|replica| replica.store());
     for (flight, place) in flights.iter().zip(&mut places) {
-        *place = store(flight).map_or(Place::NONE, |store| store.prefetch_cached(flight.key()));
+        *place = store(flight).map_or(CacheIndex::NONE, |store| store.prefetch_cached(flight.key()));
     }
     for (flight, place) in flights.iter().zip(places) {
         store(flight).inspect(|store| store.prefetch_value(flight.key(), place));

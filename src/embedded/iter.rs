@@ -4,7 +4,7 @@ use std::vec;
 
 use super::listing::PAGE;
 use super::{Error, KeyValueStore};
-use crate::storage::store::Listed;
+use crate::storage::store::KeyListing;
 use crate::types::Key;
 
 /// Iterates over keys and their values. Made by [`KeyValueStore::iter`] and [`KeyValueStore::scan_prefix`].
@@ -14,7 +14,7 @@ use crate::types::Key;
 pub struct Iter {
     store: KeyValueStore,
     prefix: Vec<u8>,
-    page: vec::IntoIter<Listed>,
+    page: vec::IntoIter<KeyListing>,
     /// The last key of that page.
     last: Option<Key>,
     /// Whether others follow it.
@@ -65,7 +65,7 @@ impl Iterator for Iter {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            let Some(Listed { key, visible, .. }) = self.page.next() else {
+            let Some(KeyListing { key, visible, .. }) = self.page.next() else {
                 if !self.more {
                     return None;
                 }

@@ -2,12 +2,12 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use super::shared::Shared;
+use super::shared::StoreInner;
 use super::{Error, KeyValueStore};
 use crate::error::Error as ClusterError;
 use crate::node::Replica;
 use crate::protocol::operation::NodeList;
-use crate::storage::store::Listed;
+use crate::storage::store::KeyListing;
 use crate::sync::Arc;
 use crate::sync::atomic::Ordering;
 use crate::types::{ByToken, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
@@ -41,7 +41,7 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn is_empty(&self) -> bool {
-        Walk::of_all(self.shared()).all(|walked| !walked.newest.visible)
+        MergedScan::of_all(self.shared()).all(|walked| !walked.newest.visible)
     }
 
     /// The keys a server holds, its own and copies of others', in byte order. O(keys).
@@ -74,17 +74,17 @@ impl KeyValueStore {
     }
 
     /// At most `limit` keys behind `after`, in (token, key) order, with their newest versions; and whether there are more.
-    pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<Listed>, bool) {
-        let mut walk = Walk::new(self.shared(), TokenRange::ALL, after.cloned(), limit.saturating_add(1));
+    pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
+        let mut walk = MergedScan::new(self.shared(), TokenRange::ALL, after.cloned(), limit.saturating_add(1));
         (walk.by_ref().take(limit).map(|walked| walked.newest).collect(), walk.next().is_some())
     }
 }
 
 /// Keys with a value a client may see now. Once a count has found all copies in place, the next ones only add up what each
 /// server holds, until the ring changes, a server fails or keys expire.
-pub(super) fn count(shared: &Shared) -> u64 {
-    let held = Held::of(shared);
-    if let Some(Held { epoch, values, copies }) = held
+pub(super) fn count(shared: &StoreInner) -> u64 {
+    let held = ValueTotals::of(shared);
+    if let Some(ValueTotals { epoch, values, copies }) = held
         && shared.complete_at.load(Ordering::Relaxed) == epoch.0
     {
         return values.div_ceil(copies);
@@ -96,9 +96,9 @@ pub(super) fn count(shared: &Shared) -> u64 {
         keys += 1;
     });
     // Where a value is left that is no longer the newest of its key, the servers hold more than that.
-    let complete = |held: &Held| copies == (held.copies..=held.copies) && held.values == keys * held.copies;
+    let complete = |held: &ValueTotals| copies == (held.copies..=held.copies) && held.values == keys * held.copies;
     if let Some(held) = held.filter(complete)
-        && Held::of(shared) == Some(held)
+        && ValueTotals::of(shared) == Some(held)
     {
         shared.complete_at.store(held.epoch.0, Ordering::Relaxed);
     }
@@ -107,19 +107,19 @@ pub(super) fn count(shared: &Shared) -> u64 {
 
 /// What all servers hold together.
 #[derive(Clone, Copy, PartialEq)]
-struct Held {
+struct ValueTotals {
     epoch: Epoch,
     values: u64,
     /// How many of them each key should have.
     copies: u64,
 }
 
-impl Held {
+impl ValueTotals {
     /// `None` while a write may miss a server that should have it, and while keys may expire.
-    fn of(shared: &Shared) -> Option<Held> {
+    fn of(shared: &StoreInner) -> Option<ValueTotals> {
         let (topology, nodes) = (shared.inline.topology(), shared.inline.nodes());
         let (epoch, servers) = (topology.epoch(), topology.record().members.len());
-        if topology.stage().is_some() || nodes.switches().is_some() || nodes.iter().count() != servers {
+        if topology.stage().is_some() || nodes.faults().is_some() || nodes.iter().count() != servers {
             return None;
         }
         let values = nodes.iter().map(|replica| {
@@ -128,13 +128,13 @@ impl Held {
             (is_steady && stats.databases.iter().all(|(_, count)| count.expiring == 0)).then_some(stats.keys)
         });
         let copies = servers.min(usize::from(shared.options.copies)).max(1) as u64;
-        Some(Held { epoch, values: values.sum::<Option<u64>>()?, copies })
+        Some(ValueTotals { epoch, values: values.sum::<Option<u64>>()?, copies })
     }
 }
 
 /// Shows `see` each key with a value a client may see now: its token and the nodes that hold a value of it. In no order,
-/// which is much faster than a [`Walk`]. Two keys of one token, a hash of 64 bits, are taken for one.
-pub(super) fn each_key(shared: &Shared, mut see: impl FnMut(Token, &[NodeId])) {
+/// which is much faster than a [`MergedScan`]. Two keys of one token, a hash of 64 bits, are taken for one.
+pub(super) fn each_key(shared: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     let now = shared.inline.clock().now();
     // By token: the newest version's stamp and whether it is visible, and who holds a value.
     // The top bits are those of the slice: 32 places on, the map asks for others.
@@ -177,8 +177,8 @@ pub(super) fn each_key(shared: &Shared, mut see: impl FnMut(Token, &[NodeId])) {
 
 /// All keys of the nodes that are up, in (token, key) order, each once: the newest of its versions says whether it has a
 /// value. The ring may change meanwhile.
-pub(super) struct Walk<'a> {
-    shared: &'a Shared,
+pub(super) struct MergedScan<'a> {
+    shared: &'a StoreInner,
     range: TokenRange,
     /// Keys taken from a node at once.
     size: usize,
@@ -187,27 +187,27 @@ pub(super) struct Walk<'a> {
     last: Option<Key>,
     /// The topology's, before the first of the pages at hand was taken.
     epoch: Epoch,
-    nodes: Vec<Pages>,
+    nodes: Vec<ReplicaScan>,
 }
 
 /// One key on all nodes.
-pub(super) struct Walked {
+pub(super) struct ScannedKey {
     /// Its newest version.
-    pub(super) newest: Listed,
+    pub(super) newest: KeyListing,
     /// The nodes that hold a value of it.
     #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only the program asks"))]
     pub(super) holders: Vec<NodeId>,
 }
 
-impl<'a> Walk<'a> {
-    pub(super) fn of_all(shared: &'a Shared) -> Walk<'a> {
-        Walk::new(shared, TokenRange::ALL, None, PAGE)
+impl<'a> MergedScan<'a> {
+    pub(super) fn of_all(shared: &'a StoreInner) -> MergedScan<'a> {
+        MergedScan::new(shared, TokenRange::ALL, None, PAGE)
     }
 
     /// The keys in `range` behind `last`. About `wanted` will be taken.
-    pub(super) fn new(shared: &'a Shared, range: TokenRange, last: Option<Key>, wanted: usize) -> Walk<'a> {
+    pub(super) fn new(shared: &'a StoreInner, range: TokenRange, last: Option<Key>, wanted: usize) -> MergedScan<'a> {
         let (size, now) = (wanted.clamp(1, PAGE), shared.inline.clock().now());
-        let mut walk = Walk { shared, range, size, now, last, epoch: Epoch(0), nodes: Vec::new() };
+        let mut walk = MergedScan { shared, range, size, now, last, epoch: Epoch(0), nodes: Vec::new() };
         walk.restart();
         walk
     }
@@ -215,14 +215,15 @@ impl<'a> Walk<'a> {
     /// Goes on behind the last key given, with new pages.
     fn restart(&mut self) {
         self.epoch = self.shared.inline.topology().epoch();
-        let pages = |replica| Pages::new(self.shared, replica, self.range, self.last.clone(), self.size, self.now);
+        let pages =
+            |replica| ReplicaScan::new(self.shared, replica, self.range, self.last.clone(), self.size, self.now);
         self.nodes = self.shared.inline.nodes().up().map(pages).collect();
     }
 
     /// Sees to it that each node's next key is at hand, in pages of one epoch: a key that moves could be missing in an
     /// older page of its new owner and in a newer one of its old owner.
     fn fill(&mut self) {
-        while self.nodes.iter_mut().map(Pages::fill).max() == Some(true)
+        while self.nodes.iter_mut().map(ReplicaScan::fill).max() == Some(true)
             && self.shared.inline.topology().epoch() != self.epoch
         {
             self.restart();
@@ -230,13 +231,13 @@ impl<'a> Walk<'a> {
     }
 }
 
-impl Iterator for Walk<'_> {
-    type Item = Walked;
+impl Iterator for MergedScan<'_> {
+    type Item = ScannedKey;
 
-    fn next(&mut self) -> Option<Walked> {
+    fn next(&mut self) -> Option<ScannedKey> {
         self.fill();
         let key = self.nodes.iter().filter_map(|pages| pages.page.front()).map(|listed| &listed.key).min()?.clone();
-        let mut newest: Option<Listed> = None;
+        let mut newest: Option<KeyListing> = None;
         let mut holders = Vec::new();
         for pages in &mut self.nodes {
             let Some(listed) = pages.page.pop_front_if(|listed| listed.key == key) else { continue };
@@ -248,37 +249,37 @@ impl Iterator for Walk<'_> {
             }
         }
         self.last = Some(key);
-        newest.map(|newest| Walked { newest, holders })
+        newest.map(|newest| ScannedKey { newest, holders })
     }
 }
 
 /// One node's keys, a page at a time: no lock is held between two of them. What was cleared is not visible, also where the
 /// node has not heard of it yet.
-struct Pages {
+struct ReplicaScan {
     replica: Arc<Replica>,
     range: TokenRange,
     /// Keys taken at once.
     size: usize,
     now: Time,
     cleared_before: Stamp,
-    page: VecDeque<Listed>,
+    page: VecDeque<KeyListing>,
     last: Option<Key>,
     more: bool,
 }
 
-impl Pages {
+impl ReplicaScan {
     /// The keys in `range` behind `last`.
     fn new(
-        shared: &Shared,
+        shared: &StoreInner,
         replica: &Arc<Replica>,
         range: TokenRange,
         last: Option<Key>,
         size: usize,
         now: Time,
-    ) -> Pages {
+    ) -> ReplicaScan {
         let cleared_before = shared.inline.topology().record().cleared_before;
         let replica = Arc::clone(replica);
-        Pages { replica, range, size, now, cleared_before, page: VecDeque::new(), last, more: true }
+        ReplicaScan { replica, range, size, now, cleared_before, page: VecDeque::new(), last, more: true }
     }
 
     /// Takes the next page if there is one and it is needed. True if it was taken.
@@ -294,10 +295,10 @@ impl Pages {
     }
 }
 
-impl Iterator for Pages {
-    type Item = Listed;
+impl Iterator for ReplicaScan {
+    type Item = KeyListing;
 
-    fn next(&mut self) -> Option<Listed> {
+    fn next(&mut self) -> Option<KeyListing> {
         self.fill();
         self.page.pop_front()
     }

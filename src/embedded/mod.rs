@@ -56,12 +56,12 @@ pub use error::{Error, ErrorKind};
 pub use iter::Iter;
 pub use stats::{ServerStats, Stats};
 #[cfg(feature = "cli")]
-pub(crate) use told::{Asking, ToldRead, ToldWrite};
+pub(crate) use told::{TraceOptions, TracedRead, TracedWrite};
 #[cfg(feature = "cli")]
-pub(crate) use turn::{Turn, TurnWrite, Voters};
+pub(crate) use turn::{BatchWrite, ExclusiveBatch, Voters};
 
-use shared::Shared;
-use upkeep::Upkeep;
+use shared::StoreInner;
+use upkeep::BackgroundThread;
 
 /// A replicated key-value store inside this process. Thread-safe; clones are the same store.
 ///
@@ -83,13 +83,13 @@ use upkeep::Upkeep;
 /// ```
 #[derive(Clone)]
 pub struct KeyValueStore {
-    owner: Arc<Owner>,
+    owner: Arc<StoreHandle>,
 }
 
 /// What ends with the last clone: first the upkeep, then, with `shared`, the logs and the lock on the directory.
-struct Owner {
-    _upkeep: [Upkeep; 2],
-    shared: Arc<Shared>,
+struct StoreHandle {
+    _upkeep: [BackgroundThread; 2],
+    shared: Arc<StoreInner>,
 }
 
 impl KeyValueStore {
@@ -101,7 +101,7 @@ impl KeyValueStore {
     /// assert_eq!(store.set("apple", "red").unwrap_err().code(), "KV-E135");
     /// ```
     pub fn new() -> KeyValueStore {
-        let options = builder::Options::default();
+        let options = builder::StoreSettings::default();
         KeyValueStore::start(open::in_memory(options))
     }
 
@@ -115,22 +115,24 @@ impl KeyValueStore {
         Builder::default()
     }
 
-    fn start(shared: Shared) -> KeyValueStore {
+    fn start(shared: StoreInner) -> KeyValueStore {
         let shared = Arc::new(shared);
-        let mut repairs = repair::Schedule::default();
-        let upkeep =
-            [Upkeep::start(&shared, Shared::maintain), Upkeep::start(&shared, move |shared| repairs.step(shared))];
-        KeyValueStore { owner: Arc::new(Owner { _upkeep: upkeep, shared }) }
+        let mut repairs = repair::GcSchedule::default();
+        let upkeep = [
+            BackgroundThread::start(&shared, StoreInner::maintain),
+            BackgroundThread::start(&shared, move |shared| repairs.step(shared)),
+        ];
+        KeyValueStore { owner: Arc::new(StoreHandle { _upkeep: upkeep, shared }) }
     }
 
     /// From here on the files are thrown away with the store: its end syncs nothing, which can take long.
     #[cfg(feature = "cli")]
-    pub(crate) fn make_scratch(&self) {
+    pub(crate) fn skip_final_sync(&self) {
         self.shared().is_scratch.store(true, Ordering::Relaxed);
     }
 
     /// Panics in a fork. Calls that return a `Result` use [`KeyValueStore::try_shared`].
-    fn shared(&self) -> &Shared {
+    fn shared(&self) -> &StoreInner {
         match self.try_shared() {
             Ok(shared) => shared,
             Err(error) => panic!("{error}"),
@@ -140,7 +142,7 @@ impl KeyValueStore {
     /// Fails in a fork. Every call begins here, before it takes a lock: a thread that the fork does not
     /// have may hold that lock.
     #[inline]
-    fn try_shared(&self) -> Result<&Shared, ClusterError> {
+    fn try_shared(&self) -> Result<&StoreInner, ClusterError> {
         let shared = &self.owner.shared;
         if shared.owner.is_current() { Ok(shared) } else { Err(ClusterError::Forked) }
     }

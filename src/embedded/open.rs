@@ -7,50 +7,54 @@
 
 use std::path::Path;
 
-use super::builder::{Builder, Options};
-use super::shared::{Home, Shared};
+use super::builder::{Builder, StoreSettings};
+use super::shared::{StoreInner, StoreLocation};
 use crate::drive::boot;
-use crate::embedded::inline::Inline;
+use crate::embedded::inline::InlineDriver;
 use crate::error::Error;
 use crate::node::Replica;
 use crate::protocol::ring_change::Change;
 use crate::ring::Member;
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Format, node_uid};
+use crate::storage::directory::{ClockKind, Directory, Manifest, node_uid};
 use crate::storage::disk::{Disk, MemoryDisk};
 use crate::storage::log::{Log, LogIdentity, SyncPolicy};
 use crate::storage::record::Body;
-use crate::storage::store::{Restored, StoreOptions};
+use crate::storage::store::{RecoveredState, StoreOptions};
 use crate::sync::Arc;
-use crate::topology::{Decoded, Topology};
+use crate::topology::{Topology, TopologyCache};
 use crate::types::{Epoch, NodeId, Stamp};
 
 /// An empty store whose files are in memory.
-pub(super) fn in_memory(options: Options) -> Shared {
+pub(super) fn in_memory(options: StoreSettings) -> StoreInner {
     // Syncing memory would copy it for nothing, and what is merged sooner takes less of it.
     let segment_bytes = options.segment_bytes.min(MEMORY_SEGMENT_BYTES);
-    let options = Options { sync: SyncPolicy::Never, segment_bytes, ..options };
+    let options = StoreSettings { sync: SyncPolicy::Never, segment_bytes, ..options };
     let topology = Arc::new(Topology::empty(options.copies, options.tokens));
-    Shared::new(Inline::new(topology), options, Home::Memory(Arc::new(MemoryDisk::new())))
+    StoreInner::new(InlineDriver::new(topology), options, StoreLocation::Memory(Arc::new(MemoryDisk::new())))
 }
 
 /// The store in `path`, recovered.
-pub(super) fn on_disk(path: &Path, options: Options, asked: &Builder) -> Result<Shared, Error> {
-    let fresh =
-        Format { clock: ClockKind::Wall, copies: options.copies, vnodes: options.tokens, cluster_uid: boot::random() };
+pub(super) fn on_disk(path: &Path, options: StoreSettings, asked: &Builder) -> Result<StoreInner, Error> {
+    let fresh = Manifest {
+        clock: ClockKind::Wall,
+        copies: options.copies,
+        vnodes: options.tokens,
+        cluster_uid: boot::random(),
+    };
     let (directory, labels) = Directory::open(path, &fresh)?;
-    directory.check(asked.copies_asked(), asked.tokens_asked())?;
+    directory.check_flags(asked.copies_asked(), asked.tokens_asked())?;
     if directory.is_new {
         // It begins without servers: there is nothing to wait for.
-        directory.found()?;
+        directory.finish_creation()?;
     }
-    let Format { copies, vnodes: tokens, .. } = directory.format;
+    let Manifest { copies, vnodes: tokens, .. } = directory.format;
     let boot = Some(boot::id());
-    recover(Home::Directory(directory), &labels, Options { copies, tokens, boot, ..options })
+    recover(StoreLocation::Directory(directory), &labels, StoreSettings { copies, tokens, boot, ..options })
 }
 
 /// The replica of a node that is about to join.
-pub(super) fn joiner(shared: &Shared, member: &Member, topology: &Arc<Topology>) -> Result<Replica, StorageError> {
+pub(super) fn joiner(shared: &StoreInner, member: &Member, topology: &Arc<Topology>) -> Result<Replica, StorageError> {
     let uid = uid(shared.home.cluster_uid(), &member.label);
     let (disk, store) = (shared.home.disk(), shared.options.store());
     // What a server of that name has left, because it could not be removed.
@@ -61,8 +65,8 @@ pub(super) fn joiner(shared: &Shared, member: &Member, topology: &Arc<Topology>)
 }
 
 /// Brings back what the logs hold: the nodes, the topology, and the change that was under way.
-fn recover(home: Home, labels: &[String], options: Options) -> Result<Shared, Error> {
-    let mut recovery = Recovery::new(&home, &options);
+fn recover(home: StoreLocation, labels: &[String], options: StoreSettings) -> Result<StoreInner, Error> {
+    let mut recovery = StoreRecovery::new(&home, &options);
     for label in labels {
         recovery.open(label)?;
     }
@@ -72,10 +76,10 @@ fn recover(home: Home, labels: &[String], options: Options) -> Result<Shared, Er
         home.expect_none()?;
     }
     recovery.replace_missing(&newest)?;
-    let inline = Inline::new(Arc::clone(&newest));
+    let inline = InlineDriver::new(Arc::clone(&newest));
     inline.clock().observe(recovery.newest_stamp);
-    let Recovery { opened, strays, removed, notes, .. } = recovery;
-    let mut shared = Shared::new(inline, options, home);
+    let StoreRecovery { opened, strays, removed, notes, .. } = recovery;
+    let mut shared = StoreInner::new(inline, options, home);
     shared.notes = notes;
     for (label, replica) in opened {
         let node = replica.id();
@@ -95,11 +99,11 @@ fn recover(home: Home, labels: &[String], options: Options) -> Result<Shared, Er
 }
 
 /// Before the first write is acknowledged.
-fn begin_boot(replica: &Replica, options: &Options) -> Result<(), StorageError> {
+fn begin_boot(replica: &Replica, options: &StoreSettings) -> Result<(), StorageError> {
     options.boot.map_or(Ok(()), |boot| replica.begin_boot(boot, options.acknowledges_unsynced()))
 }
 
-impl Shared {
+impl StoreInner {
     /// Before anybody is served: every node is at `topology`, and what the last process left undone is ended. Gives what there
     /// is to tell.
     fn begin(&self, topology: &Arc<Topology>) -> Result<Option<String>, Error> {
@@ -123,8 +127,8 @@ impl Shared {
     fn settle(&self) -> Result<Option<String>, Error> {
         let settled = self.settled_topology()?;
         let replicas: Vec<Arc<Replica>> = self.inline.nodes().iter().cloned().collect();
-        for replica in replicas.iter().filter(|replica| replica.is_owing()) {
-            self.change(&settled, Change::Return(replica.id()), &mut |_, _| ())?;
+        for replica in replicas.iter().filter(|replica| replica.has_foreign_data()) {
+            self.change(&settled, Change::HandOff(replica.id()), &mut |_, _| ())?;
         }
         let recovering: Vec<NodeId> =
             replicas.iter().filter(|replica| replica.is_recovering()).map(|replica| replica.id()).collect();
@@ -151,7 +155,7 @@ fn restored_note(topology: &Topology, restored: &[NodeId], possible_loss: bool) 
 }
 
 /// The nodes of a directory while they are opened.
-struct Recovery {
+struct StoreRecovery {
     disk: Arc<dyn Disk>,
     cluster_uid: u64,
     store: StoreOptions,
@@ -160,7 +164,7 @@ struct Recovery {
     /// Every topology met so far. They agree on the numbers of labels: a label is given a new number only once the
     /// directory of the old one is gone.
     topologies: Vec<Arc<Topology>>,
-    decoded: Decoded,
+    decoded: TopologyCache,
     opened: Vec<(String, Replica)>,
     /// Directories of nodes that no topology names: they never joined.
     strays: Vec<String>,
@@ -172,15 +176,15 @@ struct Recovery {
     notes: Vec<String>,
 }
 
-impl Recovery {
-    fn new(home: &Home, options: &Options) -> Recovery {
-        Recovery {
+impl StoreRecovery {
+    fn new(home: &StoreLocation, options: &StoreSettings) -> StoreRecovery {
+        StoreRecovery {
             disk: home.disk(),
             cluster_uid: home.cluster_uid(),
             store: options.store(),
             nothing: Arc::new(Topology::empty(options.copies, options.tokens)),
             topologies: Vec::new(),
-            decoded: Decoded::default(),
+            decoded: TopologyCache::default(),
             opened: Vec::new(),
             strays: Vec::new(),
             removed: Vec::new(),
@@ -208,7 +212,7 @@ impl Recovery {
             return Ok(());
         }
         // To open it would begin a new log, as sound as one that never had anything.
-        if !Log::is_begun(&*self.disk, label)? {
+        if !Log::exists(&*self.disk, label)? {
             self.strays.push(label.to_owned());
             return Ok(());
         }
@@ -225,7 +229,7 @@ impl Recovery {
         Ok(())
     }
 
-    fn replica(&mut self, node: NodeId, label: &str) -> Result<(Replica, Restored), StorageError> {
+    fn replica(&mut self, node: NodeId, label: &str) -> Result<(Replica, RecoveredState), StorageError> {
         let (disk, uid, store) = (Arc::clone(&self.disk), uid(self.cluster_uid, label), self.store.clone());
         Replica::open_with(disk, node, label, uid, store, Arc::clone(&self.nothing), &mut self.decoded)
     }

@@ -5,18 +5,18 @@
 
 use std::collections::BTreeSet;
 
-use super::shared::Shared;
+use super::shared::StoreInner;
 use crate::error::Error;
 use crate::node::Replica;
-use crate::protocol::ring_change::{Change, Moved, RingChange};
+use crate::protocol::ring_change::{Change, RingChange, TransferStats};
 use crate::sync::Arc;
 use crate::types::{Epoch, NodeId, Time};
 
-impl Shared {
+impl StoreInner {
     /// For whoever holds the right to change the ring.
     ///
     /// E135: there is no server. E136: all are down.
-    pub(super) fn make_equal(&self) -> Result<Moved, Error> {
+    pub(super) fn make_equal(&self) -> Result<TransferStats, Error> {
         let topology = self.settled_topology()?;
         if topology.record().members.is_empty() {
             return Err(Error::NoNodes);
@@ -26,27 +26,27 @@ impl Shared {
         let _ = self.inline.fence(&topology);
         let topology = self.changeable_topology()?;
         let owing: Vec<NodeId> =
-            self.inline.nodes().up().filter(|replica| replica.is_owing()).map(|replica| replica.id()).collect();
+            self.inline.nodes().up().filter(|replica| replica.has_foreign_data()).map(|replica| replica.id()).collect();
         for node in owing {
             // Too few of those who are to have it are there: it goes on owing it.
-            let _ = self.change(&topology, Change::Return(node), &mut |_, _| ());
+            let _ = self.change(&topology, Change::HandOff(node), &mut |_, _| ());
         }
-        let returning = self.inline.nodes().switches().map(|switches| switches.returning().clone()).unwrap_or_default();
+        let returning = self.inline.nodes().faults().map(|switches| switches.returning().clone()).unwrap_or_default();
         let moved = self.complete(
             &topology,
             RingChange::repair_before(topology.clone(), self.quiet_time(), self.inline.clock().now()),
             &mut |_, _| (),
         )?;
         let equal: BTreeSet<NodeId> = returning.difference(&moved.left_out).copied().collect();
-        self.inline.switch(|switches| switches.caught_up(&equal));
+        self.inline.change_faults(|switches| switches.caught_up(&equal));
         Ok(moved)
     }
 
     /// Gives back what all servers know to be deleted or expired. They are made equal first, unless they were when `equal`
     /// was told and have taken every write since. Returns what to tell the next time.
     ///
-    /// For whoever holds the right to change the ring; errors as [`Shared::make_equal`].
-    fn collect_garbage(&self, equal: Option<Writes>) -> Result<Option<Writes>, Error> {
+    /// For whoever holds the right to change the ring; errors as [`StoreInner::make_equal`].
+    fn collect_garbage(&self, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
         let quiet = self.quiet_time();
         let writes = self.writes();
         if writes.is_none() || writes != equal {
@@ -62,13 +62,13 @@ impl Shared {
     }
 
     /// `None` while a server may lack something for another reason than a write that missed it.
-    fn writes(&self) -> Option<Writes> {
+    fn writes(&self) -> Option<WriteMark> {
         let (topology, nodes) = (self.inline.topology(), self.inline.nodes());
         let is_sound = |replica: &Arc<Replica>| {
-            !replica.is_owing() && !replica.is_recovering() && replica.store().failure().is_none()
+            !replica.has_foreign_data() && !replica.is_recovering() && replica.store().failure().is_none()
         };
-        let are_sound = topology.stage().is_none() && nodes.switches().is_none() && nodes.iter().all(is_sound);
-        are_sound.then(|| Writes { epoch: topology.epoch(), missed: self.inline.missed() })
+        let are_sound = topology.stage().is_none() && nodes.faults().is_none() && nodes.iter().all(is_sound);
+        are_sound.then(|| WriteMark { epoch: topology.epoch(), missed: self.inline.missed() })
     }
 
     /// A time before which no write is under way: each is acknowledged, or has a later stamp. A floor at that time refuses
@@ -82,24 +82,24 @@ impl Shared {
     /// How many versions all servers hold, and how many of them a repair may give back, now or when they have expired.
     fn held_and_gc_candidates(&self) -> (u64, u64) {
         let nodes = self.inline.nodes();
-        let each = nodes.iter().map(|replica| replica.store().held_and_gc_candidates());
+        let each = nodes.iter().map(|replica| replica.store().gc_counts());
         each.fold((0, 0), |(held, gc_candidates), of_server| (held + of_server.0, gc_candidates + of_server.1))
     }
 }
 
 /// As long as this stays the same, every server has taken every write that it should have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Writes {
+struct WriteMark {
     epoch: Epoch,
-    /// See [`Inline::missed`](crate::embedded::inline::Inline::missed).
+    /// See [`InlineDriver::missed`](crate::embedded::inline::InlineDriver::missed).
     missed: u64,
 }
 
 /// When upkeep repairs.
 #[derive(Debug, Default)]
-pub(super) struct Schedule {
+pub(super) struct GcSchedule {
     /// When all servers were last made equal.
-    equal: Option<Writes>,
+    equal: Option<WriteMark>,
     /// How many versions the last repair left that a later one may give back.
     left: u64,
     /// Until then there have to be many more than that.
@@ -110,9 +110,9 @@ pub(super) struct Schedule {
     held: u64,
 }
 
-impl Schedule {
+impl GcSchedule {
     /// Repairs if it is time to.
-    pub(super) fn step(&mut self, shared: &Shared) {
+    pub(super) fn step(&mut self, shared: &StoreInner) {
         let ((held, gc_candidates), started) = (shared.held_and_gc_candidates(), shared.inline.clock().now());
         self.most = self.most.max(held);
         let is_falling = held < self.held;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use super::ring_lock::RingGuard;
-use super::shared::Shared;
+use super::shared::StoreInner;
 use super::{Error, KeyValueStore, listing, open};
 use crate::error::Error as ClusterError;
 use crate::node::Replica;
 use crate::protocol::message::Request;
-use crate::protocol::ring_change::{Change, Ended, Moved, RingChange};
+use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::Member;
 use crate::storage::log::Log;
 use crate::sync::Arc;
@@ -17,7 +17,7 @@ use crate::topology::{Topology, TopologyRecord};
 use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
 
 /// Sees what a ring change asks of whom.
-pub(crate) type Watch<'a> = &'a mut dyn FnMut(NodeId, &Request);
+pub(crate) type RequestHook<'a> = &'a mut dyn FnMut(NodeId, &Request);
 
 impl KeyValueStore {
     /// Adds a server and waits until it holds its share of the keys. True if it was added; false if it was there.
@@ -80,7 +80,12 @@ impl KeyValueStore {
 
     /// As [`try_add_server`](KeyValueStore::try_add_server), with a weight: what moved, or `None` if the server was there.
     /// `watch` sees what is asked of whom.
-    pub(crate) fn join(&self, label: &str, weight: f64, watch: Watch<'_>) -> Result<Option<Moved>, ClusterError> {
+    pub(crate) fn join(
+        &self,
+        label: &str,
+        weight: f64,
+        watch: RequestHook<'_>,
+    ) -> Result<Option<TransferStats>, ClusterError> {
         check_joiner(label, weight)?;
         let shared = self.try_shared()?;
         shared.add(&shared.try_ring_lock()?, label, weight, watch)
@@ -136,8 +141,8 @@ impl KeyValueStore {
         &self,
         labels: &[impl AsRef<str>],
         force: bool,
-        watch: Watch<'_>,
-    ) -> Result<Moved, ClusterError> {
+        watch: RequestHook<'_>,
+    ) -> Result<TransferStats, ClusterError> {
         let shared = self.try_shared()?;
         shared.remove(&shared.try_ring_lock()?, labels, force, watch)
     }
@@ -218,14 +223,14 @@ impl KeyValueStore {
     }
 }
 
-impl Shared {
+impl StoreInner {
     fn add(
         &self,
         _alone: &RingGuard<'_>,
         label: &str,
         weight: f64,
-        watch: Watch<'_>,
-    ) -> Result<Option<Moved>, ClusterError> {
+        watch: RequestHook<'_>,
+    ) -> Result<Option<TransferStats>, ClusterError> {
         let topology = self.changeable_topology()?;
         if let Some(member) = topology.find(label) {
             return if *member.label == *label { Ok(None) } else { Err(exists(member)) };
@@ -252,8 +257,8 @@ impl Shared {
         _alone: &RingGuard<'_>,
         labels: &[impl AsRef<str>],
         force: bool,
-        watch: Watch<'_>,
-    ) -> Result<Moved, ClusterError> {
+        watch: RequestHook<'_>,
+    ) -> Result<TransferStats, ClusterError> {
         let topology = self.changeable_topology()?;
         let members =
             labels.iter().map(|label| self.member(&topology, label.as_ref())).collect::<Result<Vec<_>, _>>()?;
@@ -262,8 +267,8 @@ impl Shared {
         let leavers: BTreeSet<NodeId> = members.iter().map(|member| member.id).collect();
         let up = members.iter().find(|member| !self.inline.nodes().is_down(member.id));
         let moved = match up {
-            Some(up) if leavers.len() > 1 => return Err(ClusterError::LeaverUp { label: up.label.to_string() }),
-            None if !force => return Err(ClusterError::LeaverDown { label }),
+            Some(up) if leavers.len() > 1 => return Err(ClusterError::LeavingNodeUp { label: up.label.to_string() }),
+            None if !force => return Err(ClusterError::LeavingNodeDown { label }),
             None if leavers.len() == topology.record().members.len() => return Err(ClusterError::NodeDown { label }),
             None => {
                 let removed = self.change(&topology, Change::ForceRemove(leavers), watch);
@@ -271,7 +276,7 @@ impl Shared {
             }
             Some(_) if topology.record().members.len() == 1 => {
                 self.remove_last(&topology, &label)?;
-                Moved::default()
+                TransferStats::default()
             }
             Some(last) => self.change(&topology, Change::Remove(last.id), watch)?,
         };
@@ -306,7 +311,7 @@ impl Shared {
             return ClusterError::ChangeAborted { label };
         }
         let leavers = leavers.iter().map(|leaver| leaver.as_ref().to_owned()).chain([label.clone()]).collect();
-        ClusterError::HeirDown { label, leavers }
+        ClusterError::ReceiverDown { label, leavers }
     }
 
     /// The topology from which a change may start. An error while a server is kept that no topology names, because no
@@ -348,8 +353,8 @@ impl Shared {
         &self,
         topology: &Arc<Topology>,
         change: Change,
-        watch: Watch<'_>,
-    ) -> Result<Moved, ClusterError> {
+        watch: RequestHook<'_>,
+    ) -> Result<TransferStats, ClusterError> {
         self.complete(topology, RingChange::new(Arc::clone(topology), change, self.inline.clock().now()), watch)
     }
 
@@ -358,19 +363,19 @@ impl Shared {
         &self,
         topology: &Topology,
         change: RingChange,
-        watch: Watch<'_>,
-    ) -> Result<Moved, ClusterError> {
+        watch: RequestHook<'_>,
+    ) -> Result<TransferStats, ClusterError> {
         match self.drive(change, watch) {
-            Ok(Ended::Complete(moved)) => Ok(moved),
-            Ok(Ended::Aborted { silent }) => Err(self.aborted(silent, topology)),
+            Ok(ChangeOutcome::Complete(moved)) => Ok(moved),
+            Ok(ChangeOutcome::Aborted { silent }) => Err(self.aborted(silent, topology)),
             Err(silent) => Err(self.held_up(silent, topology)),
         }
     }
 
-    /// The change stays under way: E301 where a switch explains it, else as [`Shared::aborted`].
+    /// The change stays under way: E301 where a switch explains it, else as [`StoreInner::aborted`].
     fn held_up(&self, silent: NodeId, topology: &Topology) -> ClusterError {
         let (nodes, percent) = (self.inline.nodes(), self.progress());
-        match nodes.switches() {
+        match nodes.faults() {
             Some(switches) if switches.is_down(silent) => {
                 let label =
                     topology.label(silent).map_or_else(|| "the new server".to_owned(), |label| label.to_string());
@@ -379,13 +384,13 @@ impl Shared {
             Some(switches) if !switches.partitions().is_empty() => {
                 let why = "no node reaches enough of the others".to_owned();
                 let remedy = "end the partition (at the prompt: heal)".to_owned();
-                ClusterError::ChangeUnled { percent, why, remedy }
+                ClusterError::ChangeHasNoLeader { percent, why, remedy }
             }
             _ => self.aborted(silent, topology),
         }
     }
 
-    fn drive(&self, change: RingChange, watch: Watch<'_>) -> Result<Ended, NodeId> {
+    fn drive(&self, change: RingChange, watch: RequestHook<'_>) -> Result<ChangeOutcome, NodeId> {
         self.set_progress(0);
         self.inline.change(change, |change| self.set_progress(change.percent()), watch)
     }
@@ -473,7 +478,7 @@ fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
 }
 
 /// Whether there was a server to remove.
-fn was_there(removed: Result<Moved, ClusterError>) -> Result<bool, Error> {
+fn was_there(removed: Result<TransferStats, ClusterError>) -> Result<bool, Error> {
     match removed {
         Ok(_) => Ok(true),
         Err(ClusterError::UnknownNode { .. }) => Ok(false),

@@ -2,11 +2,11 @@
 
 use std::slice;
 
-use super::builder::Options;
-use super::failure::{self, Attempt};
+use super::builder::StoreSettings;
+use super::failure::{self, ReadOrWrite};
 use super::ring_lock::{RingGuard, RingLock};
-use super::stripes::Stripes;
-use crate::embedded::inline::{Flight, Inline};
+use super::stripes::LockStripes;
+use crate::embedded::inline::{InlineDriver, RunningOp};
 use crate::error::Error;
 use crate::protocol::operation::Outcome;
 use crate::storage::StorageError;
@@ -15,18 +15,18 @@ use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::sync::Arc;
 use crate::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
-use crate::sync::process::Process;
+use crate::sync::process::OwnerProcess;
 use crate::types::{Entry, Key, Level, LimitError, Time, Value};
 
 /// See the module's page.
 #[derive(Debug)]
-pub(super) struct Shared {
-    pub(super) inline: Inline,
-    pub(super) options: Options,
-    pub(super) stripes: Stripes,
-    pub(super) home: Home,
+pub(super) struct StoreInner {
+    pub(super) inline: InlineDriver,
+    pub(super) options: StoreSettings,
+    pub(super) stripes: LockStripes,
+    pub(super) home: StoreLocation,
     /// The process that opened the store, and the only one that may use it.
-    pub(super) owner: Process,
+    pub(super) owner: OwnerProcess,
     /// What recovery has to tell.
     pub(super) notes: Vec<String>,
     levels: AtomicLevels,
@@ -41,51 +41,51 @@ pub(super) struct Shared {
 
 /// Where the nodes' files are.
 #[derive(Debug)]
-pub(super) enum Home {
+pub(super) enum StoreLocation {
     Memory(Arc<dyn Disk>),
     /// Locked until the last clone is gone.
     Directory(Directory),
 }
 
-impl Home {
+impl StoreLocation {
     pub(super) fn disk(&self) -> Arc<dyn Disk> {
         match self {
-            Home::Memory(disk) => Arc::clone(disk),
-            Home::Directory(directory) => Arc::clone(&directory.disk),
+            StoreLocation::Memory(disk) => Arc::clone(disk),
+            StoreLocation::Directory(directory) => Arc::clone(&directory.disk),
         }
     }
 
-    /// See [`Directory::note_nodes`].
+    /// See [`Directory::set_has_nodes`].
     pub(super) fn note_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
         match self {
-            Home::Memory(_) => Ok(()),
-            Home::Directory(directory) => directory.note_nodes(has_nodes),
+            StoreLocation::Memory(_) => Ok(()),
+            StoreLocation::Directory(directory) => directory.set_has_nodes(has_nodes),
         }
     }
 
-    /// See [`Directory::expect_none`].
+    /// See [`Directory::expect_no_nodes`].
     pub(super) fn expect_none(&self) -> Result<(), StorageError> {
         match self {
-            Home::Memory(_) => Ok(()),
-            Home::Directory(directory) => directory.expect_none(),
+            StoreLocation::Memory(_) => Ok(()),
+            StoreLocation::Directory(directory) => directory.expect_no_nodes(),
         }
     }
 
     pub(super) fn cluster_uid(&self) -> u64 {
         match self {
-            Home::Memory(_) => 0,
-            Home::Directory(directory) => directory.format.cluster_uid,
+            StoreLocation::Memory(_) => 0,
+            StoreLocation::Directory(directory) => directory.format.cluster_uid,
         }
     }
 }
 
-impl Shared {
-    pub(super) fn new(inline: Inline, options: Options, home: Home) -> Shared {
-        Shared {
+impl StoreInner {
+    pub(super) fn new(inline: InlineDriver, options: StoreSettings, home: StoreLocation) -> StoreInner {
+        StoreInner {
             inline,
-            stripes: Stripes::new(),
+            stripes: LockStripes::new(),
             home,
-            owner: Process::current(),
+            owner: OwnerProcess::current(),
             notes: Vec::new(),
             levels: AtomicLevels::of(&options),
             options,
@@ -158,7 +158,7 @@ impl Shared {
                 self.inline.run(slice::from_mut(flight));
                 self.written(flight)
             }
-            Err(no_plan) => Err(failure::no_plan(Attempt::Write)(*no_plan)),
+            Err(no_plan) => Err(failure::no_plan(ReadOrWrite::Write)(*no_plan)),
         }
     }
 
@@ -170,40 +170,40 @@ impl Shared {
                 self.inline.run(slice::from_mut(flight));
                 self.read(flight)
             }
-            Err(no_plan) => Err(failure::no_plan(Attempt::Read)(*no_plan)),
+            Err(no_plan) => Err(failure::no_plan(ReadOrWrite::Read)(*no_plan)),
         }
     }
 
     /// A put for a batch.
     #[inline]
-    pub(super) fn start_put(&self, key: Key, entry: Entry) -> Result<Flight, Error> {
-        self.inline.start_put(key, entry, self.write_level(), None).map_err(failure::no_plan(Attempt::Write))
+    pub(super) fn start_put(&self, key: Key, entry: Entry) -> Result<RunningOp, Error> {
+        self.inline.start_put(key, entry, self.write_level(), None).map_err(failure::no_plan(ReadOrWrite::Write))
     }
 
     /// A get for a batch.
     #[inline]
-    pub(super) fn start_get(&self, key: Key) -> Result<Flight, Error> {
-        self.inline.start_get(key, self.read_level(), None).map_err(failure::no_plan(Attempt::Read))
+    pub(super) fn start_get(&self, key: Key) -> Result<RunningOp, Error> {
+        self.inline.start_get(key, self.read_level(), None).map_err(failure::no_plan(ReadOrWrite::Read))
     }
 
     /// How a put ended.
-    pub(super) fn written(&self, flight: &mut Flight) -> Result<(), Error> {
+    pub(super) fn written(&self, flight: &mut RunningOp) -> Result<(), Error> {
         match flight.take_outcome() {
             Ok(Outcome::Stored { .. }) => Ok(()),
-            other => Err(failure::error(other, Attempt::Write, flight.coordinator(), &self.inline)),
+            other => Err(failure::error(other, ReadOrWrite::Write, flight.coordinator(), &self.inline)),
         }
     }
 
     /// How a get ended: with the newest version, if a client may see its value now.
-    pub(super) fn read(&self, flight: &mut Flight) -> Result<Option<Entry>, Error> {
+    pub(super) fn read(&self, flight: &mut RunningOp) -> Result<Option<Entry>, Error> {
         Ok(self.found(flight)?.filter(|entry| entry.value.is_some() && self.is_visible(entry)))
     }
 
     /// How a get ended: with the newest version, whatever it is.
-    pub(super) fn found(&self, flight: &mut Flight) -> Result<Option<Entry>, Error> {
+    pub(super) fn found(&self, flight: &mut RunningOp) -> Result<Option<Entry>, Error> {
         match flight.take_outcome() {
             Ok(Outcome::Found { entry, .. }) => Ok(entry),
-            other => Err(failure::error(other, Attempt::Read, flight.coordinator(), &self.inline)),
+            other => Err(failure::error(other, ReadOrWrite::Read, flight.coordinator(), &self.inline)),
         }
     }
 
@@ -228,7 +228,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for StoreInner {
     fn drop(&mut self) {
         if !self.owner.is_current() {
             return;
@@ -241,14 +241,14 @@ impl Drop for Shared {
             if may_sync {
                 let _ = store.sync();
                 // One more record, which says that all before it was synced: damage there is then told from a torn tail.
-                let _ = store.note_clock(now);
+                let _ = store.log_clock(now);
             }
-            if store.noted_boot() != self.options.boot {
+            if store.boot() != self.options.boot {
                 // An opening that failed: what an earlier process has left to be told is not its to take back.
                 continue;
             }
             // Whoever finds this word behind all others knows that nothing is missing before it, synced or not.
-            let ended = store.note_boot(None);
+            let ended = store.log_boot(None);
             let _ = if may_sync { store.sync() } else { ended.map_or(Ok(()), |end| store.commit(end)) };
         }
     }
@@ -262,7 +262,7 @@ struct AtomicLevels {
 }
 
 impl AtomicLevels {
-    fn of(options: &Options) -> AtomicLevels {
+    fn of(options: &StoreSettings) -> AtomicLevels {
         AtomicLevels {
             read: AtomicU8::new(place(options.read_level)),
             write: AtomicU8::new(place(options.write_level)),

@@ -12,14 +12,14 @@ use crate::types::Token;
 
 /// See the module's page.
 #[derive(Debug)]
-pub(super) struct Stripes {
+pub(super) struct LockStripes {
     locks: Box<[RwLock<()>]>,
 }
 
-impl Stripes {
+impl LockStripes {
     /// Nobody holds anything.
-    pub(super) fn new() -> Stripes {
-        Stripes { locks: (0..STRIPES).map(|_| RwLock::new(())).collect() }
+    pub(super) fn new() -> LockStripes {
+        LockStripes { locks: (0..STRIPES).map(|_| RwLock::new(())).collect() }
     }
 
     /// For a write of the key at `token`.
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn writers_share_and_an_owner_is_alone() {
-        let stripes = Stripes::new();
+        let stripes = LockStripes::new();
         let (here, elsewhere) = (Token(5), Token(6));
         let first = stripes.share(here);
         let second = stripes.share(here);
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn whoever_owns_all_shuts_every_writer_out() {
-        let stripes = Stripes::new();
+        let stripes = LockStripes::new();
         let all = stripes.own_all();
         assert!((0..STRIPES).all(|stripe| stripes.locks[stripe].try_read().is_err()));
         drop(all);
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_batch_takes_each_stripe_once() {
-        let stripes = Stripes::new();
+        let stripes = LockStripes::new();
         let tokens = [7, 3, 7, 3 + STRIPES as u64, 3].map(Token);
         assert_eq!(stripes.share_all(tokens.into_iter()).len(), 2);
     }

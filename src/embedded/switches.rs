@@ -15,10 +15,10 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use super::KeyValueStore;
-use super::shared::Shared;
-use crate::embedded::inline::Switches;
+use super::shared::StoreInner;
+use crate::embedded::inline::InjectedFaults;
 use crate::error::Error;
-use crate::protocol::ring_change::Moved;
+use crate::protocol::ring_change::TransferStats;
 use crate::types::{NodeId, Partition};
 
 impl KeyValueStore {
@@ -39,7 +39,7 @@ impl KeyValueStore {
     /// the end of a partition.
     ///
     /// E133: there is none of that name. E136: it is up.
-    pub(crate) fn restart(&self, label: &str) -> Result<Result<Moved, Error>, Error> {
+    pub(crate) fn restart(&self, label: &str) -> Result<Result<TransferStats, Error>, Error> {
         let shared = self.try_shared()?;
         let node = shared.member(&shared.inline.topology(), label)?.id;
         if !shared.switch(|switches| switches.restart(node)) {
@@ -66,7 +66,7 @@ impl KeyValueStore {
             named.extend(nodes.iter().copied());
             partition.sides.push(nodes);
         }
-        shared.inline.switch(|switches| switches.part(partition.clone()));
+        shared.inline.change_faults(|switches| switches.part(partition.clone()));
         Ok(partition)
     }
 
@@ -74,11 +74,11 @@ impl KeyValueStore {
     /// were, and why the servers could not be made equal.
     pub(crate) fn heal(&self) -> (Vec<Partition>, Option<Error>) {
         let shared = self.shared();
-        let ended = shared.inline.nodes().switches().map(|switches| switches.partitions().to_vec()).unwrap_or_default();
+        let ended = shared.inline.nodes().faults().map(|switches| switches.partitions().to_vec()).unwrap_or_default();
         if ended.is_empty() {
             return (ended, None);
         }
-        shared.inline.switch(Switches::heal);
+        shared.inline.change_faults(InjectedFaults::heal);
         (ended, shared.catch_up().err())
     }
 
@@ -86,22 +86,22 @@ impl KeyValueStore {
     /// What all of them know to be deleted or expired may be dropped after it.
     ///
     /// E135: there is no server. E136: all are down. E301: the ring changes.
-    pub(crate) fn repair(&self) -> Result<Moved, Error> {
+    pub(crate) fn repair(&self) -> Result<TransferStats, Error> {
         let shared = self.try_shared()?;
         let _alone = shared.try_ring_lock()?;
         shared.make_equal()
     }
 }
 
-impl Shared {
+impl StoreInner {
     /// Whether `change` says so of the switches as they were.
-    fn switch(&self, change: impl Fn(&mut Switches) -> bool) -> bool {
+    fn switch(&self, change: impl Fn(&mut InjectedFaults) -> bool) -> bool {
         let changed = Cell::new(false);
-        self.inline.switch(|switches| changed.set(change(switches)));
+        self.inline.change_faults(|switches| changed.set(change(switches)));
         changed.get()
     }
 
-    fn catch_up(&self) -> Result<Moved, Error> {
+    fn catch_up(&self) -> Result<TransferStats, Error> {
         let _alone = self.ring_lock.wait();
         self.make_equal()
     }

@@ -2,21 +2,21 @@
 //! level; clients are served by [turns](super::turn), which nobody writes beside.
 
 use super::KeyValueStore;
-use super::failure::{self, Attempt};
-use super::listing::Walk;
+use super::failure::{self, ReadOrWrite};
+use super::listing::MergedScan;
 use super::open;
-use super::shared::Shared;
-use crate::embedded::inline::{Flight, Switches};
+use super::shared::StoreInner;
+use crate::embedded::inline::{InjectedFaults, RunningOp};
 use crate::error::Error;
 use crate::node::Replica;
-use crate::protocol::operation::{Hopeless, NodeList, Outcome};
+use crate::protocol::operation::{NodeList, Outcome, Unavailable};
 use crate::sync::Arc;
 use crate::topology::{Need, Topology};
 use crate::types::{Entry, Key, Level, Levels, NodeId, Stamp, Time};
 
 /// How an operation is to be done.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Asking<'a> {
+pub(crate) struct TraceOptions<'a> {
     /// At this level instead of the store's.
     pub(crate) level: Option<Level>,
     /// Through this server instead of the first of its key that is up.
@@ -25,7 +25,7 @@ pub(crate) struct Asking<'a> {
 
 /// Who was asked, and who answered before the call returned.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct QuorumAcks {
     /// The key's servers, in the order of its preference list.
     pub(crate) replicas: Vec<String>,
     /// Answers needed.
@@ -36,8 +36,8 @@ pub(crate) struct Asked {
 
 /// A write that was acknowledged.
 #[derive(Clone, Debug)]
-pub(crate) struct ToldWrite {
-    pub(crate) asked: Asked,
+pub(crate) struct TracedWrite {
+    pub(crate) quorum: QuorumAcks,
     pub(crate) coordinator: NodeId,
     pub(crate) version: Stamp,
     /// A newer version, which hides this one.
@@ -46,8 +46,8 @@ pub(crate) struct ToldWrite {
 
 /// A read that was answered.
 #[derive(Clone, Debug)]
-pub(crate) struct ToldRead {
-    pub(crate) asked: Asked,
+pub(crate) struct TracedRead {
+    pub(crate) quorum: QuorumAcks,
     /// The newest version, tombstones and what has expired included.
     pub(crate) entry: Option<Entry>,
     /// Whether a client may see its value.
@@ -60,13 +60,13 @@ impl KeyValueStore {
     /// As [`set`](KeyValueStore::set) and [`set_with_ttl`](KeyValueStore::set_with_ttl).
     ///
     /// E133, E136 besides: the server it is to go through is not there, or down.
-    pub(crate) fn told_set(
+    pub(crate) fn traced_set(
         &self,
         key: &[u8],
         value: &[u8],
         ttl: Option<Time>,
-        asking: Asking<'_>,
-    ) -> Result<ToldWrite, Error> {
+        asking: TraceOptions<'_>,
+    ) -> Result<TracedWrite, Error> {
         let shared = self.try_shared()?;
         let (key, value) = (Key::new(key)?, shared.check_value(value)?);
         let _alone = shared.stripes.own_beside_turns(key.token());
@@ -74,12 +74,12 @@ impl KeyValueStore {
     }
 
     /// As [`get`](KeyValueStore::get).
-    pub(crate) fn told_get(&self, key: &[u8], asking: Asking<'_>) -> Result<ToldRead, Error> {
+    pub(crate) fn traced_get(&self, key: &[u8], asking: TraceOptions<'_>) -> Result<TracedRead, Error> {
         self.try_shared()?.told_get(&Key::new(key)?, asking)
     }
 
     /// As [`remove`](KeyValueStore::remove), but that a tombstone is written whether the key was there or not.
-    pub(crate) fn told_remove(&self, key: &[u8], asking: Asking<'_>) -> Result<(bool, ToldWrite), Error> {
+    pub(crate) fn traced_remove(&self, key: &[u8], asking: TraceOptions<'_>) -> Result<(bool, TracedWrite), Error> {
         let (shared, key) = (self.try_shared()?, Key::new(key)?);
         let _alone = shared.stripes.own_beside_turns(key.token());
         let existed = shared.told_get(&key, asking)?.is_visible;
@@ -92,8 +92,8 @@ impl KeyValueStore {
     }
 
     /// What is broken.
-    pub(crate) fn switches(&self) -> Switches {
-        self.shared().inline.nodes().switches().cloned().unwrap_or_default()
+    pub(crate) fn faults(&self) -> InjectedFaults {
+        self.shared().inline.nodes().faults().cloned().unwrap_or_default()
     }
 
     /// A server's own data, whether it is up or not.
@@ -102,8 +102,8 @@ impl KeyValueStore {
     }
 
     /// Every key with a value on servers that are up, in (token, key) order, and who of them holds one. O(keys).
-    pub(crate) fn held(&self) -> impl Iterator<Item = (Key, Vec<NodeId>)> {
-        let walk = Walk::of_all(self.shared());
+    pub(crate) fn key_holders(&self) -> impl Iterator<Item = (Key, Vec<NodeId>)> {
+        let walk = MergedScan::of_all(self.shared());
         walk.filter(|walked| walked.newest.visible).map(|walked| (walked.newest.key, walked.holders))
     }
 
@@ -128,46 +128,47 @@ impl KeyValueStore {
     }
 }
 
-impl Shared {
-    fn told_put(&self, key: &Key, entry: Entry, asking: Asking<'_>) -> Result<ToldWrite, Error> {
+impl StoreInner {
+    fn told_put(&self, key: &Key, entry: Entry, asking: TraceOptions<'_>) -> Result<TracedWrite, Error> {
         let level = asking.level.unwrap_or(self.write_level());
         let via = self.coordinator(asking)?;
-        let plan = self.inline.topology().write_plan(key.token(), level).map_err(failure::no_plan(Attempt::Write))?;
+        let plan =
+            self.inline.topology().write_plan(key.token(), level).map_err(failure::no_plan(ReadOrWrite::Write))?;
         let mut flight =
-            self.inline.start_put(key.clone(), entry, level, via).map_err(failure::no_plan(Attempt::Write))?;
+            self.inline.start_put(key.clone(), entry, level, via).map_err(failure::no_plan(ReadOrWrite::Write))?;
         match self.fly(&mut flight) {
-            Ok(Outcome::Stored { stamp, acks, newer }) => Ok(ToldWrite {
-                asked: self.asked(&plan.current, acks),
+            Ok(Outcome::Stored { stamp, acks, newer }) => Ok(TracedWrite {
+                quorum: self.asked(&plan.current, acks),
                 coordinator: flight.coordinator(),
                 version: stamp,
                 newer,
             }),
-            other => Err(failure::error(other, Attempt::Write, flight.coordinator(), &self.inline)),
+            other => Err(failure::error(other, ReadOrWrite::Write, flight.coordinator(), &self.inline)),
         }
     }
 
-    fn told_get(&self, key: &Key, asking: Asking<'_>) -> Result<ToldRead, Error> {
+    fn told_get(&self, key: &Key, asking: TraceOptions<'_>) -> Result<TracedRead, Error> {
         let level = asking.level.unwrap_or(self.read_level());
         let via = self.coordinator(asking)?;
-        let plan = self.inline.topology().read_plan(key.token(), level).map_err(failure::no_plan(Attempt::Read))?;
-        let mut flight = self.inline.start_get(key.clone(), level, via).map_err(failure::no_plan(Attempt::Read))?;
+        let plan = self.inline.topology().read_plan(key.token(), level).map_err(failure::no_plan(ReadOrWrite::Read))?;
+        let mut flight = self.inline.start_get(key.clone(), level, via).map_err(failure::no_plan(ReadOrWrite::Read))?;
         match self.fly(&mut flight) {
-            Ok(Outcome::Found { entry, acks, repaired }) => Ok(ToldRead {
-                asked: self.asked(&plan.current, acks),
+            Ok(Outcome::Found { entry, acks, repaired }) => Ok(TracedRead {
+                quorum: self.asked(&plan.current, acks),
                 is_visible: entry.as_ref().is_some_and(|entry| entry.value.is_some() && self.is_visible(entry)),
                 entry,
                 repaired: self.labels(repaired.as_slice()),
             }),
-            other => Err(failure::error(other, Attempt::Read, flight.coordinator(), &self.inline)),
+            other => Err(failure::error(other, ReadOrWrite::Read, flight.coordinator(), &self.inline)),
         }
     }
 
-    fn fly(&self, flight: &mut Flight) -> Result<Outcome, Hopeless> {
+    fn fly(&self, flight: &mut RunningOp) -> Result<Outcome, Unavailable> {
         self.inline.run(std::slice::from_mut(flight));
         flight.take_outcome()
     }
 
-    fn coordinator(&self, asking: Asking<'_>) -> Result<Option<NodeId>, Error> {
+    fn coordinator(&self, asking: TraceOptions<'_>) -> Result<Option<NodeId>, Error> {
         let Some(label) = asking.via else { return Ok(None) };
         let node = self.member(&self.inline.topology(), label)?.id;
         match self.inline.nodes().is_down(node) {
@@ -176,8 +177,8 @@ impl Shared {
         }
     }
 
-    fn asked(&self, current: &Need, acks: NodeList) -> Asked {
-        Asked {
+    fn asked(&self, current: &Need, acks: NodeList) -> QuorumAcks {
+        QuorumAcks {
             replicas: self.labels(current.replicas.as_slice()),
             needed: usize::from(current.need),
             acks: self.labels(acks.as_slice()),

@@ -1,20 +1,20 @@
 //! Turns: what an endpoint that is the store's only entrance reads and writes at once, and what it asks of all keys.
 
 use super::KeyValueStore;
-use super::failure::{self, Attempt};
-use super::listing::{Walk, Walked};
-use super::shared::{Home, Shared};
+use super::failure::{self, ReadOrWrite};
+use super::listing::{MergedScan, ScannedKey};
+use super::shared::{StoreInner, StoreLocation};
 use super::stripes::TURNS;
 use crate::error::Error;
 use crate::protocol::operation::{NodeList, Outcome};
-use crate::storage::store::Listed;
+use crate::storage::store::KeyListing;
 use crate::sync::RwLockReadGuard;
 use crate::topology::{Need, NoPlan};
 use crate::types::{Entry, Key, KeyCounts, NodeId, Stamp, Time, Token, TokenRange, Value};
 
 /// A right to write, until it is dropped.
-pub(crate) struct Turn<'a> {
-    shared: &'a Shared,
+pub(crate) struct ExclusiveBatch<'a> {
+    shared: &'a StoreInner,
     _writing: RwLockReadGuard<'a, ()>,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Voters {
 }
 
 /// A write of a turn.
-pub(crate) struct TurnWrite {
+pub(crate) struct BatchWrite {
     pub(crate) key: Key,
     /// Nothing: a tombstone.
     pub(crate) value: Option<Value>,
@@ -41,9 +41,9 @@ pub(crate) struct TurnWrite {
 impl KeyValueStore {
     /// Begins a turn. Whoever has turns is the only one who writes values: then nobody does between a turn's reads and its
     /// writes.
-    pub(crate) fn turn(&self) -> Turn<'_> {
+    pub(crate) fn batch(&self) -> ExclusiveBatch<'_> {
         let shared = self.shared();
-        Turn { shared, _writing: shared.stripes.share(TURNS) }
+        ExclusiveBatch { shared, _writing: shared.stripes.share(TURNS) }
     }
 
     /// The keys with a value among about `limit` from `from` on, in (token, key) order, and the token to go on from: all keys
@@ -51,8 +51,8 @@ impl KeyValueStore {
     pub(crate) fn page(&self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
         let (mut keys, mut looked_at, mut last) = (Vec::new(), 0, None);
         let rest = TokenRange { first: from, last: Token(u64::MAX) };
-        for Walked { newest: Listed { key, visible, .. }, .. } in
-            Walk::new(self.shared(), rest, None, limit.saturating_add(1))
+        for ScannedKey { newest: KeyListing { key, visible, .. }, .. } in
+            MergedScan::new(self.shared(), rest, None, limit.saturating_add(1))
         {
             let token = key.token();
             if looked_at >= limit && last != Some(token) {
@@ -67,12 +67,12 @@ impl KeyValueStore {
     }
 
     /// What is known without a look at each key.
-    pub(crate) fn sizes(&self) -> Sizes {
-        let Shared { inline, options, home, .. } = self.shared();
+    pub(crate) fn sizes(&self) -> StoreSizes {
+        let StoreInner { inline, options, home, .. } = self.shared();
         let nodes = inline.nodes();
-        let is_on_disk = matches!(home, Home::Directory(_));
+        let is_on_disk = matches!(home, StoreLocation::Directory(_));
         let members = inline.topology().nodes().len();
-        let mut sizes = Sizes { nodes: members, copies: options.copies, is_on_disk, ..Sizes::default() };
+        let mut sizes = StoreSizes { nodes: members, copies: options.copies, is_on_disk, ..StoreSizes::default() };
         for replica in nodes.iter() {
             let stats = replica.store().stats();
             let serves = replica.store().failure().is_none() && !nodes.is_down(replica.id());
@@ -95,7 +95,7 @@ impl KeyValueStore {
 
 /// A store's nodes and what they hold.
 #[derive(Default)]
-pub(crate) struct Sizes {
+pub(crate) struct StoreSizes {
     pub(crate) nodes: usize,
     /// Nodes that serve.
     pub(crate) up: usize,
@@ -110,7 +110,7 @@ pub(crate) struct Sizes {
     pub(crate) is_on_disk: bool,
 }
 
-impl Turn<'_> {
+impl ExclusiveBatch<'_> {
     /// Who gives the value of a key, as long as it is up; nobody where there are no nodes.
     pub(crate) fn first_replica(&self, key: &Key) -> Option<NodeId> {
         self.shared.inline.topology().replicas(key.token()).as_slice().first().copied()
@@ -120,28 +120,29 @@ impl Turn<'_> {
     pub(crate) fn read(&self, keys: &[Key]) -> Vec<Result<Option<Entry>, Error>> {
         let (inline, level) = (&self.shared.inline, self.shared.read_level());
         let starts = keys.iter().map(|key| inline.start_get(key.clone(), level, None));
-        inline.start_and_run(starts, |flight| self.shared.found(flight.map_err(failure::no_plan(Attempt::Read))?))
+        inline.start_and_run(starts, |flight| self.shared.found(flight.map_err(failure::no_plan(ReadOrWrite::Read))?))
     }
 
     /// Writes in order, and tells of each what came of it. Each log that is touched is committed once for all of them.
-    pub(crate) fn write(&self, writes: impl Iterator<Item = TurnWrite>) -> Vec<Result<(), Error>> {
+    pub(crate) fn write(&self, writes: impl Iterator<Item = BatchWrite>) -> Vec<Result<(), Error>> {
         let (inline, level) = (&self.shared.inline, self.shared.write_level());
-        let starts = writes.map(|TurnWrite { key, value, expires }| {
+        let starts = writes.map(|BatchWrite { key, value, expires }| {
             let entry = Entry { value, stamp: inline.clock().stamp(), expires };
             inline.start_put(key, entry, level, None)
         });
-        inline.start_and_run(starts, |flight| self.shared.written(flight.map_err(failure::no_plan(Attempt::Write))?))
+        inline
+            .start_and_run(starts, |flight| self.shared.written(flight.map_err(failure::no_plan(ReadOrWrite::Write))?))
     }
 
-    /// As [`Turn::read`], with who answered.
-    pub(crate) fn read_with_voters(&self, keys: &[Key]) -> Vec<Result<(Option<Entry>, Voters), Error>> {
+    /// As [`ExclusiveBatch::read`], with who answered.
+    pub(crate) fn read_with_acks(&self, keys: &[Key]) -> Vec<Result<(Option<Entry>, Voters), Error>> {
         let (inline, level) = (&self.shared.inline, self.shared.read_level());
         let starts = keys.iter().map(|key| inline.start_get(key.clone(), level, None));
         let found = inline.start_and_run(starts, |flight| {
-            let flight = flight.map_err(failure::no_plan(Attempt::Read))?;
+            let flight = flight.map_err(failure::no_plan(ReadOrWrite::Read))?;
             match flight.take_outcome() {
                 Ok(Outcome::Found { entry, acks, .. }) => Ok((entry, acks)),
-                other => Err(failure::error(other, Attempt::Read, flight.coordinator(), inline)),
+                other => Err(failure::error(other, ReadOrWrite::Read, flight.coordinator(), inline)),
             }
         });
         let with_voters = |(key, found): (&Key, Result<_, Error>)| {
@@ -152,19 +153,19 @@ impl Turn<'_> {
         keys.iter().zip(found).map(with_voters).collect()
     }
 
-    /// As [`Turn::write`], with the versions and with who answered.
-    pub(crate) fn write_with_voters(&self, writes: Vec<TurnWrite>) -> Vec<Result<(Stamp, Voters), Error>> {
+    /// As [`ExclusiveBatch::write`], with the versions and with who answered.
+    pub(crate) fn write_with_acks(&self, writes: Vec<BatchWrite>) -> Vec<Result<(Stamp, Voters), Error>> {
         let (inline, level) = (&self.shared.inline, self.shared.write_level());
         let tokens: Vec<Token> = writes.iter().map(|write| write.key.token()).collect();
-        let starts = writes.into_iter().map(|TurnWrite { key, value, expires }| {
+        let starts = writes.into_iter().map(|BatchWrite { key, value, expires }| {
             let entry = Entry { value, stamp: inline.clock().stamp(), expires };
             inline.start_put(key, entry, level, None)
         });
         let stored = inline.start_and_run(starts, |flight| {
-            let flight = flight.map_err(failure::no_plan(Attempt::Write))?;
+            let flight = flight.map_err(failure::no_plan(ReadOrWrite::Write))?;
             match flight.take_outcome() {
                 Ok(Outcome::Stored { stamp, acks, .. }) => Ok((stamp, acks)),
-                other => Err(failure::error(other, Attempt::Write, flight.coordinator(), inline)),
+                other => Err(failure::error(other, ReadOrWrite::Write, flight.coordinator(), inline)),
             }
         });
         let with_voters = |(token, stored): (Token, Result<_, Error>)| {

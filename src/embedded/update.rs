@@ -1,6 +1,6 @@
 //! Updates of one key: it is read and written, and no other write of the key comes between.
 
-use super::shared::Shared;
+use super::shared::StoreInner;
 use super::{Error, KeyValueStore, stripes};
 use crate::error::Error as ClusterError;
 use crate::types::{Entry, Key, parse_integer};
@@ -146,7 +146,7 @@ impl KeyValueStore {
     }
 }
 
-impl Shared {
+impl StoreInner {
     /// Reads a key and writes what `change` makes of it, unless that is nothing. No other write of the key comes between.
     pub(super) fn update<T>(
         &self,

@@ -6,34 +6,34 @@
 
 use std::time::Duration;
 
-use super::shared::Shared;
+use super::shared::StoreInner;
 use crate::sync::atomic::{AtomicBool, Ordering};
-use crate::sync::process::Process;
+use crate::sync::process::OwnerProcess;
 use crate::sync::thread::{self, JoinHandle};
 use crate::sync::{Arc, Weak};
 
 /// A thread. Dropping it ends it and waits for its end.
 #[derive(Debug)]
-pub(super) struct Upkeep {
+pub(super) struct BackgroundThread {
     stopped: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
-    owner: Process,
+    owner: OwnerProcess,
 }
 
-impl Upkeep {
+impl BackgroundThread {
     /// Starts a thread that does `step` again and again.
-    pub(super) fn start(shared: &Arc<Shared>, step: impl FnMut(&Shared) + Send + 'static) -> Upkeep {
+    pub(super) fn start(shared: &Arc<StoreInner>, step: impl FnMut(&StoreInner) + Send + 'static) -> BackgroundThread {
         let stopped = Arc::new(AtomicBool::new(false));
         let shared = Arc::downgrade(shared);
         let thread = thread::spawn({
             let stopped = Arc::clone(&stopped);
             move || run(&shared, &stopped, step)
         });
-        Upkeep { stopped, thread: Some(thread), owner: Process::current() }
+        BackgroundThread { stopped, thread: Some(thread), owner: OwnerProcess::current() }
     }
 }
 
-impl Drop for Upkeep {
+impl Drop for BackgroundThread {
     fn drop(&mut self) {
         let Some(thread) = self.thread.take() else { return };
         if !self.owner.is_current() {
@@ -47,7 +47,7 @@ impl Drop for Upkeep {
     }
 }
 
-fn run(shared: &Weak<Shared>, stopped: &AtomicBool, mut step: impl FnMut(&Shared)) {
+fn run(shared: &Weak<StoreInner>, stopped: &AtomicBool, mut step: impl FnMut(&StoreInner)) {
     step_back();
     loop {
         // It may return early: upkeep that is done too often finds little to do.

@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use super::{DISK_FULL, Error};
 #[cfg(feature = "cli")]
 use crate::node::Rejection;
-use crate::protocol::operation::{Hopeless, Outcome, Shortfall, Silence};
+use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavailable};
 use crate::topology::NoPlan;
 use crate::types::NodeId;
 
@@ -19,29 +19,29 @@ pub(crate) trait NodeFacts {
     fn is_alive(&self, node: NodeId) -> bool;
 
     /// Why it did not count. `known` says what its coordinator knows of that.
-    fn why(&self, _node: NodeId, _silence: Silence, known: Cow<'static, str>) -> Cow<'static, str> {
+    fn why(&self, _node: NodeId, _silence: FailureReason, known: Cow<'static, str>) -> Cow<'static, str> {
         known
     }
 }
 
 /// What was tried.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Attempt {
+pub(crate) enum ReadOrWrite {
     Read,
     Write,
 }
 
 /// Why an operation through `coordinator` did not succeed. For one that did there is no error to give.
 pub(crate) fn error(
-    outcome: &Result<Outcome, Hopeless>,
-    attempt: Attempt,
+    outcome: &Result<Outcome, Unavailable>,
+    attempt: ReadOrWrite,
     coordinator: NodeId,
     facts: &impl NodeFacts,
 ) -> Error {
     match outcome {
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("the operation has succeeded"),
         Ok(Outcome::Failed(shortfall)) => Error::NoQuorum {
-            is_write: attempt == Attempt::Write,
+            is_write: attempt == ReadOrWrite::Write,
             needed: usize::from(shortfall.needed),
             reachable: shortfall.acks.len(),
             missing: missing(shortfall, "not waited for", facts),
@@ -51,15 +51,15 @@ pub(crate) fn error(
             let acks = shortfall.acks.as_slice().iter().map(|node| facts.name(*node)).collect();
             let missing = missing(shortfall, "no answer", facts);
             match attempt {
-                Attempt::Write => Error::WriteTimeout { needed, acks, missing },
-                Attempt::Read => Error::ReadTimeout { needed, acks, missing },
+                ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
+                ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
             }
         }
-        Err(Hopeless::NoPlan(NoPlan::NoNodes)) => Error::NoNodes,
-        Err(Hopeless::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => {
+        Err(Unavailable::NoPlan(NoPlan::NoNodes)) => Error::NoNodes,
+        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => {
             too_few_alive(*need, replicas.as_slice(), attempt, coordinator, facts)
         }
-        Err(Hopeless::TooFewAlive(need)) => {
+        Err(Unavailable::TooFewAlive(need)) => {
             too_few_alive(need.need, need.replicas.as_slice(), attempt, coordinator, facts)
         }
     }
@@ -80,9 +80,9 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
             let why = format!("of those that stay ({}) none votes any more", staying.join(", "));
             Error::NoLeader { why, remedy: "add a node first (addnode)".to_owned() }
         }
-        Rejection::Suspect(node) => Error::LeaverSuspect { label: name(node) },
-        Rejection::Up(node) => Error::LeaverUp { label: name(node) },
-        Rejection::Down(node) => Error::LeaverDown { label: name(node) },
+        Rejection::Suspect(node) => Error::LeavingNodeSuspect { label: name(node) },
+        Rejection::Up(node) => Error::LeavingNodeUp { label: name(node) },
+        Rejection::Down(node) => Error::LeavingNodeDown { label: name(node) },
         Rejection::AllDown(node) => Error::NodeDown { label: name(node) },
         Rejection::LastCopy { node, keys } => Error::LastCopy { label: name(node), keys },
     }
@@ -92,15 +92,15 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
 fn too_few_alive(
     needed: u8,
     replicas: &[NodeId],
-    attempt: Attempt,
+    attempt: ReadOrWrite,
     coordinator: NodeId,
     facts: &impl NodeFacts,
 ) -> Error {
     let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
     let belief = format!("{} believes it is down", facts.name(coordinator));
-    let why = |node| (facts.name(node), facts.why(node, Silence::NoAnswer, belief.clone().into()));
+    let why = |node| (facts.name(node), facts.why(node, FailureReason::NoAnswer, belief.clone().into()));
     Error::NoQuorum {
-        is_write: attempt == Attempt::Write,
+        is_write: attempt == ReadOrWrite::Write,
         needed: usize::from(needed),
         reachable: alive.len(),
         missing: dead.into_iter().map(why).collect(),
@@ -109,20 +109,21 @@ fn too_few_alive(
 
 /// Who has not answered, and why: `unanswered` where nothing is known of that.
 fn missing(
-    shortfall: &Shortfall,
+    shortfall: &MissingReplicas,
     unanswered: &'static str,
     facts: &impl NodeFacts,
 ) -> Vec<(String, Cow<'static, str>)> {
     let known = |silence| match silence {
-        Silence::NoAnswer => unanswered,
-        Silence::ReadOnly => DISK_FULL,
-        Silence::Stopped => FLUSH_FAILED,
-        Silence::Recovering => "recovering",
-        Silence::Refused => "refused",
-        Silence::Future => "refused, the version is of the future by its clock",
+        FailureReason::NoAnswer => unanswered,
+        FailureReason::ReadOnly => DISK_FULL,
+        FailureReason::Stopped => FLUSH_FAILED,
+        FailureReason::Recovering => "recovering",
+        FailureReason::Refused => "refused",
+        FailureReason::Future => "refused, the version is of the future by its clock",
     };
-    let why =
-        |(node, silence): &(NodeId, Silence)| (facts.name(*node), facts.why(*node, *silence, known(*silence).into()));
+    let why = |(node, silence): &(NodeId, FailureReason)| {
+        (facts.name(*node), facts.why(*node, *silence, known(*silence).into()))
+    };
     shortfall.missing.iter().map(why).collect()
 }
 

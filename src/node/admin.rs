@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{Node, Now};
 use crate::protocol::agent::ChangeId;
-use crate::protocol::membership::Standing;
+use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
 use crate::sync::Arc;
@@ -47,13 +47,13 @@ pub enum Rejection {
 
 /// What is known of a member, by whoever judges a removal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MemberFacts {
+pub struct MemberHealth {
     /// Whether it is up.
     pub is_up: bool,
     /// Whether it is silent, and not known to be dead yet.
     pub is_suspect: bool,
     /// Whether it has lost its vote.
-    pub is_forgetful: bool,
+    pub has_lost_vote: bool,
 }
 
 /// Returns the member that a node called `label` becomes when it joins the ring of `topology` with `vnodes` tokens.
@@ -72,12 +72,12 @@ pub fn removal(
     topology: &Topology,
     leavers: &BTreeSet<NodeId>,
     forced: bool,
-    facts: &dyn Fn(NodeId) -> MemberFacts,
+    facts: &dyn Fn(NodeId) -> MemberHealth,
     keys: impl FnOnce() -> u64,
 ) -> Result<Change, Rejection> {
     let members = || topology.record().members.iter().map(|member| member.id);
     let staying: Vec<NodeId> = members().filter(|member| !leavers.contains(member)).collect();
-    if !staying.is_empty() && staying.iter().all(|node| facts(*node).is_forgetful) {
+    if !staying.is_empty() && staying.iter().all(|node| facts(*node).has_lost_vote) {
         return Err(Rejection::NoVoterStays(staying));
     }
     if let Some(suspect) = leavers.iter().find(|node| facts(**node).is_suspect) {
@@ -101,10 +101,10 @@ impl Node {
     /// The change that removes `leavers`, by what this node knows of them from gossip.
     pub fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
         let (agent, membership) = (&self.agent, self.agent.membership());
-        let facts = |node| MemberFacts {
+        let facts = |node| MemberHealth {
             is_up: membership.is_up(node),
-            is_suspect: membership.standings(now.monotonic).any(|(id, _, is)| id == node && is == Standing::Suspect),
-            is_forgetful: agent.is_forgetful(node),
+            is_suspect: membership.states(now.monotonic).any(|(id, _, is)| id == node && is == MemberState::Suspect),
+            has_lost_vote: agent.has_lost_vote(node),
         };
         let keys = || self.replica.store().stats().keys;
         removal(agent.election().committed(), leavers, forced, &facts, keys)

@@ -1,9 +1,9 @@
 //! The control plane of a node: what its [`Agent`] wants is carried out, and it is told what it has to know.
 
-use super::commit::Held;
-use super::{Durability, Event, Node, Now};
-use crate::protocol::agent::{self, Agent, ChangeRequest, Outbox, Promise};
-use crate::protocol::envelope::{About, Body};
+use super::commit::Deferred;
+use super::{Durability, Node, NodeEvent, Now};
+use crate::protocol::agent::{self, Agent, AgentOutbox, ChangeRequest, DurableWrite};
+use crate::protocol::envelope::{Body, RequestId};
 use crate::protocol::membership::MembershipEvent;
 use crate::protocol::message::Request;
 use crate::sync::Arc;
@@ -13,7 +13,7 @@ use crate::types::Time;
 impl Node {
     /// Campaigns at once: where all nodes start now there is no leader to wait for.
     pub fn hurry(&mut self, now: &Now) {
-        self.with_agent(now, |agent, now, _, _| agent.hurry(now));
+        self.with_agent(now, |agent, now, _, _| agent.campaign_soon(now));
     }
 
     /// Tells the others that it goes of its own will.
@@ -25,47 +25,47 @@ impl Node {
     pub(super) fn with_agent(
         &mut self,
         now: &Now,
-        call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut Outbox),
+        call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut AgentOutbox),
     ) {
-        let mut out = Outbox::default();
+        let mut out = AgentOutbox::default();
         call(&mut self.agent, now.monotonic, &mut || self.rng.next_u64(), &mut out);
         self.agent_at = self.agent.wake_at();
-        for promise in out.promises {
+        for promise in out.writes {
             self.keep_promise(promise);
         }
         for (to, message) in out.messages {
-            self.send(to, About::Agent, Body::Agent(message));
+            self.send(to, RequestId::Agent, Body::Agent(message));
         }
         for event in out.events {
             self.on_agent_event(now, event);
         }
         for ChangeRequest { to, change, id, request } in out.requests {
-            self.send(to, About::Change { run: self.run, change, id }, Body::Request(request));
+            self.send(to, RequestId::Change { run: self.run, change, id }, Body::Request(request));
         }
     }
 
     /// Writes a promise down. Synced, whatever the policy, before the agent hears that it may act on it. An agent whose log
     /// has failed never does; but one whose disk is full tells its incarnation all the same.
-    fn keep_promise(&mut self, promise: Promise) {
+    fn keep_promise(&mut self, promise: DurableWrite) {
         let store = self.replica.store();
         let noted = match &promise {
-            Promise::Ballot { ballot, .. } => store.note_ballot(&ballot.encode()),
-            Promise::Incarnation(incarnation) => store.note_incarnation(*incarnation),
+            DurableWrite::Ballot { ballot, .. } => store.log_ballot(&ballot.encode()),
+            DurableWrite::Incarnation(incarnation) => store.log_incarnation(*incarnation),
         };
-        if noted.is_ok() || matches!(promise, Promise::Incarnation(_)) {
-            self.hold(Durability::Synced, Some(Held::Promise(promise)));
+        if noted.is_ok() || matches!(promise, DurableWrite::Incarnation(_)) {
+            self.hold(Durability::Synced, Some(Deferred::Promise(promise)));
         }
     }
 
-    fn on_agent_event(&mut self, now: &Now, event: agent::Event) {
-        if let agent::Event::Committed(topology) = &event {
+    fn on_agent_event(&mut self, now: &Now, event: agent::AgentEvent) {
+        if let agent::AgentEvent::Committed(topology) = &event {
             self.adopt(now, topology);
         }
         let is_back = matches!(
             event,
-            agent::Event::Membership(MembershipEvent::Returned { .. } | MembershipEvent::Refuted { .. })
+            agent::AgentEvent::Membership(MembershipEvent::Returned { .. } | MembershipEvent::Refuted { .. })
         );
-        self.tell(Event::Agent(event));
+        self.tell(NodeEvent::Agent(event));
         if is_back {
             self.deliver_hints(now);
         }
@@ -86,7 +86,7 @@ impl Node {
 
     /// The agent learns what the replica has adopted, and what that makes of its data.
     pub(super) fn on_adopted(&mut self, now: &Now) {
-        self.tell(Event::Adopted);
+        self.tell(NodeEvent::Adopted);
         let topology = self.topology();
         self.with_agent(now, |agent, now, random, out| agent.on_adopted(now, &topology, random, out));
         self.redirect_hints();

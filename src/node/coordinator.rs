@@ -4,10 +4,10 @@
 //! and by the machine. But a request whose coordinator believes too few replicas alive does not begin (KV-6): nothing is
 //! sent, and its client is told so at once.
 
-use super::{Event, Node, Now, Output};
-use crate::protocol::envelope::{About, Body, OperationId, TaskId};
+use super::{Node, NodeEvent, NodeOutput, Now};
+use crate::protocol::envelope::{Body, OperationId, RequestId, TaskId};
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::protocol::operation::{Hopeless, NodeList, Operation, Outcome, Wish, believed_dead};
+use crate::protocol::operation::{NodeList, Operation, Outcome, OwnedStep, Unavailable, believed_dead};
 use crate::sync::Arc;
 use crate::topology::{Need, Topology};
 use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Stamp, Time, Value};
@@ -34,7 +34,7 @@ pub enum ClientOp {
     Put {
         /// `None` for a tombstone.
         value: Option<Value>,
-        /// When the value expires, by the clock of [`Now::stamping`].
+        /// When the value expires, by the clock of [`Now::shared`].
         expires: Option<Time>,
     },
     /// Read it, then write a tombstone: the answer says whether there was a value.
@@ -43,11 +43,11 @@ pub enum ClientOp {
 
 /// The answer to a client's request.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct ClientAnswer {
     /// The request.
     pub operation: OperationId,
     /// How it ended; an error if it could not even begin.
-    pub outcome: Result<Outcome, Hopeless>,
+    pub outcome: Result<Outcome, Unavailable>,
     /// The key.
     pub key: Key,
     /// The level.
@@ -59,18 +59,18 @@ pub struct Answer {
     /// Of a delete: whether there was a value.
     pub existed: bool,
     /// Whom it was last planned with.
-    pub planned: Planned,
+    pub planned: PlanSummary,
     /// The replicas that confirmed the write.
     pub confirmed: NodeList,
     /// The replicas for which a hint is kept.
     pub hinted: NodeList,
     /// How many different versions a read has met.
-    pub versions_met: usize,
+    pub versions_seen: usize,
 }
 
 /// Whom an operation is planned with.
 #[derive(Clone, Copy, Debug)]
-pub struct Planned {
+pub struct PlanSummary {
     /// The epoch of the plan.
     pub epoch: Epoch,
     /// The key's replicas, in preference order.
@@ -78,15 +78,16 @@ pub struct Planned {
     /// Answers needed of them.
     pub needed: u8,
     /// The replicas of both rings during a change.
-    pub everybody: NodeList,
+    pub all_replicas: NodeList,
 }
 
-impl Planned {
-    const NOT: Planned = Planned { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, everybody: NodeList::NONE };
+impl PlanSummary {
+    const NOT: PlanSummary =
+        PlanSummary { epoch: Epoch(0), replicas: Replicas::NONE, needed: 0, all_replicas: NodeList::NONE };
 
-    fn new(epoch: Epoch, current: &Need, next: Option<&Need>) -> Planned {
+    fn new(epoch: Epoch, current: &Need, next: Option<&Need>) -> PlanSummary {
         let everybody = std::iter::once(current).chain(next).flat_map(|need| need.replicas.as_slice()).copied();
-        Planned { epoch, replicas: current.replicas, needed: current.need, everybody: everybody.collect() }
+        PlanSummary { epoch, replicas: current.replicas, needed: current.need, all_replicas: everybody.collect() }
     }
 }
 
@@ -99,10 +100,10 @@ pub struct Task {
     key: Key,
     level: Level,
     deadline: Time,
-    kind: Kind,
+    kind: TaskKind,
     /// What is written; `None` for a read.
     entry: Option<Entry>,
-    planned: Planned,
+    planned: PlanSummary,
     confirmed: NodeList,
     hinted: NodeList,
     /// Versions taken: answers to what was sent with an earlier one say nothing about the last.
@@ -112,7 +113,7 @@ pub struct Task {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
+enum TaskKind {
     Get,
     Put,
     /// A read that a tombstone follows.
@@ -151,12 +152,12 @@ impl Task {
 }
 
 impl Node {
-    /// Begins what a client wants. Exactly one [`Output::Answer`] follows.
+    /// Begins what a client wants. Exactly one [`NodeOutput::Answer`] follows.
     pub fn request(&mut self, now: &Now, operation: OperationId, request: ClientRequest) {
         let (kind, written) = match &request.op {
-            ClientOp::Get => (Kind::Get, None),
-            ClientOp::Put { value, expires } => (Kind::Put, Some((value.clone(), *expires))),
-            ClientOp::Delete => (Kind::Delete, None),
+            ClientOp::Get => (TaskKind::Get, None),
+            ClientOp::Put { value, expires } => (TaskKind::Put, Some((value.clone(), *expires))),
+            ClientOp::Delete => (TaskKind::Delete, None),
         };
         self.begin(now, operation, &request.key, (request.level, request.deadline), kind, written);
     }
@@ -167,8 +168,8 @@ impl Node {
     }
 
     /// The task that `about` belongs to, if an answer to that would be heard.
-    pub fn task_of(&self, about: &About) -> Option<&Task> {
-        let About::Task { run, task, stamping, .. } = about else { return None };
+    pub fn task_of(&self, about: &RequestId) -> Option<&Task> {
+        let RequestId::Task { run, task, attempt: stamping, .. } = about else { return None };
         self.tasks.get(task).map(Box::as_ref).filter(|task| *run == self.run && *stamping == task.stamping)
     }
 
@@ -178,7 +179,7 @@ impl Node {
         client: OperationId,
         key: &Key,
         (level, deadline): (Level, Time),
-        kind: Kind,
+        kind: TaskKind,
         written: Option<(Option<Value>, Option<Time>)>,
     ) {
         let is_write = written.is_some();
@@ -189,8 +190,8 @@ impl Node {
         let (operation, entry, planned) = match begun {
             Ok(begun) => begun,
             Err(hopeless) => {
-                let existed = kind == Kind::Deletion { existed: true };
-                let answer = Answer {
+                let existed = kind == TaskKind::Deletion { existed: true };
+                let answer = ClientAnswer {
                     operation: client,
                     outcome: Err(hopeless),
                     key: key.clone(),
@@ -198,12 +199,12 @@ impl Node {
                     is_write,
                     written: None,
                     existed,
-                    planned: Planned::NOT,
+                    planned: PlanSummary::NOT,
                     confirmed: NodeList::NONE,
                     hinted: NodeList::NONE,
-                    versions_met: 0,
+                    versions_seen: 0,
                 };
-                return self.outputs.push(Output::Answer(Box::new(answer)));
+                return self.outputs.push(NodeOutput::Answer(Box::new(answer)));
             }
         };
         let id = TaskId(self.next_task);
@@ -232,7 +233,7 @@ impl Node {
         now: &Now,
         key: &Key,
         (level, deadline): (Level, Time),
-    ) -> Result<(Box<Operation>, Option<Entry>, Planned), Hopeless> {
+    ) -> Result<(Box<Operation>, Option<Entry>, PlanSummary), Unavailable> {
         let (plan, repair) = self.topology().read_and_repair_plans(key.token(), level)?;
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
         let mut operation = Box::new(Operation::get(plan, repair, key.clone(), absent, now.monotonic, deadline));
@@ -240,7 +241,7 @@ impl Node {
         if self.asks_all_once {
             operation.ask_all();
         }
-        Ok((operation, None, Planned::new(plan.epoch, &plan.current, plan.next.as_ref())))
+        Ok((operation, None, PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref())))
     }
 
     fn write_operation(
@@ -250,17 +251,17 @@ impl Node {
         key: &Key,
         (level, deadline): (Level, Time),
         (value, expires): (Option<Value>, Option<Time>),
-    ) -> Result<(Box<Operation>, Option<Entry>, Planned), Hopeless> {
+    ) -> Result<(Box<Operation>, Option<Entry>, PlanSummary), Unavailable> {
         let plan = self.topology().write_plan(key.token(), level)?;
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
-        let planned = Planned::new(plan.epoch, &plan.current, plan.next.as_ref());
+        let planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
         let entry = Entry { value, stamp: self.next_stamp(now, key), expires };
-        self.tell_stamped(client, key, &entry, planned.everybody);
+        self.tell_stamped(client, key, &entry, planned.all_replicas);
         let operation = Box::new(Operation::put(plan, key.clone(), entry.clone(), absent, now.monotonic, deadline));
         Ok((operation, Some(entry), planned))
     }
 
-    fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Hopeless> {
+    fn absent(&mut self, current: &Need, next: Option<&Need>) -> Result<NodeList, Unavailable> {
         let mut absent = believed_dead(current, next, |node| self.agent.membership().is_up(node))?;
         for replica in current.replicas.as_slice() {
             if self.takes_rare_branch(20) {
@@ -272,7 +273,7 @@ impl Node {
 
     fn tell_stamped(&mut self, operation: OperationId, key: &Key, entry: &Entry, replicas: NodeList) {
         if self.is_observed {
-            self.tell(Event::Stamped { operation, key: key.clone(), entry: entry.clone(), replicas });
+            self.tell(NodeEvent::Versioned { operation, key: key.clone(), entry: entry.clone(), replicas });
         }
     }
 
@@ -280,13 +281,13 @@ impl Node {
     fn go_on(&mut self, now: &Now, id: TaskId) {
         while let Some(wish) = self.next_wish(id) {
             match wish {
-                Wish::Send(to, request) => self.send_request(id, to, request),
-                Wish::Replan(topology) => self.replan(now, id, &topology),
-                Wish::Restamp(above) => self.restamp(now, id, above),
-                Wish::Hint(target) => self.hint(now, id, target),
-                Wish::Answer(outcome) => self.on_outcome(now, id, outcome),
-                Wish::Wait(until) => return self.set_timer(now, id, until),
-                Wish::Drained => {
+                OwnedStep::Send(to, request) => self.send_request(id, to, request),
+                OwnedStep::Replan(topology) => self.replan(now, id, &topology),
+                OwnedStep::NewVersion(above) => self.restamp(now, id, above),
+                OwnedStep::Hint(target) => self.hint(now, id, target),
+                OwnedStep::Answer(outcome) => self.on_outcome(now, id, outcome),
+                OwnedStep::Wait(until) => return self.set_timer(now, id, until),
+                OwnedStep::Drained => {
                     if let Some(task) = self.tasks.remove(&id) {
                         self.timers.remove(&(task.wake_at, id));
                     }
@@ -296,13 +297,13 @@ impl Node {
         }
     }
 
-    fn next_wish(&mut self, id: TaskId) -> Option<Wish> {
+    fn next_wish(&mut self, id: TaskId) -> Option<OwnedStep> {
         Some(self.tasks.get_mut(&id)?.operation.poll_owned(|| self.replica.topology()))
     }
 
     fn send_request(&mut self, id: TaskId, to: NodeId, request: Request) {
         if let Some(task) = self.tasks.get(&id) {
-            let about = About::Task { run: self.run, task: id, operation: task.client, stamping: task.stamping };
+            let about = RequestId::Task { run: self.run, task: id, operation: task.client, attempt: task.stamping };
             self.send(to, about, Body::Request(request));
         }
     }
@@ -358,24 +359,24 @@ impl Node {
         let Some(task) = self.tasks.get_mut(&id) else { return };
         task.is_answered = true;
         let (client, key, terms) = (task.client, task.key.clone(), (task.level, task.deadline));
-        if let (Kind::Delete, Outcome::Found { entry, .. }) = (task.kind, &outcome) {
-            let existed = entry.as_ref().is_some_and(|entry| entry.visible(now.stamping).is_some());
-            return self.begin(now, client, &key, terms, Kind::Deletion { existed }, Some((None, None)));
+        if let (TaskKind::Delete, Outcome::Found { entry, .. }) = (task.kind, &outcome) {
+            let existed = entry.as_ref().is_some_and(|entry| entry.visible(now.shared).is_some());
+            return self.begin(now, client, &key, terms, TaskKind::Deletion { existed }, Some((None, None)));
         }
-        let answer = Answer {
+        let answer = ClientAnswer {
             operation: client,
             outcome: Ok(outcome),
             key,
             level: task.level,
             is_write: task.entry.is_some(),
             written: task.entry.clone(),
-            existed: task.kind == Kind::Deletion { existed: true },
+            existed: task.kind == TaskKind::Deletion { existed: true },
             planned: task.planned,
             confirmed: task.confirmed,
             hinted: task.hinted,
-            versions_met: task.operation.versions_met(),
+            versions_seen: task.operation.versions_seen(),
         };
-        self.outputs.push(Output::Answer(Box::new(answer)));
+        self.outputs.push(NodeOutput::Answer(Box::new(answer)));
     }
 
     /// Goes on under the newest topology known here.
@@ -393,8 +394,8 @@ impl Node {
             task.operation.replan_get(plan, repair);
             (plan.current, plan.next)
         };
-        task.planned = Planned::new(topology.epoch(), &current, next.as_ref());
-        self.tell(Event::Replanned(topology.epoch()));
+        task.planned = PlanSummary::new(topology.epoch(), &current, next.as_ref());
+        self.tell(NodeEvent::Replanned(topology.epoch()));
     }
 
     /// Sends the put again with a version above a floor.
@@ -403,11 +404,11 @@ impl Node {
         let Some(key) = self.tasks.get(&id).map(|task| task.key.clone()) else { return };
         let stamp = self.next_stamp(now, &key);
         let Some(task) = self.tasks.get_mut(&id) else { return };
-        task.operation.restamp(stamp);
+        task.operation.set_version(stamp);
         task.stamping = task.stamping.wrapping_add(1);
         let Some(entry) = &mut task.entry else { return };
         entry.stamp = stamp;
-        let (entry, client, replicas) = (entry.clone(), task.client, task.planned.everybody);
+        let (entry, client, replicas) = (entry.clone(), task.client, task.planned.all_replicas);
         self.tell_stamped(client, &key, &entry, replicas);
     }
 
@@ -427,7 +428,7 @@ impl Node {
         let store = self.replica.store();
         let held = store.version(store.epoch(), key).ok().and_then(|version| version.found);
         if let Some(held) = held {
-            self.clock.observe_near(now.stamping, held);
+            self.clock.observe_near(now.shared, held);
         }
         self.stamp(now)
     }

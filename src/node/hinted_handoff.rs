@@ -1,8 +1,8 @@
 //! Hinted handoff: versions are kept for replicas that missed them, and sent when those are back.
 
-use super::{Event, Node, Now};
-use crate::protocol::envelope::{About, Body, OperationId};
-use crate::protocol::hints::{HintEnd, Hints};
+use super::{Node, NodeEvent, Now};
+use crate::protocol::envelope::{Body, OperationId, RequestId};
+use crate::protocol::hints::{HintOutcome, Hints};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::types::{Entry, Key, NodeId, Time};
 
@@ -12,7 +12,7 @@ impl Node {
         let is_astray = !self.topology().is_replica(target, key.token());
         let end = self.hints.keep(target, key.clone(), entry, now.monotonic);
         if self.is_observed {
-            self.tell(Event::Hint { target, key, operation: Some(operation), end });
+            self.tell(NodeEvent::Hint { target, key, operation: Some(operation), end });
         }
         // The operation may have planned with an older ring.
         if is_astray {
@@ -32,7 +32,7 @@ impl Node {
     pub(super) fn check_hints(&mut self, now: &Now) {
         self.hint_check_at = Time::NEVER;
         for (target, key) in self.hints.expire(now.monotonic) {
-            self.tell_ended(target, key, HintEnd::Expired);
+            self.tell_ended(target, key, HintOutcome::Expired);
         }
         self.deliver_hints(now);
         self.plan_hint_check(now);
@@ -45,7 +45,7 @@ impl Node {
         let epoch = self.replica.topology_epoch();
         for hint in due {
             let request = Request::Put { epoch, key: hint.key, entry: hint.entry, origin: Origin::Hint };
-            self.send(hint.target, About::Hint { run: self.run, id: hint.id }, Body::Request(request));
+            self.send(hint.target, RequestId::Hint { run: self.run, id: hint.id }, Body::Request(request));
         }
     }
 
@@ -57,18 +57,18 @@ impl Node {
             return;
         }
         match answer {
-            Ok(Reply::Stored { .. }) => self.end_hint(id, HintEnd::Delivered),
+            Ok(Reply::Stored { .. }) => self.end_hint(id, HintOutcome::Delivered),
             Ok(_) => self.hints.retry(id),
-            Err(Refusal::BelowFloor { .. }) => self.end_hint(id, HintEnd::TooOld),
+            Err(Refusal::BelowFloor { .. }) => self.end_hint(id, HintOutcome::TooOld),
             Err(Refusal::Stale { topology }) => {
                 self.hints.retry(id);
                 self.adopt(now, &topology);
             }
             Err(Refusal::Behind { .. }) => {
                 let topology = self.topology();
-                self.send(from, About::Hint { run: self.run, id }, Body::Request(Request::Fence { topology }));
+                self.send(from, RequestId::Hint { run: self.run, id }, Body::Request(Request::Fence { topology }));
             }
-            Err(_) if planted!(L22) => self.end_hint(id, HintEnd::Delivered),
+            Err(_) if planted!(L22) => self.end_hint(id, HintOutcome::Delivered),
             Err(_) => return,
         }
         self.deliver_hints(now);
@@ -82,15 +82,15 @@ impl Node {
         }
     }
 
-    fn end_hint(&mut self, id: u64, end: HintEnd) {
+    fn end_hint(&mut self, id: u64, end: HintOutcome) {
         if let Some((target, key)) = self.hints.end(id, end) {
             self.tell_ended(target, key, end);
         }
     }
 
-    fn tell_ended(&mut self, target: NodeId, key: Key, end: HintEnd) {
+    fn tell_ended(&mut self, target: NodeId, key: Key, end: HintOutcome) {
         if self.is_observed {
-            self.tell(Event::Hint { target, key, operation: None, end: Some(end) });
+            self.tell(NodeEvent::Hint { target, key, operation: None, end: Some(end) });
         }
     }
 }

@@ -2,7 +2,7 @@
 //! time.
 //!
 //! A [`Node`] joins the [`Replica`], the [`Agent`] of the control plane, the operations that it coordinates and the hints
-//! that it keeps. It is told what arrives and what time it is; its [`Output`] says what is to be done. It decides nothing: whom to
+//! that it keeps. It is told what arrives and what time it is; its [`NodeOutput`] says what is to be done. It decides nothing: whom to
 //! ask, what is enough and what is newer is decided by the machines of [`protocol`](crate::protocol).
 //!
 //! # Promise
@@ -27,15 +27,15 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-pub use admin::{MemberFacts, Rejection, admission, removal};
-pub use commit::Committed;
-pub use coordinator::{Answer, ClientOp, ClientRequest, Task};
+pub use admin::{MemberHealth, Rejection, admission, removal};
+pub use commit::CommitResult;
+pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
 pub use replica::{Durability, Replica, Staged};
-pub use start::Start;
+pub use start::NodeConfig;
 
 use crate::protocol::agent::{self, Agent, ChangeId};
-use crate::protocol::envelope::{About, Body, Envelope, OperationId, RunId, TaskId};
-use crate::protocol::hints::{HintCounts, HintEnd, Hints};
+use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId, RunId, TaskId};
+use crate::protocol::hints::{HintCounts, HintOutcome, Hints};
 use crate::protocol::hlc::HybridClock;
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::NodeList;
@@ -43,7 +43,7 @@ use crate::sync::Arc;
 use crate::topology::Topology;
 use crate::types::rng::Rng;
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, Stamp, Time};
-use commit::{GroupCommit, Held};
+use commit::{Deferred, GroupCommit};
 
 /// What time it is for a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,7 +54,7 @@ pub struct Now {
     pub wall: Time,
     /// For new versions and for what has expired. Differs from `wall` where one process is the only entrance to all nodes: then
     /// it is the same for all.
-    pub stamping: Time,
+    pub shared: Time,
     /// New versions are above this one.
     pub newest: Stamp,
 }
@@ -62,29 +62,29 @@ pub struct Now {
 impl Now {
     /// By the clocks of one machine.
     pub fn new(monotonic: Time, wall: Time) -> Now {
-        Now { monotonic, wall, stamping: wall, newest: Stamp::ZERO }
+        Now { monotonic, wall, shared: wall, newest: Stamp::ZERO }
     }
 }
 
 /// What the runtime has to do.
 #[derive(Debug)]
-pub enum Output {
+pub enum NodeOutput {
     /// Deliver it, at once if it is to the node itself.
     Send(Envelope),
     /// Tell the client. Each request has one answer, at its deadline at the latest.
-    Answer(Box<Answer>),
+    Answer(Box<ClientAnswer>),
     /// Nothing: for whoever watches.
-    Event(Event),
+    Event(NodeEvent),
 }
 
 /// What a node has done or noticed.
 #[derive(Debug)]
-pub enum Event {
+pub enum NodeEvent {
     /// Of the control plane.
-    Agent(agent::Event),
+    Agent(agent::AgentEvent),
     /// A write takes a version: its first, or a higher one after a floor has refused that. Only if the node [is
     /// observed](Node::observe).
-    Stamped {
+    Versioned {
         /// The client's request.
         operation: OperationId,
         /// What is written.
@@ -107,7 +107,7 @@ pub enum Event {
         /// The request that could not reach the replica; `None` at the end of a hint.
         operation: Option<OperationId>,
         /// `None`: it is kept.
-        end: Option<HintEnd>,
+        end: Option<HintOutcome>,
     },
     /// The store's upkeep was done; whether without an error.
     Maintained(bool),
@@ -137,11 +137,11 @@ pub struct Node {
     /// When to look at the hints; never while there are none.
     hint_check_at: Time,
     /// When the store's upkeep falls due; never while nothing was committed.
-    upkeep_at: Time,
+    maintenance_at: Time,
     is_observed: bool,
     takes_rare_branches: bool,
     asks_all_once: bool,
-    outputs: Vec<Output>,
+    outputs: Vec<NodeOutput>,
 }
 
 impl Node {
@@ -222,30 +222,30 @@ impl Node {
     /// A version above all that the node has given or seen.
     pub fn stamp(&mut self, now: &Now) -> Stamp {
         self.clock.observe(now.newest);
-        self.clock.next(now.stamping)
+        self.clock.next(now.shared)
     }
 
     /// Gives what is to be done, in order, for `outputs`, which should be empty.
-    pub fn swap_outputs(&mut self, outputs: &mut Vec<Output>) {
+    pub fn swap_outputs(&mut self, outputs: &mut Vec<NodeOutput>) {
         mem::swap(&mut self.outputs, outputs);
     }
 
     /// When the store's upkeep falls due.
-    pub fn upkeep_at(&self) -> Time {
-        self.upkeep_at
+    pub fn maintenance_at(&self) -> Time {
+        self.maintenance_at
     }
 
     /// When [`Node::on_time`] wants to be called at the latest, by the monotonic clock.
     pub fn wake_at(&self) -> Time {
         let task = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
-        self.agent_at.min(task).min(self.hint_check_at).min(self.upkeep_at)
+        self.agent_at.min(task).min(self.hint_check_at).min(self.maintenance_at)
     }
 
     /// Time has passed.
     pub fn on_time(&mut self, now: &Now) {
         if self.agent_at <= now.monotonic {
             if self.takes_rare_branch(50) && !self.agent.election().is_leader() {
-                self.agent.hurry(now.monotonic);
+                self.agent.campaign_soon(now.monotonic);
             }
             self.with_agent(now, |agent, now, random, out| agent.on_time(now, random, out));
         }
@@ -253,14 +253,14 @@ impl Node {
         if self.hint_check_at <= now.monotonic {
             self.check_hints(now);
         }
-        if self.upkeep_at <= now.monotonic {
+        if self.maintenance_at <= now.monotonic {
             self.maintain(now);
         }
     }
 
     /// A message has come. One that is for another node is ignored.
     pub fn receive(&mut self, now: &Now, envelope: Envelope) {
-        let Envelope { from, to, about, body } = envelope;
+        let Envelope { from, to, request_id: about, body } = envelope;
         if to != self.id() {
             return;
         }
@@ -277,23 +277,23 @@ impl Node {
         }
         match (body, about) {
             (Body::Request(request), about) => self.serve(now, from, about, &request),
-            (Body::Answer(answer), About::Task { task, stamping, .. }) => {
+            (Body::Answer(answer), RequestId::Task { task, attempt: stamping, .. }) => {
                 self.on_answer(now, (task, stamping), from, answer);
             }
-            (Body::Answer(answer), About::Hint { id, .. }) => self.on_hint_answer(now, from, id, answer),
-            (Body::Answer(answer), About::Change { change, id, .. }) => {
+            (Body::Answer(answer), RequestId::Hint { id, .. }) => self.on_hint_answer(now, from, id, answer),
+            (Body::Answer(answer), RequestId::Change { change, id, .. }) => {
                 self.with_agent(now, |agent, now, _, out| agent.on_answer(now, from, (change, id), answer, out));
             }
             (Body::Agent(message), _) => {
                 self.with_agent(now, |agent, now, random, out| agent.on_message(now, from, message, random, out));
             }
-            (Body::Answer(_), About::Agent) => {}
+            (Body::Answer(_), RequestId::Agent) => {}
         }
     }
 
     /// The replica is asked.
-    fn serve(&mut self, now: &Now, from: NodeId, about: About, request: &Request) {
-        if let About::Change { run, change, .. } = about {
+    fn serve(&mut self, now: &Now, from: NodeId, about: RequestId, request: &Request) {
+        if let RequestId::Change { run, change, .. } = about {
             match request {
                 Request::Fence { .. } => self.fenced_for = Some((run, change)),
                 // Its pages may have gone to an earlier process, and been lost with that one's power. The leader begins again.
@@ -311,7 +311,7 @@ impl Node {
                 self.answer(from, about, Ok(reply));
                 self.hold(durability, None);
             }
-            Ok(Staged { reply, durability }) => self.hold(durability, Some(Held::Reply(from, about, reply))),
+            Ok(Staged { reply, durability }) => self.hold(durability, Some(Deferred::Reply(from, about, reply))),
             Err(refusal) => self.answer(from, about, Err(refusal)),
         }
         match request {
@@ -322,17 +322,17 @@ impl Node {
         }
     }
 
-    fn answer(&mut self, to: NodeId, about: About, answer: Result<Reply, Refusal>) {
+    fn answer(&mut self, to: NodeId, about: RequestId, answer: Result<Reply, Refusal>) {
         self.send(to, about, Body::Answer(answer));
     }
 
-    fn send(&mut self, to: NodeId, about: About, body: Body) {
+    fn send(&mut self, to: NodeId, about: RequestId, body: Body) {
         let from = self.id();
-        self.outputs.push(Output::Send(Envelope { from, to, about, body }));
+        self.outputs.push(NodeOutput::Send(Envelope { from, to, request_id: about, body }));
     }
 
-    fn tell(&mut self, event: Event) {
-        self.outputs.push(Output::Event(event));
+    fn tell(&mut self, event: NodeEvent) {
+        self.outputs.push(NodeOutput::Event(event));
     }
 
     fn topology(&self) -> Arc<Topology> {

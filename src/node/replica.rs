@@ -14,17 +14,17 @@ mod transfer;
 use std::collections::BTreeSet;
 
 use self::leftovers::{dropped_ranges, has_missed};
-use crate::protocol::election::{Ballot, FORGOTTEN};
+use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::protocol::hlc::MAX_AHEAD;
-use crate::protocol::membership::Condition;
+use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::{LogIdentity, LogPosition};
-use crate::storage::store::{Applied, Restored, Store, StoreOptions, StoreRefusal};
+use crate::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::{Arc, ArcSwap, Mutex, PoisonError};
-use crate::topology::{Decoded, Topology};
+use crate::topology::{Topology, TopologyCache};
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, Stamp, Time, TokenRange};
 
 /// A reply that may leave once its durability is reached.
@@ -74,8 +74,8 @@ impl Replica {
         uid: u64,
         options: StoreOptions,
         topology: Arc<Topology>,
-    ) -> Result<(Replica, Restored), StorageError> {
-        Replica::open_with(disk, id, label, uid, options, topology, &mut Decoded::default())
+    ) -> Result<(Replica, RecoveredState), StorageError> {
+        Replica::open_with(disk, id, label, uid, options, topology, &mut TopologyCache::default())
     }
 
     /// The same for one of many: those whose logs hold the same topology share it by `decoded`.
@@ -86,8 +86,8 @@ impl Replica {
         uid: u64,
         options: StoreOptions,
         topology: Arc<Topology>,
-        decoded: &mut Decoded,
-    ) -> Result<(Replica, Restored), StorageError> {
+        decoded: &mut TopologyCache,
+    ) -> Result<(Replica, RecoveredState), StorageError> {
         let identity = LogIdentity { directory: label.to_owned(), uid };
         let (store, restored) = Store::open(disk, identity, options)?;
         let logged = restored.topology.as_deref().and_then(|bytes| decoded.decode(bytes));
@@ -113,12 +113,12 @@ impl Replica {
 
     /// Gives a node that forgot what it promised a ballot again: where no vote of its can be under way, and `term` is the newest
     /// in which it may have voted.
-    pub fn spend_forgotten_vote(&self, restored: &mut Restored, term: u64) -> Result<(), StorageError> {
-        if restored.ballot.as_deref() != Some(FORGOTTEN) {
+    pub fn replace_lost_vote(&self, restored: &mut RecoveredState, term: u64) -> Result<(), StorageError> {
+        if restored.ballot.as_deref() != Some(LOST_VOTE) {
             return Ok(());
         }
-        let ballot = Ballot { term, vote: Some(self.id), accepted: None }.encode();
-        self.store.note_ballot(&ballot).map_err(storage_error)?;
+        let ballot = HardState { term, vote: Some(self.id), accepted: None }.encode();
+        self.store.log_ballot(&ballot).map_err(storage_error)?;
         self.store.sync()?;
         restored.ballot = Some(ballot);
         Ok(())
@@ -165,7 +165,7 @@ impl Replica {
     /// synced (`unsynced`). Where an earlier process did so in another boot, and has not said that it ended well, the
     /// machine went down with its last writes: the node is recovering from here on.
     pub fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
-        let noted = self.store.noted_boot();
+        let noted = self.store.boot();
         if noted.is_some_and(|noted| noted != boot || planted!(L18)) {
             self.mark_recovering()?;
         }
@@ -173,13 +173,13 @@ impl Replica {
         if noting == noted {
             return Ok(());
         }
-        self.store.note_boot(noting).map_err(storage_error)?;
+        self.store.log_boot(noting).map_err(storage_error)?;
         self.store.sync()
     }
 
     /// Whether it holds, or may hold, versions outside its own ranges that it has not handed over, so that nobody else may
     /// have them. While it does, it drops nothing of its own accord.
-    pub fn is_owing(&self) -> bool {
+    pub fn has_foreign_data(&self) -> bool {
         self.owing.load(Ordering::Acquire)
     }
 
@@ -196,9 +196,9 @@ impl Replica {
     }
 
     /// What its data is like, as its leader has to know.
-    pub fn condition(&self) -> Condition {
-        let forgetful = self.store.is_ballot_forgotten();
-        Condition { owing: self.is_owing(), recovering: self.is_recovering(), forgetful }
+    pub fn condition(&self) -> DataHealth {
+        let forgetful = self.store.is_ballot_lost();
+        DataHealth { has_foreign_data: self.has_foreign_data(), recovering: self.is_recovering(), lost_vote: forgetful }
     }
 
     /// Applies and buffers `request`; no I/O but reads. `now` judges stamps of the future and expiry.
@@ -283,8 +283,10 @@ impl Replica {
         };
         let token = key.token();
         match applied.map_err(|refusal| self.refusal(epoch, refusal))? {
-            Applied::Yes { position, .. } => Ok((Reply::Stored { token, newer: None }, Durability::Policy(position))),
-            Applied::No { held, staged } => {
+            PutResult::Applied { position, .. } => {
+                Ok((Reply::Stored { token, newer: None }, Durability::Policy(position)))
+            }
+            PutResult::Superseded { held, staged } => {
                 let newer = (held > entry.stamp).then_some(held);
                 Ok((Reply::Stored { token, newer }, staged.map_or(Durability::None, Durability::Policy)))
             }
@@ -318,7 +320,7 @@ impl Replica {
             return Ok(());
         }
         let known = self.topology.load();
-        let owing = self.is_owing();
+        let owing = self.has_foreign_data();
         let discard = if owing { Vec::new() } else { dropped_ranges(self.id, &known, topology) };
         let may_owe = owing || has_missed(&known, topology);
         self.owing.store(may_owe, Ordering::Release);

@@ -4,23 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::commit::GroupCommit;
 use super::{Node, Now, Replica};
-use crate::protocol::agent::{Agent, AgentOptions, Remembered};
-use crate::protocol::election::Ballot;
+use crate::protocol::agent::{Agent, AgentOptions, DurableState};
+use crate::protocol::election::HardState;
 use crate::protocol::envelope::RunId;
 use crate::protocol::hints::{HintOptions, Hints};
 use crate::protocol::hlc::HybridClock;
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::storage::store::{Restored, StoreOptions};
+use crate::storage::store::{RecoveredState, StoreOptions};
 use crate::sync::Arc;
-use crate::topology::{Decoded, Topology};
+use crate::topology::{Topology, TopologyCache};
 use crate::types::rng::Rng;
 use crate::types::{NodeId, Stamp, Time};
 
 /// What a node is started with.
 #[derive(Debug)]
-pub struct Start {
+pub struct NodeConfig {
     /// Where its log is, in the directory `label`.
     pub disk: Arc<dyn Disk>,
     /// Its number.
@@ -53,8 +53,12 @@ pub struct Start {
 
 impl Node {
     /// Opens the node's log and starts it. `decoded` is shared by nodes whose logs hold the same topology.
-    pub fn open(start: Start, now: &Now, decoded: &mut Decoded) -> Result<(Node, Restored), StorageError> {
-        let Start { disk, id, label, uid, store, topology, contact, mut rng, .. } = start;
+    pub fn open(
+        start: NodeConfig,
+        now: &Now,
+        decoded: &mut TopologyCache,
+    ) -> Result<(Node, RecoveredState), StorageError> {
+        let NodeConfig { disk, id, label, uid, store, topology, contact, mut rng, .. } = start;
         let acknowledges_unsynced = store.log.sync != SyncPolicy::Always;
         let (replica, mut restored) = Replica::open_with(disk, id, &label, uid, store, topology, decoded)?;
         let (term, all_start) = start.newest_term;
@@ -62,7 +66,7 @@ impl Node {
             // First, for a node has to know what it may have lost, whether or not its disk takes a note of that.
             replica.begin_boot(start.boot, acknowledges_unsynced)?;
             if all_start || replica.topology().record().voters == [id] {
-                replica.spend_forgotten_vote(&mut restored, term)?;
+                replica.replace_lost_vote(&mut restored, term)?;
             }
             Ok(())
         };
@@ -72,7 +76,7 @@ impl Node {
             noted => noted?,
         }
         let remembered =
-            Remembered { ballot: Ballot::remembered(restored.ballot.as_deref()), incarnation: restored.incarnation };
+            DurableState { ballot: HardState::from_log(restored.ballot.as_deref()), incarnation: restored.incarnation };
         let run = RunId(rng.next_u64());
         let (adopted, began) = (replica.topology(), now.monotonic);
         let mut clock = HybridClock::new(id);
@@ -82,7 +86,7 @@ impl Node {
             clock.observe(Stamp { time: restored.clock, ..Stamp::ZERO });
         }
         if !start.is_first {
-            clock.start_again(run.0 as u16);
+            clock.restart(run.0 as u16);
         }
         let mut agent = Agent::new(id, label, remembered, adopted, contact, start.agent, began, &mut || rng.next_u64());
         agent.set_condition(replica.condition());
@@ -101,7 +105,7 @@ impl Node {
             fenced_for: None,
             commits: GroupCommit::default(),
             hint_check_at: Time::NEVER,
-            upkeep_at: Time::NEVER,
+            maintenance_at: Time::NEVER,
             is_observed: false,
             takes_rare_branches: false,
             asks_all_once: false,

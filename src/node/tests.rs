@@ -7,13 +7,13 @@ use proptest::prelude::*;
 use super::*;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
-use crate::protocol::operation::{Hopeless, Outcome};
-use crate::protocol::ring_change::{Change, Ended};
+use crate::protocol::operation::{Outcome, Unavailable};
+use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::ring::Member;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
-use crate::topology::{Decoded, Need, founding_voters};
+use crate::topology::{Need, TopologyCache, founding_voters};
 use crate::types::rng::Rng;
 use crate::types::{Epoch, Key, Level, TokenRange};
 
@@ -31,8 +31,8 @@ struct Net {
     rng: Rng,
     lost_percent: u64,
     next_operation: u64,
-    answers: BTreeMap<OperationId, Result<Outcome, Hopeless>>,
-    ended: Vec<Ended>,
+    answers: BTreeMap<OperationId, Result<Outcome, Unavailable>>,
+    ended: Vec<ChangeOutcome>,
 }
 
 /// Bytes of a segment: few, so that there are several.
@@ -92,7 +92,7 @@ impl Net {
         let is_first = !self.disks.contains_key(&NodeId(id));
         let disk = FaultyDisk::new(Arc::new(self.disks.entry(NodeId(id)).or_default().clone()));
         disk.set_room(self.full.contains(&NodeId(id)).then_some(0));
-        let start = Start {
+        let start = NodeConfig {
             disk: Arc::new(disk),
             id: NodeId(id),
             label: format!("node{id}").into(),
@@ -107,7 +107,7 @@ impl Net {
             is_first,
             rng: Rng::from_seed(self.rng.next_u64()),
         };
-        let (node, _) = Node::open(start, &self.now(), &mut Decoded::default()).unwrap();
+        let (node, _) = Node::open(start, &self.now(), &mut TopologyCache::default()).unwrap();
         self.nodes.insert(NodeId(id), node);
     }
 
@@ -126,13 +126,13 @@ impl Net {
                 let is_quiet = outputs.is_empty();
                 for output in outputs.drain(..) {
                     let envelope = match output {
-                        Output::Send(envelope) => envelope,
-                        Output::Answer(answer) => {
+                        NodeOutput::Send(envelope) => envelope,
+                        NodeOutput::Answer(answer) => {
                             self.answers.insert(answer.operation, answer.outcome);
                             continue;
                         }
-                        Output::Event(event) => {
-                            if let Event::Agent(agent::Event::ChangeEnded { ended, .. }) = event {
+                        NodeOutput::Event(event) => {
+                            if let NodeEvent::Agent(agent::AgentEvent::ChangeEnded { ended, .. }) = event {
                                 self.ended.push(ended);
                             }
                             continue;
@@ -207,7 +207,7 @@ impl Net {
         self.begin(via, key, ClientOp::Get, level)
     }
 
-    fn await_answer(&mut self, operation: OperationId) -> Result<Outcome, Hopeless> {
+    fn await_answer(&mut self, operation: OperationId) -> Result<Outcome, Unavailable> {
         let until = self.steady.plus(Time(2_000_000));
         loop {
             self.collect();
@@ -227,7 +227,7 @@ impl Net {
     fn take_answers_to(&mut self, node: u32) -> Vec<Envelope> {
         let is_answer = |envelope: &Envelope| {
             envelope.to == NodeId(node)
-                && matches!((&envelope.body, envelope.about), (Body::Answer(_), About::Task { .. }))
+                && matches!((&envelope.body, envelope.request_id), (Body::Answer(_), RequestId::Task { .. }))
         };
         self.under_way.extract_if(.., |_, envelope| is_answer(envelope)).map(|(_, envelope)| envelope).collect()
     }
@@ -272,7 +272,7 @@ fn a_node_that_starts_again_gives_no_version_twice() {
         let mut outputs = Vec::new();
         net.node(1).swap_outputs(&mut outputs);
         for output in outputs {
-            let Output::Send(envelope) = output else { continue };
+            let NodeOutput::Send(envelope) = output else { continue };
             if let Body::Request(Request::Put { entry, .. }) = &envelope.body {
                 versions.insert(entry.stamp);
             }
@@ -333,7 +333,7 @@ fn what_has_expired_or_was_deleted_is_given_back() {
     for key in 0..2_000 {
         net.begin(1 + key % 3, &format!("deleted{key}"), ClientOp::Delete, Level::Quorum);
     }
-    let held = |net: &Net| net.nodes.values().map(|node| node.replica().store().held_and_gc_candidates().0).max();
+    let held = |net: &Net| net.nodes.values().map(|node| node.replica().store().gc_counts().0).max();
     net.advance(Time::SECOND);
     assert_eq!(held(&net), Some(4_001));
     net.advance(Time(180 * Time::SECOND.0));
@@ -353,7 +353,7 @@ fn who_was_away_is_given_what_it_missed() {
     net.advance(Time(10 * Time::SECOND.0));
     let all = net.begin_put(1, "all", "3", Level::All);
     let replicas = *net.node(1).topology().replicas(Key::new("all").unwrap().token());
-    assert_eq!(net.await_answer(all), Err(Hopeless::TooFewAlive(Need { replicas, need: 3 })));
+    assert_eq!(net.await_answer(all), Err(Unavailable::TooFewAlive(Need { replicas, need: 3 })));
     assert!(net.put(1, "later", "4", Level::Quorum), "the dead is not waited for");
     let nothing = Arc::new(Topology::empty(3, 16));
     net.start(2, nothing, None);
@@ -460,7 +460,7 @@ fn a_removal_needs_a_voter_that_stays_or_an_empty_last_node() {
     let remove = |members: u32, leaver: u32, keys: u64| {
         let mut record = Topology::empty(3, 16).record().clone();
         record.members = (1..=members).map(member).collect();
-        let facts = |node| MemberFacts { is_up: true, is_suspect: false, is_forgetful: node == NodeId(2) };
+        let facts = |node| MemberHealth { is_up: true, is_suspect: false, has_lost_vote: node == NodeId(2) };
         removal(&Topology::new(record), &[NodeId(leaver)].into(), false, &facts, || keys).err()
     };
     assert_eq!(remove(2, 1, 0), Some(Rejection::NoVoterStays(vec![NodeId(2)])));
@@ -483,8 +483,9 @@ fn a_message_belongs_to_a_task_of_the_same_run_and_attempt() {
     let mut net = Net::of(3, 1);
     let operation = net.begin_put(1, "apple", "1", Level::Quorum);
     let node = net.node(1);
-    let find =
-        |run, stamping| node.task_of(&About::Task { run, task: TaskId(0), operation, stamping }).map(Task::operation);
+    let find = |run, stamping| {
+        node.task_of(&RequestId::Task { run, task: TaskId(0), operation, attempt: stamping }).map(Task::operation)
+    };
     assert_eq!([find(node.run(), 0), find(node.run(), 1), find(RunId(0), 0)], [Some(operation), None, None]);
 }
 
@@ -546,7 +547,7 @@ impl Net {
             puts += 1;
         }
         assert!(puts > 5, "{puts}");
-        assert!(matches!(self.ended.pop(), Some(Ended::Complete(_))));
+        assert!(matches!(self.ended.pop(), Some(ChangeOutcome::Complete(_))));
         self.advance(Time::SECOND);
     }
 }
@@ -596,7 +597,7 @@ fn a_repair_goes_by_the_limits_of_its_leader() {
         let (leader, now) = (net.leader(), net.now());
         net.node(leader).change_ring(&now, Change::Repair).unwrap();
         net.advance(Time::SECOND);
-        let Some(Ended::Complete(moved)) = net.ended.pop() else { panic!("the repair has not ended") };
+        let Some(ChangeOutcome::Complete(moved)) = net.ended.pop() else { panic!("the repair has not ended") };
         moved.compared.digests
     };
     assert!(digests(1) > digests(1_000));

@@ -4,8 +4,8 @@ mod plots;
 
 use std::f64::consts::TAU;
 
-use crate::cluster::{Answer, Cluster, Explanation, Message, MessageEnd};
-use crate::command::render::{counted, lasted, participants, percent};
+use crate::cluster::{Cluster, Explanation, MessageEnd, OpReport, TracedMessage};
+use crate::command::render::{counted, participants, percent, timespan};
 use crate::types::{Time, escape};
 pub use plots::{findings, plot};
 
@@ -67,8 +67,8 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
 pub fn explanation(key: &[u8], put: Option<&[u8]>, story: &Explanation) -> String {
     let nodes = participants(story);
     // Of a message that is lost again and again, only the first is drawn.
-    let mut messages: Vec<&Message> = Vec::new();
-    let lost = |message: &Message| {
+    let mut messages: Vec<&TracedMessage> = Vec::new();
+    let lost = |message: &TracedMessage| {
         matches!(message.end, MessageEnd::Lost(_)).then(|| (message.from.clone(), message.to.clone(), message.what))
     };
     for message in &story.messages {
@@ -77,9 +77,9 @@ pub fn explanation(key: &[u8], put: Option<&[u8]>, story: &Explanation) -> Strin
         }
     }
     let answered = story.started.plus(story.took);
-    let end = |message: &Message| match message.end {
+    let end = |message: &TracedMessage| match message.end {
         MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
-        MessageEnd::OnItsWay => answered,
+        MessageEnd::InFlight => answered,
     };
     let ends = messages.iter().enumerate().map(|(nth, message)| (end(message), nth + 1));
     let mut rows: Vec<(Time, usize)> = ends.collect();
@@ -104,14 +104,14 @@ pub fn explanation(key: &[u8], put: Option<&[u8]>, story: &Explanation) -> Strin
         svg.line((x(node), 110.0), (x(node), bottom), "#c9ced6", "");
     }
     svg.text((x(&story.coordinator), 96.0), "middle dim", "coordinator");
-    rows.iter().for_each(|row| svg.text((84.0, y(*row)), "end dim", &lasted(row.0.since(story.started))));
+    rows.iter().for_each(|row| svg.text((84.0, y(*row)), "end dim", &timespan(row.0.since(story.started))));
     for (nth, message) in messages.iter().enumerate() {
         let (from, to) = ((x(&message.from), y((message.sent, 0))), (x(&message.to), y((end(message), nth + 1))));
         let color = if message.from == story.coordinator { COLORS[0] } else { COLORS[2] };
         let (color, style, fate) = match message.end {
             MessageEnd::Arrived(_) => (color, ARROW, ""),
             MessageEnd::Lost(_) => (COLORS[5], DASHED, ", lost"),
-            MessageEnd::OnItsWay => (color, DASHED, ", on its way"),
+            MessageEnd::InFlight => (color, DASHED, ", on its way"),
         };
         if message.from == message.to {
             svg.dot(to, 6.0, color)
@@ -126,10 +126,10 @@ pub fn explanation(key: &[u8], put: Option<&[u8]>, story: &Explanation) -> Strin
 }
 
 fn outcome(story: &Explanation) -> String {
-    let took = lasted(story.took);
+    let took = timespan(story.took);
     let (result, acks, replicas, needed) = match &story.answer {
-        Ok(Answer::Written(write)) => ("acknowledged".to_owned(), &write.acks, &write.replicas, write.needed),
-        Ok(Answer::Read(read)) => {
+        Ok(OpReport::Written(write)) => ("acknowledged".to_owned(), &write.acks, &write.replicas, write.needed),
+        Ok(OpReport::Read(read)) => {
             let value = read.value.as_ref().map_or("(nil)".to_owned(), |value| short(value, 20));
             let stale = if read.missed.is_some() { " (stale)" } else { "" };
             (format!("returns {value}{stale}"), &read.acks, &read.replicas, read.needed)
@@ -205,7 +205,7 @@ fn on_ring(token: u64, radius: f64) -> Point {
 }
 
 fn short(bytes: &[u8], max_chars: usize) -> String {
-    let text = escape::shown(bytes);
+    let text = escape::abbreviated(bytes);
     if text.chars().count() <= max_chars { text } else { text.chars().take(max_chars - 1).chain(['…']).collect() }
 }
 

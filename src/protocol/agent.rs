@@ -6,7 +6,7 @@
 //! everybody else learns of it beside the gossip. A topology that is committed comes to a node in a `Fence` of the
 //! leader; a node that was away hears in the gossip that others have a newer one, and fetches it.
 //!
-//! Like its parts it is driven: time and randomness are arguments, effects go into an [`Outbox`], and what rests on the
+//! Like its parts it is driven: time and randomness are arguments, effects go into an [`AgentOutbox`], and what rests on the
 //! disk waits until [`Agent::on_durable`]. It never touches the store: the driver tells it what its replica has adopted.
 //!
 //! Caveat: which nodes are members is told by the topology alone; gossip tells whether they are up. A node that gossip
@@ -19,18 +19,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use errands::Errand;
+pub use errands::LeaderTask;
 pub use leading::{ChangeId, ChangeRequest};
 
-use super::election::{self, Ballot, Election, ElectionOptions, NotReady};
-use super::membership::{Condition, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox};
-use super::ring_change::{Ended, Moved, PATIENCE};
+use super::election::{self, Election, ElectionOptions, HardState, NotReady};
+use super::membership::{DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox};
+use super::ring_change::{ChangeOutcome, SILENCE_TIMEOUT, TransferStats};
 use crate::topology::Topology;
 use crate::types::{Limits, NodeId, Time};
 
 /// What agents say to each other. All may be lost, late, repeated or out of order.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Message {
+pub enum AgentMessage {
     /// From each node to a random other, every round, and the answers to it: who is up. Lost: the next round says it
     /// again.
     Gossip {
@@ -39,8 +39,8 @@ pub enum Message {
         /// The newest leader the sender knows, and its term: this is how those who do not vote learn it.
         leader: Option<(u64, NodeId)>,
     },
-    /// Between voters: see [`election::Message`].
-    Election(election::Message),
+    /// Between voters: see [`election::AgentMessage`].
+    Election(election::ElectionMessage),
     /// From a node that has heard in the gossip of a newer topology than its own, to one that has it: send it to me, for
     /// I was away when the leader told it. Lost: asked again after the next round of gossip.
     Fetch,
@@ -51,13 +51,13 @@ pub enum Message {
 
 /// What the node must sync, under every policy, and then confirm.
 #[derive(Clone, Debug)]
-pub enum Promise {
+pub enum DurableWrite {
     /// What it promised in elections.
     Ballot {
         /// Its number.
         serial: u64,
         /// The promise.
-        ballot: Ballot,
+        ballot: HardState,
     },
     /// Which life of the node this is.
     Incarnation(u64),
@@ -65,7 +65,7 @@ pub enum Promise {
 
 /// What has happened at a node, for people and for the driver.
 #[derive(Clone, Debug)]
-pub enum Event {
+pub enum AgentEvent {
     /// Its view of another node has changed.
     Membership(MembershipEvent),
     /// It leads this term from here on, and may not propose yet.
@@ -92,21 +92,21 @@ pub enum Event {
         /// As which change.
         change: ChangeId,
         /// To what.
-        errand: Errand,
+        task: LeaderTask,
     },
     /// A change that it carried out has ended.
     ChangeEnded {
         /// The change.
         change: ChangeId,
         /// How.
-        ended: Ended,
+        ended: ChangeOutcome,
     },
     /// It leads no longer, and leaves the change to who leads next.
-    ChangeLeft {
+    ChangeAbandoned {
         /// The change.
         change: ChangeId,
         /// What had moved.
-        moved: Moved,
+        moved: TransferStats,
         /// How far it had come, 0 to 100.
         percent: u8,
     },
@@ -114,13 +114,13 @@ pub enum Event {
 
 /// The effects of a call. The driver empties it.
 #[derive(Debug, Default)]
-pub struct Outbox {
+pub struct AgentOutbox {
     /// To be sent.
-    pub messages: Vec<(NodeId, Message)>,
+    pub messages: Vec<(NodeId, AgentMessage)>,
     /// To be synced, in order.
-    pub promises: Vec<Promise>,
+    pub writes: Vec<DurableWrite>,
     /// What happened, in order.
-    pub events: Vec<Event>,
+    pub events: Vec<AgentEvent>,
     /// What the change that it carries out asks of replicas: to be sent after the events are seen to, for the leader's own
     /// replica adopts first what the others are told.
     pub requests: Vec<ChangeRequest>,
@@ -136,7 +136,7 @@ pub struct AgentOptions {
     /// Between two passes of repair that a leader begins by itself.
     pub repair_every: Time,
     /// After this time without an answer a node is silent for who carries out a ring change.
-    pub change_patience: Time,
+    pub change_timeout: Time,
 }
 
 impl Default for AgentOptions {
@@ -145,23 +145,23 @@ impl Default for AgentOptions {
             membership: MembershipOptions::default(),
             election: ElectionOptions::default(),
             repair_every: Time(60 * Time::SECOND.0),
-            change_patience: PATIENCE,
+            change_timeout: SILENCE_TIMEOUT,
         }
     }
 }
 
 impl AgentOptions {
     /// Whether the bounds are those that are promised.
-    pub fn is_usual(&self) -> bool {
+    pub fn is_default(&self) -> bool {
         self.membership == MembershipOptions::default() && self.election == ElectionOptions::default()
     }
 }
 
 /// What a node's log says of its control plane.
 #[derive(Clone, Debug)]
-pub struct Remembered {
+pub struct DurableState {
     /// What it promised; `None` if it is forgotten.
-    pub ballot: Option<Ballot>,
+    pub ballot: Option<HardState>,
     /// Its last incarnation; 0 before the first.
     pub incarnation: u64,
 }
@@ -177,7 +177,7 @@ pub struct Agent {
     /// When to ask again for a topology that others have.
     fetch_at: Time,
     /// What it carries out as the leader.
-    led: Option<leading::Led>,
+    active: Option<leading::ActiveChange>,
     changes_led: u64,
     /// The newest term in which it was ready to propose.
     leads_since: Option<u64>,
@@ -186,7 +186,7 @@ pub struct Agent {
     /// When it begins a repair as the leader, and how long after the last.
     repair_at: Time,
     repair_every: Time,
-    change_patience: Time,
+    change_timeout: Time,
     limits: Limits,
 }
 
@@ -197,7 +197,7 @@ impl Agent {
     pub fn new(
         me: NodeId,
         label: Arc<str>,
-        remembered: Remembered,
+        remembered: DurableState,
         adopted: Arc<Topology>,
         contact: Option<NodeId>,
         options: AgentOptions,
@@ -206,7 +206,7 @@ impl Agent {
     ) -> Agent {
         let known = adopted.nodes().into_iter().map(|member| (member.id, Some(member.label)));
         let known = known.chain(contact.map(|node| (node, None)));
-        let Remembered { ballot, incarnation } = remembered;
+        let DurableState { ballot, incarnation } = remembered;
         let mut membership = Membership::new(me, label, incarnation, known, options.membership, now);
         membership.set_epoch(adopted.epoch());
         let election = Election::new(me, ballot, Arc::clone(&adopted), options.election, now, random);
@@ -216,13 +216,13 @@ impl Agent {
             election,
             adopted,
             fetch_at: now,
-            led: None,
+            active: None,
             changes_led: 0,
             leads_since: None,
             rests: errands::Rests::new(),
             repair_at: now,
             repair_every: options.repair_every,
-            change_patience: options.change_patience,
+            change_timeout: options.change_timeout,
             limits: Limits::DEFAULT,
         }
     }
@@ -233,12 +233,12 @@ impl Agent {
     }
 
     /// Time has passed: a round of gossip, a heartbeat, a campaign.
-    pub fn on_time(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut Outbox) {
+    pub fn on_time(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut AgentOutbox) {
         self.gossip(out, |membership, gossip| membership.on_time(now, random, gossip));
         self.elect(now, out, |election, votes| election.on_time(now, random, votes));
         self.on_change_time(now, out);
         self.catch_up(now, out);
-        self.see_to_errands(now, out);
+        self.start_due_task(now, out);
     }
 
     /// A message has come.
@@ -246,38 +246,38 @@ impl Agent {
         &mut self,
         now: Time,
         from: NodeId,
-        message: Message,
+        message: AgentMessage,
         random: &mut dyn FnMut() -> u64,
-        out: &mut Outbox,
+        out: &mut AgentOutbox,
     ) {
         match message {
-            Message::Gossip { bytes, leader } => {
+            AgentMessage::Gossip { bytes, leader } => {
                 let dropped = self.membership.dropped();
                 self.gossip(out, |membership, gossip| membership.on_gossip(now, from, &bytes, gossip));
                 self.turn_away(now, out);
                 // What came beside damaged gossip is not believed either (MEM-5).
                 if let Some((term, leader)) = leader.filter(|_| self.membership.dropped() == dropped) {
-                    self.elect(now, out, |election, votes| election.hear_of(term, leader, votes));
+                    self.elect(now, out, |election, votes| election.learn_leader(term, leader, votes));
                 }
             }
-            Message::Election(message) => {
+            AgentMessage::Election(message) => {
                 self.elect(now, out, |election, votes| election.on_message(now, from, message, random, votes));
             }
-            Message::Fetch => out.messages.push((from, Message::Topology(Arc::clone(&self.adopted)))),
-            Message::Topology(topology) if topology.epoch() > self.adopted.epoch() => {
-                out.events.push(Event::Committed(topology));
+            AgentMessage::Fetch => out.messages.push((from, AgentMessage::Topology(Arc::clone(&self.adopted)))),
+            AgentMessage::Topology(topology) if topology.epoch() > self.adopted.epoch() => {
+                out.events.push(AgentEvent::Committed(topology));
             }
-            Message::Topology(_) => {}
+            AgentMessage::Topology(_) => {}
         }
     }
 
     /// A promise is synced, and with it those before.
-    pub fn on_durable(&mut self, now: Time, promise: &Promise, out: &mut Outbox) {
+    pub fn on_durable(&mut self, now: Time, promise: &DurableWrite, out: &mut AgentOutbox) {
         match promise {
-            Promise::Ballot { serial, .. } => {
+            DurableWrite::Ballot { serial, .. } => {
                 self.elect(now, out, |election, votes| election.on_durable(now, *serial, votes));
             }
-            Promise::Incarnation(incarnation) => self.membership.on_incarnation_durable(*incarnation),
+            DurableWrite::Incarnation(incarnation) => self.membership.on_incarnation_durable(*incarnation),
         }
     }
 
@@ -287,7 +287,7 @@ impl Agent {
         now: Time,
         topology: &Arc<Topology>,
         random: &mut dyn FnMut() -> u64,
-        out: &mut Outbox,
+        out: &mut AgentOutbox,
     ) {
         if topology.epoch() <= self.adopted.epoch() {
             return;
@@ -305,25 +305,25 @@ impl Agent {
     }
 
     /// What the data of the node's replica is like.
-    pub fn set_condition(&mut self, condition: Condition) {
+    pub fn set_condition(&mut self, condition: DataHealth) {
         self.membership.set_condition(condition);
     }
 
-    /// As the leader: asks the voters to agree on `topology`. [`Event::Committed`] says that they have.
-    fn propose(&mut self, now: Time, topology: Arc<Topology>, out: &mut Outbox) -> Result<(), NotReady> {
-        let mut votes = election::Outbox::default();
+    /// As the leader: asks the voters to agree on `topology`. [`AgentEvent::Committed`] says that they have.
+    fn propose(&mut self, now: Time, topology: Arc<Topology>, out: &mut AgentOutbox) -> Result<(), NotReady> {
+        let mut votes = election::ElectionOutbox::default();
         let proposed = self.election.propose(now, topology, &mut votes);
         take_votes(votes, out);
         proposed
     }
 
     /// The node goes in good order, and tells so: see [`Membership::leave`].
-    pub fn leave(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut Outbox) {
+    pub fn leave(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut AgentOutbox) {
         self.gossip(out, |membership, gossip| membership.leave(now, random, gossip));
     }
 
     /// Campaigns at the next chance: see [`Election::hurry`].
-    pub fn hurry(&mut self, now: Time) {
+    pub fn campaign_soon(&mut self, now: Time) {
         self.election.hurry(now);
     }
 
@@ -363,9 +363,9 @@ impl Agent {
 
     /// Those who have yet to hear of a removal tell of the removed node as before; an agent that started after it knew
     /// nothing of the node. It does not return (MEM-4).
-    fn turn_away(&mut self, now: Time, out: &mut Outbox) {
-        let back = |event: &Event| match event {
-            Event::Membership(
+    fn turn_away(&mut self, now: Time, out: &mut AgentOutbox) {
+        let back = |event: &AgentEvent| match event {
+            AgentEvent::Membership(
                 MembershipEvent::Joined { node } | MembershipEvent::Died { node } | MembershipEvent::Left { node },
             ) => Some(*node).filter(|node| self.is_out(*node)),
             _ => None,
@@ -385,36 +385,41 @@ impl Agent {
     }
 
     /// Asks a member that is up and has a newer topology for it, at most once a round.
-    fn catch_up(&mut self, now: Time, out: &mut Outbox) {
+    fn catch_up(&mut self, now: Time, out: &mut AgentOutbox) {
         if now < self.fetch_at {
             return;
         }
         let ahead = self.membership.newest_epoch().filter(|(epoch, _)| *epoch > self.adopted.epoch());
         if let Some((_, node)) = ahead {
             self.fetch_at = now.plus(FETCH_EVERY);
-            out.messages.push((node, Message::Fetch));
+            out.messages.push((node, AgentMessage::Fetch));
         }
     }
 
-    fn gossip(&mut self, out: &mut Outbox, call: impl FnOnce(&mut Membership, &mut MembershipOutbox)) {
+    fn gossip(&mut self, out: &mut AgentOutbox, call: impl FnOnce(&mut Membership, &mut MembershipOutbox)) {
         let mut gossip = MembershipOutbox::default();
         let reborn = self.membership.reborn();
         call(&mut self.membership, &mut gossip);
         let MembershipOutbox { messages, events, persist_incarnation } = gossip;
         let leader = self.leader().map(|leader| (self.election.term(), leader));
         let messages = messages.into_iter();
-        out.messages.extend(messages.map(|(to, bytes)| (to, Message::Gossip { bytes: bytes.into(), leader })));
+        out.messages.extend(messages.map(|(to, bytes)| (to, AgentMessage::Gossip { bytes: bytes.into(), leader })));
         // Who is heard again may be what an errand lacked.
         let is_back = |event: &MembershipEvent| matches!(event, MembershipEvent::Returned { .. });
         if self.membership.reborn() != reborn || events.iter().any(is_back) {
             self.rests.clear();
         }
-        out.events.extend(events.into_iter().map(Event::Membership));
-        out.promises.extend(persist_incarnation.map(Promise::Incarnation));
+        out.events.extend(events.into_iter().map(AgentEvent::Membership));
+        out.writes.extend(persist_incarnation.map(DurableWrite::Incarnation));
     }
 
-    fn elect(&mut self, now: Time, out: &mut Outbox, call: impl FnOnce(&mut Election, &mut election::Outbox)) {
-        let mut votes = election::Outbox::default();
+    fn elect(
+        &mut self,
+        now: Time,
+        out: &mut AgentOutbox,
+        call: impl FnOnce(&mut Election, &mut election::ElectionOutbox),
+    ) {
+        let mut votes = election::ElectionOutbox::default();
         call(&mut self.election, &mut votes);
         let seen = out.events.len();
         take_votes(votes, out);
@@ -422,14 +427,14 @@ impl Agent {
     }
 }
 
-fn take_votes(votes: election::Outbox, out: &mut Outbox) {
-    let election::Outbox { messages, persist, events } = votes;
-    out.messages.extend(messages.into_iter().map(|(to, message)| (to, Message::Election(message))));
-    out.promises.extend(persist.map(|(serial, ballot)| Promise::Ballot { serial, ballot }));
+fn take_votes(votes: election::ElectionOutbox, out: &mut AgentOutbox) {
+    let election::ElectionOutbox { messages, persist, events } = votes;
+    out.messages.extend(messages.into_iter().map(|(to, message)| (to, AgentMessage::Election(message))));
+    out.writes.extend(persist.map(|(serial, ballot)| DurableWrite::Ballot { serial, ballot }));
     out.events.extend(events.into_iter().map(|event| match event {
-        election::Event::Elected { term } => Event::Elected { term },
-        election::Event::Deposed { term } => Event::Deposed { term },
-        election::Event::Committed(topology) => Event::Committed(topology),
+        election::ElectionEvent::Elected { term } => AgentEvent::Elected { term },
+        election::ElectionEvent::Deposed { term } => AgentEvent::Deposed { term },
+        election::ElectionEvent::Committed(topology) => AgentEvent::Committed(topology),
     }));
 }
 

@@ -8,7 +8,7 @@
 //!
 //! Caveats: the mean never falls below `least_mean`, or a burst of relayed heartbeats would make the next ordinary
 //! pause a crime. A single interval counts as `longest_interval` at most: the silence of a partition is no rhythm. The
-//! detector trusts its caller's clock; who was asleep itself must say so ([`Arrivals::forgive`]).
+//! detector trusts its caller's clock; who was asleep itself must say so ([`ArrivalWindow::forgive`]).
 
 use crate::types::Time;
 
@@ -76,7 +76,7 @@ impl InvalidOptions {
 
 /// One observer's account of one peer's heartbeats. The mean is exact: a sum of whole microseconds.
 #[derive(Clone, Debug)]
-pub struct Arrivals {
+pub struct ArrivalWindow {
     last: Time,
     sum: u64,
     intervals: [u32; WINDOW],
@@ -84,14 +84,14 @@ pub struct Arrivals {
     count: usize,
 }
 
-impl Arrivals {
+impl ArrivalWindow {
     /// An account that begins `now`, as if a heartbeat had been heard.
-    pub fn new(now: Time) -> Arrivals {
-        Arrivals { last: now, sum: 0, intervals: [0; WINDOW], next: 0, count: 0 }
+    pub fn new(now: Time) -> ArrivalWindow {
+        ArrivalWindow { last: now, sum: 0, intervals: [0; WINDOW], next: 0, count: 0 }
     }
 
     /// A heartbeat was heard `now`.
-    pub fn heard(&mut self, now: Time, options: &DetectorOptions) {
+    pub fn record(&mut self, now: Time, options: &DetectorOptions) {
         let interval = now.since(self.last).min(options.longest_interval);
         self.last = self.last.max(now);
         let Ok(interval) = u32::try_from(interval.0) else { return };

@@ -26,7 +26,7 @@ pub struct TaskId(pub u64);
 
 /// What a message belongs to: the reply carries it back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum About {
+pub enum RequestId {
     /// A task of the coordinator, for a client's operation.
     Task {
         /// The run of the coordinator.
@@ -36,7 +36,7 @@ pub enum About {
         /// The client's operation.
         operation: OperationId,
         /// Which stamp the task had taken then: counted from 0.
-        stamping: u8,
+        attempt: u8,
     },
     /// A hint of the sender.
     Hint {
@@ -58,12 +58,12 @@ pub enum About {
     Agent,
 }
 
-impl About {
+impl RequestId {
     /// The run that sent the request.
     pub fn run(&self) -> Option<RunId> {
         match self {
-            About::Task { run, .. } | About::Hint { run, .. } | About::Change { run, .. } => Some(*run),
-            About::Agent => None,
+            RequestId::Task { run, .. } | RequestId::Hint { run, .. } | RequestId::Change { run, .. } => Some(*run),
+            RequestId::Agent => None,
         }
     }
 }
@@ -76,7 +76,7 @@ pub struct Envelope {
     /// To whom.
     pub to: NodeId,
     /// What it belongs to.
-    pub about: About,
+    pub request_id: RequestId,
     /// What it says.
     pub body: Body,
 }
@@ -89,7 +89,7 @@ pub enum Body {
     /// What it answers.
     Answer(Result<Reply, Refusal>),
     /// What one agent says to another.
-    Agent(agent::Message),
+    Agent(agent::AgentMessage),
 }
 
 impl Body {

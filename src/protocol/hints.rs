@@ -24,22 +24,22 @@ use crate::types::{Entry, Key, Limits, NodeId, Stamp, Time, named_enum};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HintOptions {
     /// The most that one node keeps.
-    pub most: usize,
+    pub capacity: usize,
     /// How long one is kept.
-    pub keep_for: Time,
+    pub ttl: Time,
 }
 
 impl Default for HintOptions {
     /// 10,000 hints, ten minutes: anti-entropy comes round sooner.
     fn default() -> HintOptions {
-        HintOptions { most: 10_000, keep_for: Time(600 * Time::SECOND.0) }
+        HintOptions { capacity: 10_000, ttl: Time(600 * Time::SECOND.0) }
     }
 }
 
 named_enum! {
     /// What became of a hint.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub enum HintEnd {
+    pub enum HintOutcome {
         /// Its replica has the version, or a newer one.
         Delivered = "delivered",
         /// It was kept for as long as hints are.
@@ -63,14 +63,14 @@ pub struct HintCounts {
     /// All there ever were.
     pub created: u64,
     /// By what became of them.
-    pub ended: BTreeMap<HintEnd, u64>,
+    pub ended: BTreeMap<HintOutcome, u64>,
     /// Kept now.
     pub pending: u64,
 }
 
 impl HintCounts {
     /// How many came to this end.
-    pub fn ended(&self, end: HintEnd) -> u64 {
+    pub fn ended(&self, end: HintOutcome) -> u64 {
         self.ended.get(&end).copied().unwrap_or(0)
     }
 
@@ -102,15 +102,15 @@ pub struct DueHint {
 pub struct Hints {
     options: HintOptions,
     window: usize,
-    kept: BTreeMap<u64, Kept>,
+    kept: BTreeMap<u64, StoredHint>,
     /// The hint for a replica and a key.
     places: BTreeMap<(NodeId, Key), u64>,
-    queues: BTreeMap<NodeId, Queue>,
+    queues: BTreeMap<NodeId, HintQueue>,
     counts: HintCounts,
 }
 
 #[derive(Debug)]
-struct Kept {
+struct StoredHint {
     target: NodeId,
     key: Key,
     entry: Entry,
@@ -119,7 +119,7 @@ struct Kept {
 
 /// The hints for one replica, by number.
 #[derive(Debug, Default)]
-struct Queue {
+struct HintQueue {
     waiting: BTreeSet<u64>,
     /// When each was sent that is not answered.
     sent: BTreeMap<u64, Time>,
@@ -141,34 +141,34 @@ impl Hints {
     }
 
     /// Keeps a version for `target`. Returns what became of it at once, if anything has. O(log hints).
-    pub fn keep(&mut self, target: NodeId, key: Key, entry: Entry, now: Time) -> Option<HintEnd> {
-        self.keep_until(target, key, entry, now.plus(self.options.keep_for))
+    pub fn keep(&mut self, target: NodeId, key: Key, entry: Entry, now: Time) -> Option<HintOutcome> {
+        self.keep_until(target, key, entry, now.plus(self.options.ttl))
     }
 
-    fn keep_until(&mut self, target: NodeId, key: Key, entry: Entry, until: Time) -> Option<HintEnd> {
+    fn keep_until(&mut self, target: NodeId, key: Key, entry: Entry, until: Time) -> Option<HintOutcome> {
         self.counts.created += 1;
         let id = self.counts.created;
         let place = (target, key.clone());
         let before = self.places.get(&place).copied();
-        let is_older = |held: &Kept| !entry.supersedes(&held.entry);
+        let is_older = |held: &StoredHint| !entry.supersedes(&held.entry);
         if before.and_then(|before| self.kept.get(&before)).is_some_and(is_older) {
-            return Some(self.count(HintEnd::Superseded));
+            return Some(self.count(HintOutcome::Superseded));
         }
         match before {
-            Some(before) => drop(self.end(before, HintEnd::Superseded)),
-            None if self.kept.len() >= self.options.most => return Some(self.count(HintEnd::NoRoom)),
+            Some(before) => drop(self.end(before, HintOutcome::Superseded)),
+            None if self.kept.len() >= self.options.capacity => return Some(self.count(HintOutcome::NoRoom)),
             None => {}
         }
         self.places.insert(place, id);
         self.queues.entry(target).or_default().waiting.insert(id);
-        self.kept.insert(id, Kept { target, key, entry, until });
+        self.kept.insert(id, StoredHint { target, key, entry, until });
         None
     }
 
     /// The hints whose time is over, which end with that. O(hints).
     pub fn expire(&mut self, now: Time) -> Vec<(NodeId, Key)> {
         let over: Vec<u64> = self.kept.iter().filter(|(_, kept)| kept.until <= now).map(|(id, _)| *id).collect();
-        over.into_iter().filter_map(|id| self.end(id, HintEnd::Expired)).collect()
+        over.into_iter().filter_map(|id| self.end(id, HintOutcome::Expired)).collect()
     }
 
     /// The hints to send now: for replicas that are up, the oldest first, so many at once to each. What was sent and not
@@ -208,7 +208,7 @@ impl Hints {
     }
 
     /// A hint has come to an end. Returns whose it was, if it was still kept.
-    pub fn end(&mut self, id: u64, end: HintEnd) -> Option<(NodeId, Key)> {
+    pub fn end(&mut self, id: u64, end: HintOutcome) -> Option<(NodeId, Key)> {
         let kept = self.kept.remove(&id)?;
         self.count(end);
         if let Some(queue) = self.queues.get_mut(&kept.target) {
@@ -225,7 +225,7 @@ impl Hints {
 
     /// Hints for nodes that are no replicas of their keys any more become hints for those who are. O(hints).
     pub fn redirect(&mut self, topology: &Topology) {
-        let is_astray = |kept: &Kept| {
+        let is_astray = |kept: &StoredHint| {
             let token = kept.key.token();
             !topology.replicas(token).is_empty() && !topology.is_replica(kept.target, token)
         };
@@ -234,7 +234,7 @@ impl Hints {
             let Some((entry, until)) = self.kept.get(&id).map(|kept| (kept.entry.clone(), kept.until)) else {
                 continue;
             };
-            let Some((_, key)) = self.end(id, HintEnd::Redirected) else { continue };
+            let Some((_, key)) = self.end(id, HintOutcome::Redirected) else { continue };
             for target in topology.replicas(key.token()).as_slice() {
                 self.keep_until(*target, key.clone(), entry.clone(), until);
             }
@@ -253,7 +253,7 @@ impl Hints {
     pub fn lose_all(&mut self) {
         let ids: Vec<u64> = self.kept.keys().copied().collect();
         for id in ids {
-            self.end(id, HintEnd::Lost);
+            self.end(id, HintOutcome::Lost);
         }
     }
 
@@ -267,13 +267,13 @@ impl Hints {
         HintCounts { pending: self.kept.len() as u64, ..self.counts.clone() }
     }
 
-    fn count(&mut self, end: HintEnd) -> HintEnd {
+    fn count(&mut self, end: HintOutcome) -> HintOutcome {
         *self.counts.ended.entry(end).or_default() += 1;
         end
     }
 }
 
-impl Queue {
+impl HintQueue {
     fn retry(&mut self, id: u64) {
         if self.sent.remove(&id).is_some() {
             self.waiting.insert(id);

@@ -35,7 +35,7 @@ impl HybridClock {
     /// The coordinator has started again and does not know the last stamps that it gave: its log has lost them, and others may
     /// have them. It must not give them to other writes, though its physical clock may be behind them. So it counts from
     /// elsewhere, at a place that `salt`, a random number, decides, and above the stamps that it knows.
-    pub fn start_again(&mut self, salt: u16) {
+    pub fn restart(&mut self, salt: u16) {
         self.first = u32::from(salt);
         if self.last.coordinator == self.coordinator {
             let next = (self.last.counter | u32::from(u16::MAX)).checked_add(1 + self.first);

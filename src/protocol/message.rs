@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::membership::Condition;
+use super::membership::DataHealth;
 use crate::topology::Topology;
 use crate::types::{Entry, Epoch, Key, RangeDigest, RangeFloor, Stamp, Time, Token, TokenRange};
 
@@ -193,7 +193,7 @@ pub enum Reply {
         /// The replica's epoch now.
         epoch: Epoch,
         /// What its data is like.
-        condition: Condition,
+        condition: DataHealth,
     },
     /// To `Page` with values, and to `Entries`.
     Page {

@@ -58,7 +58,7 @@ pub struct Ring {
     /// At each token's position, the replicas of the keys from the token before it (not included) up to it. The
     /// first of them is the node whose token it is.
     owners: Box<[Replicas]>,
-    index: TopBits,
+    index: PrefixIndex,
 }
 
 /// A range of tokens whose replica *set* differs between two rings.
@@ -85,7 +85,7 @@ impl Ring {
         let placed = settle(claims);
         let owners = replicas_by_token(&placed, usize::from(copies).clamp(1, MAX_COPIES));
         let tokens: Box<[Token]> = placed.iter().map(|(token, _)| *token).collect();
-        let index = TopBits::new(&tokens);
+        let index = PrefixIndex::new(&tokens);
         Ring { tokens, owners, index }
     }
 
@@ -169,15 +169,15 @@ impl Ring {
 /// Where in the tokens to start looking, by the top bits of a hash. There are at least as many values of the bits as
 /// tokens, and hashes are uniform, so few tokens share one.
 #[derive(Debug)]
-struct TopBits {
+struct PrefixIndex {
     /// For each value of the top bits, how many tokens have lower ones.
     first: Box<[u32]>,
     /// Bits to drop from a hash.
     shift: u32,
 }
 
-impl TopBits {
-    fn new(tokens: &[Token]) -> TopBits {
+impl PrefixIndex {
+    fn new(tokens: &[Token]) -> PrefixIndex {
         // At least two, since a shift by all 64 bits is none.
         let buckets = tokens.len().next_power_of_two().max(2);
         let shift = u64::BITS - buckets.trailing_zeros();
@@ -188,7 +188,7 @@ impl TopBits {
             }
             position as u32
         });
-        TopBits { first: first.collect(), shift }
+        PrefixIndex { first: first.collect(), shift }
     }
 
     /// The position of the first token with `token`'s top bits or higher ones.

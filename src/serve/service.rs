@@ -7,14 +7,18 @@ use serde::{Deserialize, Serialize};
 use super::http::Identity;
 use crate::error::Error;
 use crate::sim::recording::Recording;
-pub use crate::storage::store::Listed;
+pub use crate::storage::store::KeyListing;
 use crate::types::{Key, Level, Stamp, Time, Value};
 
 /// What clients and operators ask. Cheap to clone; every call may come from any task, and is answered at its deadline at the
 /// latest.
 pub trait Service: Clone + Send + Sync + 'static {
     /// The newest version of `key`; `None` where there is no value.
-    fn get(&self, key: Key, terms: Terms) -> impl Future<Output = Result<(Option<Read>, Votes), Error>> + Send;
+    fn get(
+        &self,
+        key: Key,
+        terms: CallOptions,
+    ) -> impl Future<Output = Result<(Option<FoundValue>, QuorumInfo), Error>> + Send;
 
     /// Stores a value, for `ttl` if that is given; `None` deletes the key, whether it is there or not.
     fn write(
@@ -22,14 +26,14 @@ pub trait Service: Clone + Send + Sync + 'static {
         key: Key,
         value: Option<Value>,
         ttl: Option<Time>,
-        terms: Terms,
-    ) -> impl Future<Output = Result<(WriteResult, Votes), Error>> + Send;
+        terms: CallOptions,
+    ) -> impl Future<Output = Result<(WriteResult, QuorumInfo), Error>> + Send;
 
     /// What there is to see of the node and the cluster.
-    fn page(&self, page: Page) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
+    fn view(&self, page: StatusView) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
 
     /// Returns the present state for the page in the browser.
-    fn picture(&self) -> impl Future<Output = Result<Recording, Error>> + Send;
+    fn snapshot(&self) -> impl Future<Output = Result<Recording, Error>> + Send;
 
     /// Figures, in the text format of Prometheus.
     fn metrics(&self) -> impl Future<Output = String> + Send;
@@ -38,20 +42,23 @@ pub trait Service: Clone + Send + Sync + 'static {
     fn is_ready(&self) -> impl Future<Output = bool> + Send;
 
     /// What is in this node's own table, or on all nodes of a cluster: at most `limit` keys behind `after`, in (token, key) order; and whether there are more.
-    fn keys(&self, after: Option<Key>, limit: usize)
-    -> impl Future<Output = Result<(Vec<Listed>, bool), Error>> + Send;
+    fn keys(
+        &self,
+        after: Option<Key>,
+        limit: usize,
+    ) -> impl Future<Output = Result<(Vec<KeyListing>, bool), Error>> + Send;
 
     /// Has the leader carry this out, and answers with what came of it when it is over.
-    fn change(&self, change: Change) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
+    fn change(&self, change: AdminChange) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
 }
 
 /// A node that is a process of its own: the others ask it, too.
-pub trait Node: Service {
+pub trait PeerService: Service {
     /// Who it is.
     fn identity(&self) -> Identity;
 
     /// Frames from another node of its cluster. `false`: they are none that it understands.
-    fn hear(&self, frames: Vec<u8>) -> impl Future<Output = bool> + Send;
+    fn receive_frames(&self, frames: Vec<u8>) -> impl Future<Output = bool> + Send;
 
     /// A process wants to join: what it is to know, or why it cannot. Both in the words of the nodes.
     fn admit(&self, joiner: Vec<u8>) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
@@ -59,7 +66,7 @@ pub trait Node: Service {
 
 /// What a client says of one operation beside its key; otherwise it is as the node was started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Terms {
+pub struct CallOptions {
     /// How many replicas have to answer.
     pub level: Option<Level>,
     /// The time it has.
@@ -68,7 +75,7 @@ pub struct Terms {
 
 /// A value that was read.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Read {
+pub struct FoundValue {
     /// The value.
     pub value: Value,
     /// Its version.
@@ -88,7 +95,7 @@ pub struct WriteResult {
 
 /// Who answered for an operation.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Votes {
+pub struct QuorumInfo {
     /// The replicas of the key, in preference order.
     pub replicas: Vec<String>,
     /// Those that answered before the client was, in order of arrival.
@@ -100,7 +107,7 @@ pub struct Votes {
 /// What an operator wants of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Change {
+pub enum AdminChange {
     /// To take a node out of the ring.
     Remove {
         /// Its name.
@@ -116,7 +123,7 @@ pub enum Change {
 
 /// What can be looked at.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Page {
+pub enum StatusView {
     /// The node itself, its leader, its epoch.
     Status,
     /// Tokens and owners.

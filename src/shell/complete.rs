@@ -5,9 +5,9 @@
 
 use std::collections::VecDeque;
 
-use crate::cluster::{DoomedAt, EVENT_KINDS};
+use crate::cluster::{EVENT_KINDS, KillStage};
 use crate::command::escape;
-use crate::command::grammar::{self, Flag, Kind, SPECS, Spec};
+use crate::command::grammar::{self, ArgKind, Flag, SPECS, Spec};
 use crate::types::Level;
 
 /// Keys that are remembered.
@@ -15,14 +15,14 @@ const RECENT_KEYS: usize = 200;
 
 /// What only the session knows.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names {
+pub(super) struct KnownNames {
     /// The members.
     pub(super) nodes: Vec<String>,
     /// The keys used last, the latest first, as they can be typed.
     keys: VecDeque<String>,
 }
 
-impl Names {
+impl KnownNames {
     /// Remembers that `key` was used.
     pub(super) fn use_key(&mut self, key: &[u8]) {
         let key = escape::word(key);
@@ -34,24 +34,24 @@ impl Names {
 
 /// What stands before the cursor, as far as it belongs to the word there.
 #[derive(Debug, PartialEq)]
-pub(super) struct Place<'a> {
+pub(super) struct CursorWord<'a> {
     /// Where the word begins.
     pub(super) start: usize,
     word: &'a str,
-    wanted: Wanted,
+    wanted: WordRole,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Wanted {
+enum WordRole {
     Command,
     Flag(&'static Spec),
     Argument { spec: &'static Spec, index: usize },
-    FlagValue(Kind),
+    FlagValue(ArgKind),
     Nothing,
 }
 
-impl PartialEq for Wanted {
-    fn eq(&self, other: &Wanted) -> bool {
+impl PartialEq for WordRole {
+    fn eq(&self, other: &WordRole) -> bool {
         format!("{self:?}") == format!("{other:?}")
     }
 }
@@ -86,19 +86,19 @@ fn words(text: &str) -> (Vec<(usize, &str)>, bool) {
 }
 
 /// What the word at the end of `text` may be.
-pub(super) fn place(text: &str) -> Place<'_> {
+pub(super) fn place(text: &str) -> CursorWord<'_> {
     let (mut words, is_quoted) = words(text);
     let (start, word) = words.pop().unwrap_or((text.len(), ""));
     let mut given = words.iter().map(|(_, word)| *word);
     let wanted = match given.next() {
-        _ if is_quoted => Wanted::Nothing,
-        None => Wanted::Command,
-        Some(name) => grammar::find(name).map_or(Wanted::Nothing, |spec| within(spec, given, word)),
+        _ if is_quoted => WordRole::Nothing,
+        None => WordRole::Command,
+        Some(name) => grammar::find(name).map_or(WordRole::Nothing, |spec| within(spec, given, word)),
     };
-    Place { start, word, wanted }
+    CursorWord { start, word, wanted }
 }
 
-fn within<'a>(spec: &'static Spec, given: impl Iterator<Item = &'a str>, word: &str) -> Wanted {
+fn within<'a>(spec: &'static Spec, given: impl Iterator<Item = &'a str>, word: &str) -> WordRole {
     let (mut index, mut open): (usize, Option<&Flag>) = (0, None);
     for word in given {
         match open.take() {
@@ -110,40 +110,40 @@ fn within<'a>(spec: &'static Spec, given: impl Iterator<Item = &'a str>, word: &
         }
     }
     match open.and_then(|flag| flag.value) {
-        Some(value) => Wanted::FlagValue(value.kind),
-        None if word.starts_with('-') => Wanted::Flag(spec),
-        None => Wanted::Argument { spec, index: spec.place(index) },
+        Some(value) => WordRole::FlagValue(value.kind),
+        None if word.starts_with('-') => WordRole::Flag(spec),
+        None => WordRole::Argument { spec, index: spec.place(index) },
     }
 }
 
-impl Place<'_> {
+impl CursorWord<'_> {
     /// What the word has to be, if that is known.
-    pub(super) fn kind(&self) -> Option<Kind> {
+    pub(super) fn kind(&self) -> Option<ArgKind> {
         match self.wanted {
-            Wanted::Argument { spec, index } => spec.arguments.get(index).map(|argument| argument.kind),
-            Wanted::FlagValue(kind) => Some(kind),
-            Wanted::Command | Wanted::Flag(_) | Wanted::Nothing => None,
+            WordRole::Argument { spec, index } => spec.arguments.get(index).map(|argument| argument.kind),
+            WordRole::FlagValue(kind) => Some(kind),
+            WordRole::Command | WordRole::Flag(_) | WordRole::Nothing => None,
         }
     }
 
     /// Whole words that begin with what is typed, in the order in which they are offered.
-    pub(super) fn candidates(&self, names: &Names) -> Vec<String> {
+    pub(super) fn candidates(&self, names: &KnownNames) -> Vec<String> {
         let commands = || SPECS.iter().flat_map(Spec::names).map(str::to_owned).collect();
         let all: Vec<String> = match (self.wanted, self.kind()) {
-            (Wanted::Command, _) | (_, Some(Kind::Command)) => commands(),
-            (Wanted::Flag(spec), _) => spec.flags.iter().map(|flag| flag.name.to_owned()).collect(),
-            (_, Some(Kind::Node | Kind::Sides)) => names.nodes.clone(),
-            (_, Some(Kind::NewNode)) => free_id(&names.nodes).into_iter().collect(),
-            (_, Some(Kind::Key)) => names.keys.iter().cloned().collect(),
-            (_, Some(Kind::Level)) => Level::ALL.iter().map(|level| level.name().to_owned()).collect(),
-            (_, Some(Kind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
-            (_, Some(Kind::Scope)) => ["network", "disk", "clock", "all"].map(str::to_owned).into(),
-            (_, Some(Kind::EventKind)) => EVENT_KINDS.map(|(kind, _)| kind.to_owned()).into(),
-            (_, Some(Kind::Stage)) => DoomedAt::ALL.map(|at| at.name().to_owned()).into(),
-            (_, Some(Kind::DiskState)) => ["full", "slow", "failing", "ok"].map(str::to_owned).into(),
+            (WordRole::Command, _) | (_, Some(ArgKind::Command)) => commands(),
+            (WordRole::Flag(spec), _) => spec.flags.iter().map(|flag| flag.name.to_owned()).collect(),
+            (_, Some(ArgKind::Node | ArgKind::Sides)) => names.nodes.clone(),
+            (_, Some(ArgKind::NewNode)) => free_id(&names.nodes).into_iter().collect(),
+            (_, Some(ArgKind::Key)) => names.keys.iter().cloned().collect(),
+            (_, Some(ArgKind::Level)) => Level::ALL.iter().map(|level| level.name().to_owned()).collect(),
+            (_, Some(ArgKind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
+            (_, Some(ArgKind::Scope)) => ["network", "disk", "clock", "all"].map(str::to_owned).into(),
+            (_, Some(ArgKind::EventKind)) => EVENT_KINDS.map(|(kind, _)| kind.to_owned()).into(),
+            (_, Some(ArgKind::Stage)) => KillStage::ALL.map(|at| at.name().to_owned()).into(),
+            (_, Some(ArgKind::DiskState)) => ["full", "slow", "failing", "ok"].map(str::to_owned).into(),
             _ => Vec::new(),
         };
-        let is_key = self.kind() == Some(Kind::Key);
+        let is_key = self.kind() == Some(ArgKind::Key);
         let begins = |candidate: &String| match candidate.get(..self.word.len()) {
             Some(start) if is_key => start == self.word,
             Some(start) => start.eq_ignore_ascii_case(self.word),
@@ -154,7 +154,7 @@ impl Place<'_> {
 
     /// The arguments that are still to come, once the command is typed and a space behind it.
     pub(super) fn hint(&self) -> Option<String> {
-        let Wanted::Argument { spec, index } = self.wanted else { return None };
+        let WordRole::Argument { spec, index } = self.wanted else { return None };
         let rest = spec.arguments.get(index..).filter(|rest| self.word.is_empty() && !rest.is_empty())?;
         let name = |argument: &grammar::Argument| match argument.optional {
             true => format!("[{}]", argument.name),

@@ -2,24 +2,24 @@
 
 use std::path::Path;
 
-use super::interrupt::Interrupt;
-use super::journal::Journal;
+use super::interrupt::CtrlC;
+use super::journal::UndoLog;
 use super::script::{self, Lines};
 use super::session::{LineContext, LineOrigin, Session};
-use super::simulated::Simulated;
-use super::{Output, open};
+use super::simulated::SimSession;
+use super::{Printer, open};
 use crate::answers;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
-use crate::command::shape::Shape;
+use crate::command::shape::ScriptHeader;
 use crate::command::{CommandError, Query, escape};
 use crate::types::MAX_NODES;
 
 /// Answers any query. Only `inevitable` needs more of a session than its cluster.
 pub(super) fn answer(
     query: &Query,
-    session: Option<&mut Simulated>,
-    interrupt: &Interrupt,
+    session: Option<&mut SimSession>,
+    interrupt: &CtrlC,
 ) -> Result<Findings, CommandError> {
     let file = query.arguments.first();
     if query.spec.name != "inevitable" || file.is_none() && query.has("--seed") {
@@ -32,17 +32,18 @@ pub(super) fn answer(
     let Some(session) = script.as_mut().and_then(|script| script.subject.simulated()).or(session) else {
         return answers::answer(query, None, interrupt.flag());
     };
-    let history = session.journal.history(session.cluster.event_hash()).map_err(|problem| query.error(problem))?;
+    let history = session.undo.history(session.cluster.event_hash()).map_err(|problem| query.error(problem))?;
     answers::answer_session(query, &history, interrupt.flag())
 }
 
 /// Runs a script as `kvsim run` does, but shows nothing and writes no file.
-fn run_script(query: &Query, path: &Path, interrupt: &Interrupt) -> Result<Session, CommandError> {
+fn run_script(query: &Query, path: &Path, interrupt: &CtrlC) -> Result<Session, CommandError> {
     if !path.is_file() {
         let name = escape::path(path);
         return Err(query.error(format!("there is no script {name}; for a key, say --key {name}")).into());
     }
-    let (shape, usual) = (Shape::of_file(path).map_err(|problem| query.error(problem))?, ClusterConfig::default());
+    let (shape, usual) =
+        (ScriptHeader::from_file(path).map_err(|problem| query.error(problem))?, ClusterConfig::default());
     let nodes = query.count("--nodes", 0..=MAX_NODES as u64)?.or(shape.nodes.map(u64::from));
     let config = ClusterConfig {
         nodes: nodes.map_or(open::DEFAULT_NODES, |nodes| nodes as usize),
@@ -53,10 +54,10 @@ fn run_script(query: &Query, path: &Path, interrupt: &Interrupt) -> Result<Sessi
         ..usual
     };
     let (cluster, _) = Cluster::open(config.clone(), Backing::Memory)?;
-    let mut journal = Journal::new(config, None);
+    let mut journal = UndoLog::new(config, None);
     journal.is_dry_run = true;
-    let mut session = Session::new(Box::new(Simulated::new(cluster, journal, None)), Output::silent());
-    session.heed(interrupt.clone());
+    let mut session = Session::new(Box::new(SimSession::new(cluster, journal, None)), Printer::silent());
+    session.set_interrupt(interrupt.clone());
     let (lines, name) = Lines::of_file(path)?;
     script::run(&mut session, lines, &name, LineContext::new(LineOrigin::User))?;
     match &session.first_mistake {

@@ -12,30 +12,30 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
 
-use super::script::Arrival;
+use super::script::NextLine;
 
 /// What a shell returns after Ctrl-C: 128 and the number of SIGINT.
 pub(super) const EXIT_CODE: u8 = 130;
 /// Signals that one command may leave unheard.
-const PATIENCE: u32 = 2;
+const MAX_IGNORED: u32 = 2;
 
 /// The flag, and the signal that sets it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Interrupt(Arc<AtomicBool>);
+pub(super) struct CtrlC(Arc<AtomicBool>);
 
-impl Interrupt {
+impl CtrlC {
     /// Listens from now on. `waiting` is who may be waiting for a line.
-    pub(super) fn listen(waiting: Option<SyncSender<Arrival>>) -> Interrupt {
-        let interrupt = Interrupt::default();
+    pub(super) fn listen(waiting: Option<SyncSender<NextLine>>) -> CtrlC {
+        let interrupt = CtrlC::default();
         let flag = interrupt.flag();
         let mut unheard = 0;
         let listening = ctrlc::set_handler(move || {
             unheard = if flag.swap(true, Ordering::Relaxed) { unheard + 1 } else { 0 };
-            if unheard >= PATIENCE {
+            if unheard >= MAX_IGNORED {
                 process::exit(i32::from(EXIT_CODE));
             }
             // Nobody is waiting when there is a line to run: the flag is seen before it.
-            let _ = waiting.as_ref().map(|waiting| waiting.try_send(Arrival::Interrupted));
+            let _ = waiting.as_ref().map(|waiting| waiting.try_send(NextLine::Interrupted));
         });
         // A program that listens itself goes on doing so; then only the flag's other users can set it.
         let _ = listening;

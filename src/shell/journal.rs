@@ -16,27 +16,27 @@ use std::path::Path;
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::interrupt::Interrupt;
+use super::interrupt::CtrlC;
 use super::snapshot::Snapshot;
 use crate::answers::{PastCommand, SessionHistory};
-use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, StopAt};
-use crate::command::{Command, CommandError, Progress, Response, UsageError, escape, execute, repeat};
+use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, ReplayPoint};
+use crate::command::{Command, CommandError, ProgressFn, Response, UsageError, escape, execute, repeat};
 use crate::storage::directory::{LockedDir, rewrite};
 use crate::storage::disk::MemoryDisk;
 use crate::types::Time;
 
 /// The commands so far.
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct UndoLog {
     /// How the cluster was made.
     config: ClusterConfig,
     /// The data directory, and its state before the cluster was opened.
     directory: Option<(LockedDir, io::Result<Snapshot>)>,
     /// Why a rewrite could be neither committed nor rolled back. The next start may then discard what is written now.
     failure: Option<String>,
-    done: Vec<Done>,
+    done: Vec<UndoEntry>,
     /// Commands that the cluster refused without any event, each with the length of `done` then. `inevitable` needs them.
-    refused: Vec<(usize, Done)>,
+    refused: Vec<(usize, UndoEntry)>,
     /// True if `dump` is to read its keys and write no file.
     pub(super) is_dry_run: bool,
     /// The number of commands that a lesson has played. They cannot be undone.
@@ -45,14 +45,14 @@ pub(super) struct Journal {
 
 /// A command that changed something.
 #[derive(Clone, Debug)]
-struct Done {
+struct UndoEntry {
     /// As it was typed.
     text: String,
     command: Command,
     /// The hash of the file that it loaded.
     file: Option<u64>,
     /// Where it was stopped.
-    stop: Option<StopAt>,
+    stop: Option<ReplayPoint>,
     began: Time,
     /// The event hash at its end.
     hash: u64,
@@ -60,7 +60,7 @@ struct Done {
     position: u64,
 }
 
-impl Done {
+impl UndoEntry {
     /// Returns why the file that it loaded cannot be loaded again.
     fn changed_file(&self) -> Option<String> {
         let Command::Load { path, .. } = &self.command else { return None };
@@ -70,7 +70,7 @@ impl Done {
 }
 
 /// What was taken back, and the cluster without it.
-pub(super) struct Travelled {
+pub(super) struct Rewound {
     /// As they were typed, in order.
     pub(super) undone: Vec<String>,
     pub(super) cluster: Cluster,
@@ -78,11 +78,11 @@ pub(super) struct Travelled {
     pub(super) transcript_end: u64,
 }
 
-impl Journal {
+impl UndoLog {
     /// Starts a journal for a cluster that is about to be opened, in `directory` or in memory.
-    pub(super) fn new(config: ClusterConfig, directory: Option<&LockedDir>) -> Journal {
+    pub(super) fn new(config: ClusterConfig, directory: Option<&LockedDir>) -> UndoLog {
         let directory = directory.map(|locked| (locked.clone(), Snapshot::take(&*locked.disk)));
-        Journal {
+        UndoLog {
             config,
             directory,
             failure: None,
@@ -98,7 +98,7 @@ impl Journal {
         &mut self,
         cluster: &mut Cluster,
         (text, command): (String, Command),
-        progress: Progress<'_>,
+        progress: ProgressFn<'_>,
     ) -> Result<Response, CommandError> {
         if !matches!(command, Command::Exit) {
             self.check_sound()?;
@@ -115,12 +115,12 @@ impl Journal {
         let (stopped, looks) = cluster.stopped();
         // How far a dump came may have depended on where it wrote to.
         let stop = if matches!(command, Command::Dump { .. }) { Some(looks) } else { stopped };
-        if !only_looks(&command) {
-            let done = Done {
+        if !is_inspection(&command) {
+            let done = UndoEntry {
                 text,
                 command,
                 file,
-                stop: stop.map(StopAt::Look),
+                stop: stop.map(ReplayPoint::Poll),
                 began,
                 hash: cluster.event_hash(),
                 position: cluster.transcript_position(),
@@ -151,8 +151,11 @@ impl Journal {
         if let Some(why) = all.iter().find_map(|(_, done)| done.changed_file()) {
             return Err(format!("{why}; restore the file"));
         }
-        let commands =
-            all.into_iter().map(|(_, Done { text, command, stop, .. })| PastCommand { text, command, stop: *stop });
+        let commands = all.into_iter().map(|(_, UndoEntry { text, command, stop, .. })| PastCommand {
+            text,
+            command,
+            stop: *stop,
+        });
         Ok(SessionHistory { config: &self.config, files, commands: commands.collect(), event_hash })
     }
 
@@ -162,7 +165,7 @@ impl Journal {
         cluster.begin_command(None);
         let command = Command::Advance { duration: cluster.now().since(began) };
         let (hash, position) = (cluster.event_hash(), cluster.transcript_position());
-        self.done.push(Done { text, command, file: None, stop: None, began, hash, position });
+        self.done.push(UndoEntry { text, command, file: None, stop: None, began, hash, position });
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -174,7 +177,7 @@ impl Journal {
     }
 
     /// Undoes the commands since the checkpoint, if there are any.
-    pub(super) fn return_to_checkpoint(&mut self, interrupt: &Interrupt) -> Result<Option<Travelled>, CommandError> {
+    pub(super) fn return_to_checkpoint(&mut self, interrupt: &CtrlC) -> Result<Option<Rewound>, CommandError> {
         (self.done.len() > self.checkpoint)
             .then(|| self.rewind(self.checkpoint, None, interrupt, &mut |_| Ok(())))
             .transpose()
@@ -184,11 +187,11 @@ impl Journal {
     pub(super) fn back(
         &mut self,
         count: usize,
-        interrupt: &Interrupt,
-        progress: Progress<'_>,
-    ) -> Result<Travelled, CommandError> {
+        interrupt: &CtrlC,
+        progress: ProgressFn<'_>,
+    ) -> Result<Rewound, CommandError> {
         let counted: Vec<usize> = (self.checkpoint..self.done.len())
-            .filter(|at| self.done.get(*at).is_some_and(|done| !is_question(&done.command)))
+            .filter(|at| self.done.get(*at).is_some_and(|done| !is_read(&done.command)))
             .collect();
         let first = counted.len().checked_sub(count).and_then(|at| counted.get(at));
         let Some(first) = first.copied() else {
@@ -201,9 +204,9 @@ impl Journal {
     pub(super) fn go_to(
         &mut self,
         time: Time,
-        interrupt: &Interrupt,
-        progress: Progress<'_>,
-    ) -> Result<Travelled, CommandError> {
+        interrupt: &CtrlC,
+        progress: ProgressFn<'_>,
+    ) -> Result<Rewound, CommandError> {
         let count = self.done.partition_point(|done| done.began < time);
         if self.checkpoint > 0 && count <= self.checkpoint {
             let why = "the lesson has played up to a later time".to_owned();
@@ -217,9 +220,9 @@ impl Journal {
         &mut self,
         count: usize,
         until: Option<Time>,
-        interrupt: &Interrupt,
-        progress: Progress<'_>,
-    ) -> Result<Travelled, CommandError> {
+        interrupt: &CtrlC,
+        progress: ProgressFn<'_>,
+    ) -> Result<Rewound, CommandError> {
         self.check_sound()?;
         let replayed = self.reset().and_then(|backing| self.replay(backing, count, until, interrupt, progress));
         if let Some((locked, _)) = &self.directory {
@@ -233,9 +236,9 @@ impl Journal {
         let undone = self.done.drain(count..).filter(|done| !matches!(done.command, Command::Check { .. }));
         let undone = undone.map(|done| done.text).collect();
         if let (Some(last), Some(time)) = (self.done.last_mut(), until) {
-            (last.stop, last.hash) = (Some(StopAt::Time(time)), cluster.event_hash());
+            (last.stop, last.hash) = (Some(ReplayPoint::Time(time)), cluster.event_hash());
         }
-        Ok(Travelled { undone, cluster, transcript_end })
+        Ok(Rewound { undone, cluster, transcript_end })
     }
 
     fn check_sound(&self) -> Result<(), CommandError> {
@@ -260,8 +263,8 @@ impl Journal {
         backing: Backing,
         count: usize,
         until: Option<Time>,
-        interrupt: &Interrupt,
-        progress: Progress<'_>,
+        interrupt: &CtrlC,
+        progress: ProgressFn<'_>,
     ) -> Result<Cluster, CommandError> {
         let (mut cluster, _) = Cluster::open(self.config.clone(), backing)?;
         if failed_disks(&cluster) > 0 {
@@ -277,7 +280,7 @@ impl Journal {
                 });
             }
             let cut = until.filter(|_| nth == count).map(|time| (time, failed_disks(&cluster)));
-            cluster.begin_command(cut.map(|(time, _)| StopAt::Time(time)).or(done.stop));
+            cluster.begin_command(cut.map(|(time, _)| ReplayPoint::Time(time)).or(done.stop));
             repeat(&mut cluster, done.command.clone(), progress);
             cluster.begin_command(None);
             // They were reported when they ended.
@@ -291,7 +294,7 @@ impl Journal {
                 Some((time, failed)) => cluster.now() >= time && failed_disks(&cluster) <= failed,
             };
             if !is_exact {
-                let why = format!("'{}' ends differently this time", escape::shown(done.text.as_bytes()));
+                let why = format!("'{}' ends differently this time", escape::abbreviated(done.text.as_bytes()));
                 let remedy = "free some space if the disk is full, or go back to before that command";
                 return Err(CommandError::CannotUndo { why, remedy });
             }
@@ -316,7 +319,7 @@ fn mark(cluster: &Cluster) -> (Time, u64) {
 }
 
 /// Whether a command leaves the cluster as it is, whatever comes of it.
-pub(super) fn only_looks(command: &Command) -> bool {
+pub(super) fn is_inspection(command: &Command) -> bool {
     use Command as C;
     #[rustfmt::skip]
     let only_looks = matches!(
@@ -330,7 +333,7 @@ pub(super) fn only_looks(command: &Command) -> bool {
 }
 
 /// Reads change caches and clocks, and `check` flushes logs, but nobody means them by what is to be taken back.
-fn is_question(command: &Command) -> bool {
+fn is_read(command: &Command) -> bool {
     matches!(
         command,
         Command::Get { .. }

@@ -7,18 +7,18 @@ use std::mem;
 use std::path::Path;
 use std::rc::Rc;
 
-use super::journal::{Journal, only_looks};
+use super::journal::{UndoLog, is_inspection};
 use super::save::SessionExport;
 use super::scratch;
 use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::simulated::Simulated;
+use super::simulated::SimSession;
 use super::subject::Subject;
 use crate::cluster::{Backing, Cluster};
 use crate::command::render::fold;
-use crate::command::{Command, CommandError, Parsed, Response, UsageError};
-use crate::demo::{self, Baseline, Chapter, Exercise, MAX_WIDTH, Step};
+use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError};
+use crate::demo::{self, Baseline, Chapter, ChapterStep, Exercise, MAX_WIDTH};
 use crate::error::Error;
-use crate::sim::recording::{Question, RecordedEvent};
+use crate::sim::recording::{QuizQuestion, RecordedEvent};
 
 /// A lesson that is being played.
 pub(super) struct OpenLesson {
@@ -54,7 +54,7 @@ impl OpenLesson {
             b"next" => LessonInput::Next,
             b"leave" => LessonInput::Leave,
             _ => {
-                let Some(Step::Question(Question { choices, .. })) = self.step() else { return None };
+                let Some(ChapterStep::Question(QuizQuestion { choices, .. })) = self.step() else { return None };
                 let is_typed =
                     |choice: &String| choice.trim_end_matches('.').eq_ignore_ascii_case(text.trim_end_matches('.'));
                 // A number could be the choice's place or its text, so it only brings the request for a letter.
@@ -63,29 +63,29 @@ impl OpenLesson {
         })
     }
 
-    fn step(&self) -> Option<&Step> {
+    fn step(&self) -> Option<&ChapterStep> {
         self.chapters.get(self.chapter)?.steps.get(self.step)
     }
 
     /// Returns `question`, `exercise` or `end`.
     pub(super) fn waits_for(&self) -> &'static str {
         match self.step() {
-            Some(Step::Question(_)) => "question",
-            Some(Step::Exercise(_)) => "exercise",
+            Some(ChapterStep::Question(_)) => "question",
+            Some(ChapterStep::Exercise(_)) => "exercise",
             _ => "end",
         }
     }
 
     /// Refuses a command that the exercise does not allow. Looking, waiting and going back are always allowed.
-    pub(super) fn check_allowed(&self, Parsed { spec, command, .. }: &Parsed) -> Result<(), UsageError> {
-        let Some(Step::Exercise(Exercise { allowed, .. })) = self.step() else { return Ok(()) };
+    pub(super) fn check_allowed(&self, ParsedCommand { spec, command, .. }: &ParsedCommand) -> Result<(), UsageError> {
+        let Some(ChapterStep::Exercise(Exercise { allowed, .. })) = self.step() else { return Ok(()) };
         let name = match command {
             Command::ExplainPut { .. } => "put",
             Command::ExplainGet { .. } => "get",
             _ => spec.name,
         };
         let always = ["advance", "step", "back", "goto", "check", "save", "source", "lesson"];
-        if allowed.is_empty() || allowed.contains(&name) || always.contains(&name) || only_looks(command) {
+        if allowed.is_empty() || allowed.contains(&name) || always.contains(&name) || is_inspection(command) {
             return Ok(());
         }
         Err(UsageError::NotHere {
@@ -130,7 +130,7 @@ impl Session {
     ) -> Result<(), CommandError> {
         let (config, title) = (chapters[chapter].config(seed), chapters[chapter].title.clone());
         let (cluster, _) = Cluster::open(config.clone(), Backing::Memory)?;
-        let mut simulated = Simulated::new(cluster, Journal::new(config, None), None);
+        let mut simulated = SimSession::new(cluster, UndoLog::new(config, None), None);
         simulated.heed(&self.interrupt);
         self.print(&format!("--- Lesson {} of {}: {title} ---", chapter + 1, chapters.len()))?;
         simulated.title = title;
@@ -154,29 +154,29 @@ impl Session {
             lesson.step += mem::replace(&mut forward, 1);
             let Some(step) = lesson.step().cloned() else { break };
             match &step {
-                Step::Type(line, is_quiet) => self.type_line(line, *is_quiet)?,
+                ChapterStep::Type(line, is_quiet) => self.type_line(line, *is_quiet)?,
                 step => self.show(step)?,
             }
-            if let (Step::Exercise(_), Some(lesson), Some(simulated)) =
+            if let (ChapterStep::Exercise(_), Some(lesson), Some(simulated)) =
                 (&step, &mut self.lesson, self.subject.simulated())
             {
                 lesson.baseline = Baseline::of(&simulated.cluster);
             }
             match step {
-                Step::Exercise(_) if self.unmet_goals().is_empty() => {
-                    self.show(&Step::Conclude("Solved: its goals hold already.".to_owned()))?
+                ChapterStep::Exercise(_) if self.unmet_goals().is_empty() => {
+                    self.show(&ChapterStep::Conclude("Solved: its goals hold already.".to_owned()))?
                 }
-                Step::Question(_) | Step::Exercise(_) => break,
+                ChapterStep::Question(_) | ChapterStep::Exercise(_) => break,
                 _ => {}
             }
         }
-        self.subject.simulated().into_iter().for_each(Simulated::set_checkpoint);
+        self.subject.simulated().into_iter().for_each(SimSession::set_checkpoint);
         self.print(self.lesson_help())
     }
 
     fn lesson_help(&self) -> &'static str {
         match self.lesson.as_ref().map(|lesson| (lesson.step(), lesson.chapter + 1 < lesson.chapters.len())) {
-            Some((Some(Step::Question(_)), _)) => "[type a letter; or next, leave]",
+            Some((Some(ChapterStep::Question(_)), _)) => "[type a letter; or next, leave]",
             Some((Some(_), _)) => "[type commands; or hint, again, solution, next, leave]",
             Some((None, true)) => "[end of the lesson: try more commands; or next, again, leave]",
             _ => "[end of the last lesson: try more commands; or again, leave]",
@@ -203,24 +203,24 @@ impl Session {
         let Some(lesson) = &self.lesson else { return Ok(()) };
         let (chapters, chapter, seed) = (Rc::clone(&lesson.chapters), lesson.chapter, lesson.seed);
         match (input, lesson.step().cloned()) {
-            (LessonInput::Choice(choice), Some(Step::Question(question))) if choice < question.choices.len() => {
+            (LessonInput::Choice(choice), Some(ChapterStep::Question(question))) if choice < question.choices.len() => {
                 self.answer_question(&question, Some(choice))
             }
-            (LessonInput::Next | LessonInput::Solution, Some(Step::Question(question))) => {
+            (LessonInput::Next | LessonInput::Solution, Some(ChapterStep::Question(question))) => {
                 self.answer_question(&question, None)
             }
-            (LessonInput::Hint, Some(Step::Exercise(exercise))) => {
+            (LessonInput::Hint, Some(ChapterStep::Exercise(exercise))) => {
                 let missing = format!("Still missing: {}. At a dead end, type again.", self.unmet_goals().join(", "));
-                self.show(&Step::Say(format!("{} {missing}", exercise.hint).trim_start().to_owned()))
+                self.show(&ChapterStep::Say(format!("{} {missing}", exercise.hint).trim_start().to_owned()))
             }
-            (LessonInput::Again, Some(Step::Exercise(_))) => {
+            (LessonInput::Again, Some(ChapterStep::Exercise(_))) => {
                 self.return_to_checkpoint()?;
-                self.show(&Step::Say("The cluster is as it was when the exercise began.".to_owned()))
+                self.show(&ChapterStep::Say("The cluster is as it was when the exercise began.".to_owned()))
             }
-            (LessonInput::Solution, Some(Step::Exercise(exercise))) if exercise.solution.is_empty() => {
-                self.show(&Step::Say("This exercise comes without a solution.".to_owned()))
+            (LessonInput::Solution, Some(ChapterStep::Exercise(exercise))) if exercise.solution.is_empty() => {
+                self.show(&ChapterStep::Say("This exercise comes without a solution.".to_owned()))
             }
-            (LessonInput::Solution, Some(Step::Exercise(exercise))) => {
+            (LessonInput::Solution, Some(ChapterStep::Exercise(exercise))) => {
                 self.return_to_checkpoint()?;
                 exercise.solution.iter().try_for_each(|line| self.type_line(line, false))?;
                 self.check_exercise()
@@ -232,14 +232,14 @@ impl Session {
                 self.leave_lesson();
                 self.print("You are back at your own cluster.")
             }
-            _ => self.show(&Step::Say(self.lesson_help().to_owned())),
+            _ => self.show(&ChapterStep::Say(self.lesson_help().to_owned())),
         }
     }
 
-    fn answer_question(&mut self, question: &Question, choice: Option<usize>) -> Result<(), CommandError> {
+    fn answer_question(&mut self, question: &QuizQuestion, choice: Option<usize>) -> Result<(), CommandError> {
         // The steps that follow were written for the cluster as it was.
         if self.return_to_checkpoint()? {
-            self.show(&Step::Say("Your commands are undone, so that the lesson can go on.".to_owned()))?;
+            self.show(&ChapterStep::Say("Your commands are undone, so that the lesson can go on.".to_owned()))?;
         }
         self.show(&demo::verdict(question, choice))?;
         self.play(1)
@@ -250,7 +250,7 @@ impl Session {
     }
 
     fn exercise(&self) -> Option<&Exercise> {
-        if let Step::Exercise(exercise) = self.lesson.as_ref()?.step()? { Some(exercise) } else { None }
+        if let ChapterStep::Exercise(exercise) = self.lesson.as_ref()?.step()? { Some(exercise) } else { None }
     }
 
     fn unmet_goals(&mut self) -> Vec<String> {
@@ -264,8 +264,8 @@ impl Session {
         if self.exercise().is_none() || !self.unmet_goals().is_empty() {
             return Ok(());
         }
-        self.subject.simulated().into_iter().for_each(Simulated::stop_time);
-        self.show(&Step::Conclude("Solved.".to_owned()))?;
+        self.subject.simulated().into_iter().for_each(SimSession::stop_time);
+        self.show(&ChapterStep::Conclude("Solved.".to_owned()))?;
         self.play(1)
     }
 
@@ -287,7 +287,7 @@ impl Session {
             let earlier = lesson.chapters[..lesson.chapter].iter().flat_map(|chapter| &chapter.steps);
             earlier.chain(lesson.chapters[lesson.chapter].steps.iter().take(lesson.step))
         });
-        let solved = passed.filter(|step| matches!(step, Step::Exercise(_))).count();
+        let solved = passed.filter(|step| matches!(step, ChapterStep::Exercise(_))).count();
         let unsolved = self.exercise().map(|exercise| exercise.text.clone());
         Ok(Response::Marked { solved, exercises, unsolved, missing: self.unmet_goals() })
     }
@@ -306,7 +306,7 @@ impl Session {
                     // The steps behind an exercise take it as solved.
                     Some(solution) if solution.is_empty() => break,
                     Some(solution) => {
-                        self.show(&Step::Say("Pause here to think. A solution follows.".to_owned()))?;
+                        self.show(&ChapterStep::Say("Pause here to think. A solution follows.".to_owned()))?;
                         solution.iter().try_for_each(|line| self.type_line(line, false))?;
                     }
                     None => {}
@@ -323,20 +323,20 @@ impl Session {
         Ok(all)
     }
 
-    fn show(&mut self, step: &Step) -> Result<(), CommandError> {
+    fn show(&mut self, step: &ChapterStep) -> Result<(), CommandError> {
         self.record_step(step);
         step.paragraphs().iter().try_for_each(|paragraph| self.print(paragraph))
     }
 
-    pub(super) fn record_step(&mut self, step: &Step) {
+    pub(super) fn record_step(&mut self, step: &ChapterStep) {
         let event = match step.clone() {
-            Step::Say(text) => RecordedEvent::Say { text, conclusion: false },
-            Step::Conclude(text) => RecordedEvent::Say { text, conclusion: true },
-            Step::Question(question) => RecordedEvent::Question(question),
-            Step::Exercise(exercise) => {
+            ChapterStep::Say(text) => RecordedEvent::Say { text, conclusion: false },
+            ChapterStep::Conclude(text) => RecordedEvent::Say { text, conclusion: true },
+            ChapterStep::Question(question) => RecordedEvent::Question(question),
+            ChapterStep::Exercise(exercise) => {
                 RecordedEvent::Exercise { text: exercise.task(), hint: exercise.hint, solution: exercise.solution }
             }
-            Step::Type(..) => return,
+            ChapterStep::Type(..) => return,
         };
         if let Some(simulated) = self.subject.simulated() {
             simulated.cluster.narrate(|| event);

@@ -2,30 +2,30 @@
 
 use std::io;
 
-use super::interrupt::Interrupt;
+use super::interrupt::CtrlC;
 use super::session::Session;
-use super::subject::{Asked, Desk, Subject};
-use super::{Ending, Format, Input, Output, ShellError, look_around, run_to_the_end};
+use super::subject::{SessionContext, Subject, TypedCommand};
+use super::{LineSource, OutputFormat, Printer, SessionStatus, ShellError, detect_terminal, run_to_the_end};
 use crate::command::{CommandError, Response};
-use crate::serve::client::{Client, Settings};
+use crate::serve::client::{ClientSettings, LiveClient};
 
 /// What a session on live nodes is to do.
 #[derive(Clone, Debug)]
 pub struct LiveOptions {
     /// Whom it asks, and how.
-    pub settings: Settings,
+    pub settings: ClientSettings,
     /// Text or JSON.
-    pub format: Format,
+    pub format: OutputFormat,
     /// Whether a script stops at its first error.
     pub bail: bool,
     /// Where the lines come from.
-    pub input: Input,
+    pub input: LineSource,
 }
 
 /// Runs a session on live nodes.
-pub fn run_live(options: &LiveOptions) -> Result<Ending, ShellError> {
-    let (mut output, interactive) = look_around(options.format, &options.input);
-    let (mut client, opening) = Client::connect(options.settings.clone())?;
+pub fn run_live(options: &LiveOptions) -> Result<SessionStatus, ShellError> {
+    let (mut output, interactive) = detect_terminal(options.format, &options.input);
+    let (mut client, opening) = LiveClient::connect(options.settings.clone())?;
     output.notice(&opening);
     client.take_notes().iter().for_each(|note| output.note(note));
     if interactive {
@@ -34,27 +34,27 @@ pub fn run_live(options: &LiveOptions) -> Result<Ending, ShellError> {
     run_to_the_end(Session::new(Box::new(client), output), &options.input, options.bail, interactive)
 }
 
-impl Subject for Client {
-    fn heed(&mut self, interrupt: &Interrupt) {
+impl Subject for LiveClient {
+    fn heed(&mut self, interrupt: &CtrlC) {
         self.set_interrupt(interrupt.flag());
     }
 
     fn nodes(&self) -> Vec<String> {
-        Client::nodes(self)
+        LiveClient::nodes(self)
     }
 
     fn count(&mut self) -> Result<u64, CommandError> {
-        Ok(Client::count(self)?)
+        Ok(LiveClient::count(self)?)
     }
 
-    fn perform(&mut self, asked: Asked, desk: Desk<'_>) -> Result<Option<Response>, CommandError> {
-        let Asked { name, command, .. } = asked;
+    fn perform(&mut self, asked: TypedCommand, desk: SessionContext<'_>) -> Result<Option<Response>, CommandError> {
+        let TypedCommand { name, command, .. } = asked;
         let as_answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
         self.execute(name, command, &mut |milestone| desk.output.progress(milestone, as_answer)).map(Some)
     }
 
     /// Who did not answer.
-    fn tell_the_rest(&mut self, output: &mut Output) -> io::Result<()> {
+    fn tell_the_rest(&mut self, output: &mut Printer) -> io::Result<()> {
         self.take_notes().iter().for_each(|note| output.note(note));
         Ok(())
     }

@@ -36,7 +36,7 @@ use std::sync::mpsc::SyncSender;
 pub use batch::{LessonOptions, lesson, save_seed};
 pub use error::ShellError;
 pub use live::{LiveOptions, run_live};
-pub use output::{Format, Output, standard_look as look};
+pub use output::{OutputFormat, Printer, standard_look as look};
 pub use query::run_query;
 pub use scratch::{DemoOptions, walkthrough};
 pub use session::{Flow, Session};
@@ -44,15 +44,15 @@ pub use ui::{UiOptions, run_ui};
 
 use crate::cluster::ClusterConfig;
 use crate::command::CommandError;
-use interrupt::Interrupt;
+use interrupt::CtrlC;
 use save::SaveTarget;
-use script::{Arrival, Lines};
+use script::{Lines, NextLine};
 use session::{LineContext, LineOrigin};
-use simulated::Simulated;
+use simulated::SimSession;
 
 /// What a run of the program is to do.
 #[derive(Clone, Debug, Default)]
-pub struct Options {
+pub struct SessionOptions {
     /// How the cluster is made.
     pub config: ClusterConfig,
     /// `--replicas`, if it was given.
@@ -64,18 +64,18 @@ pub struct Options {
     /// The data directory; in memory without one.
     pub directory: Option<PathBuf>,
     /// Text or JSON.
-    pub format: Format,
+    pub format: OutputFormat,
     /// Whether a script stops at its first error.
     pub bail: bool,
     /// Where the lines come from.
-    pub input: Input,
+    pub input: LineSource,
     /// `--save`: the file that the session is saved in at its end.
     pub save: Option<PathBuf>,
 }
 
 /// Where the lines come from.
 #[derive(Clone, Debug, Default)]
-pub enum Input {
+pub enum LineSource {
     /// The prompt if there is a terminal, otherwise whatever is piped in.
     #[default]
     Standard,
@@ -89,7 +89,7 @@ pub enum Input {
 
 /// How a session ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Ending {
+pub enum SessionStatus {
     /// Every command of a script did what was asked. A prompt, where each failure has been seen, always ends so.
     Done,
     /// A command of a script failed, or a check.
@@ -100,14 +100,14 @@ pub enum Ending {
     Interrupted,
 }
 
-impl Ending {
+impl SessionStatus {
     /// What the program returns.
     pub fn exit_code(self) -> u8 {
         match self {
-            Ending::Done => 0,
-            Ending::Failed => 1,
-            Ending::WrongArguments => 2,
-            Ending::Interrupted => interrupt::EXIT_CODE,
+            SessionStatus::Done => 0,
+            SessionStatus::Failed => 1,
+            SessionStatus::WrongArguments => 2,
+            SessionStatus::Interrupted => interrupt::EXIT_CODE,
         }
     }
 }
@@ -116,31 +116,36 @@ impl Ending {
 ///
 /// A reader that goes away (`kvsim .. | head -1`) ends the session quietly. Whatever happens, the cluster is closed
 /// and its logs are synced before this returns.
-pub fn run(options: &Options) -> Result<Ending, ShellError> {
-    let (output, interactive) = look_around(options.format, &options.input);
+pub fn run(options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+    let (output, interactive) = detect_terminal(options.format, &options.input);
     let session = begin(options, output, interactive)?;
     run_to_the_end(session, &options.input, options.bail, interactive)
 }
 
 /// Where answers go, and whether a person types at a prompt.
-fn look_around(format: Format, input: &Input) -> (Output, bool) {
-    let interactive = matches!(input, Input::Standard) && io::stdin().is_terminal() && io::stdout().is_terminal();
-    (Output::standard(format, interactive), interactive)
+fn detect_terminal(format: OutputFormat, input: &LineSource) -> (Printer, bool) {
+    let interactive = matches!(input, LineSource::Standard) && io::stdin().is_terminal() && io::stdout().is_terminal();
+    (Printer::standard(format, interactive), interactive)
 }
 
-fn run_to_the_end(mut session: Session, input: &Input, bail: bool, interactive: bool) -> Result<Ending, ShellError> {
+fn run_to_the_end(
+    mut session: Session,
+    input: &LineSource,
+    bail: bool,
+    interactive: bool,
+) -> Result<SessionStatus, ShellError> {
     let ran = if interactive { run_prompt(&mut session) } else { run_script(&mut session, input, bail) };
     end(session, ran, interactive)
 }
 
 /// As [`run`] for a script, with its answers in `output`; Ctrl-C is left to the program that calls.
-pub fn run_into(options: &Options, output: Output) -> Result<Ending, ShellError> {
+pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStatus, ShellError> {
     let mut session = begin(options, output, false)?;
     let ran = lines(&options.input).and_then(|(lines, name, _)| run_lines(&mut session, lines, &name, options.bail));
     end(session, ran, false)
 }
 
-fn begin(options: &Options, mut output: Output, interactive: bool) -> Result<Session, ShellError> {
+fn begin(options: &SessionOptions, mut output: Printer, interactive: bool) -> Result<Session, ShellError> {
     let target =
         options.save.as_ref().map(|path| SaveTarget::of_flag(path, options.directory.as_deref())).transpose()?;
     let (cluster, journal, opened) = open::open(options)?;
@@ -149,7 +154,7 @@ fn begin(options: &Options, mut output: Output, interactive: bool) -> Result<Ses
     if interactive {
         output.notice(&open::suggestions(&cluster));
     }
-    let mut subject = Simulated::new(cluster, journal, options.directory.clone());
+    let mut subject = SimSession::new(cluster, journal, options.directory.clone());
     if !opened.is_new {
         let note = "the script lacks what the data directory held at the start, so it ends with another event hash";
         subject.script.lacks(note.to_owned());
@@ -159,7 +164,7 @@ fn begin(options: &Options, mut output: Output, interactive: bool) -> Result<Ses
     Ok(session)
 }
 
-fn end(mut session: Session, ran: Result<Flow, ShellError>, interactive: bool) -> Result<Ending, ShellError> {
+fn end(mut session: Session, ran: Result<Flow, ShellError>, interactive: bool) -> Result<SessionStatus, ShellError> {
     let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { session.save() } else { Ok(()) };
     let closed = session.close();
     let was_stopped = match ran {
@@ -170,21 +175,21 @@ fn end(mut session: Session, ran: Result<Flow, ShellError>, interactive: bool) -
     let succeeded = closed?;
     saved?;
     Ok(match succeeded || interactive {
-        _ if was_stopped => Ending::Interrupted,
-        true => Ending::Done,
-        false => Ending::Failed,
+        _ if was_stopped => SessionStatus::Interrupted,
+        true => SessionStatus::Done,
+        false => SessionStatus::Failed,
     })
 }
 
 fn run_prompt(session: &mut Session) -> Result<Flow, ShellError> {
-    let interrupt = Interrupt::listen(None);
-    session.heed(interrupt.clone());
+    let interrupt = CtrlC::listen(None);
+    session.set_interrupt(interrupt.clone());
     prompt::run(session, &interrupt).map(|()| Flow::Exit)
 }
 
-fn run_script(session: &mut Session, input: &Input, bail: bool) -> Result<Flow, ShellError> {
+fn run_script(session: &mut Session, input: &LineSource, bail: bool) -> Result<Flow, ShellError> {
     let (lines, name, waiting) = lines(input)?;
-    session.heed(Interrupt::listen(waiting));
+    session.set_interrupt(CtrlC::listen(waiting));
     run_lines(session, lines, &name, bail)
 }
 
@@ -198,13 +203,13 @@ fn run_lines(session: &mut Session, lines: Lines, name: &str, bail: bool) -> Res
 }
 
 /// The lines, what they are called, and where to say that waiting for them is over.
-fn lines(input: &Input) -> Result<(Lines, String, Option<SyncSender<Arrival>>), ShellError> {
+fn lines(input: &LineSource) -> Result<(Lines, String, Option<SyncSender<NextLine>>), ShellError> {
     Ok(match input {
-        Input::Standard | Input::Piped => {
+        LineSource::Standard | LineSource::Piped => {
             let (lines, waiting) = Lines::of_standard_input();
             (lines, "standard input".to_owned(), Some(waiting))
         }
-        Input::Text(text) => (Lines::Here(Box::new(Cursor::new(text.clone()))), "-c".to_owned(), None),
-        Input::File(path) => Lines::of_file(path).map(|(lines, name)| (lines, name, None))?,
+        LineSource::Text(text) => (Lines::Here(Box::new(Cursor::new(text.clone()))), "-c".to_owned(), None),
+        LineSource::File(path) => Lines::of_file(path).map(|(lines, name)| (lines, name, None))?,
     })
 }

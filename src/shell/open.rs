@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use super::complete::free_id;
-use super::journal::Journal;
-use super::{Options, ShellError};
-use crate::cluster::{Backing, Cluster, ClusterConfig, Opened};
+use super::journal::UndoLog;
+use super::{SessionOptions, ShellError};
+use crate::cluster::{Backing, Cluster, ClusterConfig, OpenReport};
 use crate::command::escape;
 use crate::command::render::grouped;
 use crate::error::Error;
@@ -16,11 +16,11 @@ use crate::types::Levels;
 pub(super) const DEFAULT_NODES: usize = 3;
 
 /// Opens the cluster. A new one gets its nodes, `node1` and so on; one that was recovered keeps its own.
-pub(super) fn open(options: &Options) -> Result<(Cluster, Journal, Opened), ShellError> {
+pub(super) fn open(options: &SessionOptions) -> Result<(Cluster, UndoLog, OpenReport), ShellError> {
     let locked = options.directory.as_deref().map(LockedDir::lock).transpose().map_err(Error::from)?;
     let config = ClusterConfig { nodes: options.nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
-    let journal = Journal::new(config.clone(), locked.as_ref());
-    let Options { copies, vnodes, .. } = *options;
+    let journal = UndoLog::new(config.clone(), locked.as_ref());
+    let SessionOptions { copies, vnodes, .. } = *options;
     let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies, vnodes });
     let (cluster, opened) = Cluster::open(config, backing)?;
     let members: Vec<String> = cluster.nodes().into_iter().map(|node| node.id).collect();
@@ -34,7 +34,7 @@ pub(super) fn open(options: &Options) -> Result<(Cluster, Journal, Opened), Shel
 }
 
 /// `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, ./kvsim-data (new)`.
-pub(super) fn opening(cluster: &Cluster, opened: &Opened, directory: Option<&Path>) -> String {
+pub(super) fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
     let config = cluster.config();
     let nodes = cluster.nodes().len();
     let copies = usize::from(config.copies);

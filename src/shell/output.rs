@@ -6,13 +6,13 @@ use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::command::render::{Look, Page, bytes, clock, json, text};
-use crate::command::response::Loaded;
+use crate::command::render::{TextStyle, TextWriter, bytes, clock, json, text};
+use crate::command::response::LoadProgress;
 use crate::command::{CommandError, Milestone, Response};
 
 /// `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Format {
+pub enum OutputFormat {
     /// For people.
     #[default]
     Text,
@@ -21,42 +21,42 @@ pub enum Format {
 }
 
 /// Two streams: results, and everything else.
-pub struct Output {
-    format: Format,
+pub struct Printer {
+    format: OutputFormat,
     results: Box<dyn Write>,
-    results_look: Look,
+    results_look: TextStyle,
     asides: Box<dyn Write>,
-    asides_look: Look,
+    asides_look: TextStyle,
     progress: Option<ProgressBar>,
 }
 
-impl Output {
+impl Printer {
     /// Standard output and standard error. `interactive`: a person talks to the prompt, so that in text everything
     /// is part of one conversation.
-    pub fn standard(format: Format, interactive: bool) -> Output {
+    pub fn standard(format: OutputFormat, interactive: bool) -> Printer {
         let results_look = look(&io::stdout(), io::stdout().is_terminal());
-        let (asides, asides_look): (Box<dyn Write>, Look) = if interactive && format == Format::Text {
+        let (asides, asides_look): (Box<dyn Write>, TextStyle) = if interactive && format == OutputFormat::Text {
             (Box::new(io::stdout()), results_look)
         } else {
             (Box::new(io::stderr()), look(&io::stderr(), io::stderr().is_terminal()))
         };
-        Output { format, results: Box::new(io::stdout()), results_look, asides, asides_look, progress: None }
+        Printer { format, results: Box::new(io::stdout()), results_look, asides, asides_look, progress: None }
     }
 
     /// Two streams that are no terminals.
-    pub fn to(format: Format, results: Box<dyn Write>, asides: Box<dyn Write>) -> Output {
-        let (results_look, asides_look) = (Look::default(), Look::default());
-        Output { format, results, results_look, asides, asides_look, progress: None }
+    pub fn to(format: OutputFormat, results: Box<dyn Write>, asides: Box<dyn Write>) -> Printer {
+        let (results_look, asides_look) = (TextStyle::default(), TextStyle::default());
+        Printer { format, results, results_look, asides, asides_look, progress: None }
     }
 
     /// Discards everything.
-    pub(super) fn silent() -> Output {
-        Output::to(Format::Text, Box::new(io::sink()), Box::new(io::sink()))
+    pub(super) fn silent() -> Printer {
+        Printer::to(OutputFormat::Text, Box::new(io::sink()), Box::new(io::sink()))
     }
 
     /// Discards answers, and writes errors to standard error.
-    pub(super) fn errors_only(format: Format) -> Output {
-        Output { results: Box::new(io::sink()), ..Output::standard(format, false) }
+    pub(super) fn errors_only(format: OutputFormat) -> Printer {
+        Printer { results: Box::new(io::sink()), ..Printer::standard(format, false) }
     }
 
     /// Shows an answer that no command asked for, as text among the asides.
@@ -67,8 +67,8 @@ impl Output {
     /// Shows an error that a lesson is meant to show, among the answers.
     pub(super) fn expected_failure(&mut self, command: Option<&str>, error: &CommandError) -> io::Result<()> {
         self.results.write_all(&match self.format {
-            Format::Text => text::error(error, None, fitted(self.results_look)),
-            Format::Json => json::error(command, error, None),
+            OutputFormat::Text => text::error(error, None, fitted(self.results_look)),
+            OutputFormat::Json => json::error(command, error, None),
         })
     }
 
@@ -85,7 +85,7 @@ impl Output {
     }
 
     /// Text or JSON.
-    pub(super) fn format(&self) -> Format {
+    pub(super) fn format(&self) -> OutputFormat {
         self.format
     }
 
@@ -98,20 +98,24 @@ impl Output {
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.end_progress();
         let bytes = match self.format {
-            Format::Text => text::render(response, fitted(self.results_look)),
-            Format::Json => json::render(command, response),
+            OutputFormat::Text => text::render(response, fitted(self.results_look)),
+            OutputFormat::Json => json::render(command, response),
         };
         self.results.write_all(&bytes)?;
         self.results.flush()?;
-        if self.format == Format::Json {
+        if self.format == OutputFormat::Json {
             response.notes().iter().for_each(|note| self.note(note));
         }
         Ok(())
     }
 
     /// Shows how far a command has come: as a bar, or for a `load` in JSON as a line.
-    pub(super) fn progress(&mut self, milestone: Milestone, answer: impl FnOnce(Loaded) -> Response) -> io::Result<()> {
-        if let (Format::Json, Milestone::Loaded(loaded)) = (self.format, milestone) {
+    pub(super) fn progress(
+        &mut self,
+        milestone: Milestone,
+        answer: impl FnOnce(LoadProgress) -> Response,
+    ) -> io::Result<()> {
+        if let (OutputFormat::Json, Milestone::Loaded(loaded)) = (self.format, milestone) {
             return self.answer("load", &answer(loaded));
         }
         self.bar(milestone);
@@ -121,7 +125,7 @@ impl Output {
     /// Draws a bar on standard error, if that is a terminal.
     pub(super) fn bar(&mut self, milestone: Milestone) {
         let (done, total, text) = match milestone {
-            Milestone::Loaded(Loaded { bytes: (read, all), .. }) => (read, all, [read, all].map(bytes)),
+            Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, [read, all].map(bytes)),
             Milestone::Advanced(played, all) => (played.0, all.0, [played, all].map(clock)),
         };
         let style =
@@ -136,15 +140,15 @@ impl Output {
     pub(super) fn failure(&mut self, command: Option<&str>, error: &CommandError, line: Option<u64>) {
         self.end_progress();
         let bytes = match self.format {
-            Format::Text => text::error(error, line, fitted(self.asides_look)),
-            Format::Json => json::error(command, error, line),
+            OutputFormat::Text => text::error(error, line, fitted(self.asides_look)),
+            OutputFormat::Json => json::error(command, error, line),
         };
         self.aside(&bytes);
     }
 
     /// An opening or closing line.
     pub(super) fn notice(&mut self, text: &str) {
-        let mut page = Page::new(fitted(self.asides_look));
+        let mut page = TextWriter::new(fitted(self.asides_look));
         page.dim(text);
         self.aside(&page.into_bytes());
     }
@@ -166,18 +170,18 @@ impl Output {
 }
 
 /// How standard output looks.
-pub fn standard_look() -> Look {
+pub fn standard_look() -> TextStyle {
     look(&io::stdout(), io::stdout().is_terminal())
 }
 
 /// Colour only on a terminal that can show it, and never with `NO_COLOR`.
-fn look<S: anstream::stream::RawStream>(stream: &S, terminal: bool) -> Look {
+fn look<S: anstream::stream::RawStream>(stream: &S, terminal: bool) -> TextStyle {
     let color = terminal && AutoStream::choice(stream) != ColorChoice::Never;
-    fitted(Look { terminal, color, ..Look::default() })
+    fitted(TextStyle { terminal, color, ..TextStyle::default() })
 }
 
 /// As wide as the terminal is now: its window may have been resized.
-fn fitted(look: Look) -> Look {
+fn fitted(look: TextStyle) -> TextStyle {
     let size = || [Term::stdout(), Term::stderr()].iter().find_map(Term::size_checked);
-    look.terminal.then(size).flatten().map_or(look, |(_, columns)| Look { width: columns.into(), ..look })
+    look.terminal.then(size).flatten().map_or(look, |(_, columns)| TextStyle { width: columns.into(), ..look })
 }

@@ -24,13 +24,13 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{ColorMode, CompletionType, Config, Context, DefaultEditor, Editor};
 
 use super::ShellError;
-use super::complete::{self, Names};
-use super::interrupt::Interrupt;
+use super::complete::{self, KnownNames};
+use super::interrupt::CtrlC;
 use super::session::{Flow, LineContext, LineOrigin, Session, Terminal};
-use crate::command::grammar::Kind;
+use crate::command::grammar::ArgKind;
 use crate::command::split;
 use crate::demo::NextChapter;
-use crate::drive::clock::SteadyClock;
+use crate::drive::clock::MonotonicClock;
 use crate::types::Time;
 
 const PROMPT: &str = "kvsim> ";
@@ -42,7 +42,7 @@ const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
 const HISTORY_LINES: usize = 1_000;
 
 /// Runs lines until `exit`, Ctrl-D or the end of the terminal.
-pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), ShellError> {
+pub(super) fn run(session: &mut Session, interrupt: &CtrlC) -> Result<(), ShellError> {
     let has_color = session.output.has_color();
     let color = if has_color { ColorMode::Enabled } else { ColorMode::Disabled };
     let config = Config::builder()
@@ -51,7 +51,7 @@ pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), Sh
         .completion_type(CompletionType::List)
         .color_mode(color)
         .build();
-    let mut typing = Typing { editor: Editor::with_config(config.clone())?, interrupt: interrupt.clone() };
+    let mut typing = LineEditor { editor: Editor::with_config(config.clone())?, interrupt: interrupt.clone() };
     let history = history_file();
     if let Some(path) = &history {
         // History is a convenience: without it the prompt works.
@@ -59,7 +59,7 @@ pub(super) fn run(session: &mut Session, interrupt: &Interrupt) -> Result<(), Sh
     }
     let mut paste = Paste::default();
     loop {
-        let waiting = SteadyClock::start();
+        let waiting = MonotonicClock::start();
         let files = FilenameCompleter::new();
         typing.editor.set_helper(Some(Helper { names: session.names(), files, has_hints: has_color }));
         let line = match typing.editor.readline(if session.lesson.is_some() { "lesson> " } else { PROMPT }) {
@@ -124,12 +124,12 @@ impl Paste {
 const PASTE_GAP: Time = Time(100_000);
 
 /// The line editor.
-struct Typing {
+struct LineEditor {
     editor: Editor<Helper, FileHistory>,
-    interrupt: Interrupt,
+    interrupt: CtrlC,
 }
 
-impl Typing {
+impl LineEditor {
     /// The answer to a question of a command that runs: Ctrl-C stops that.
     fn ask(&mut self, question: &str) -> Result<String, ReadlineError> {
         // An answer is no command: nothing is offered, and it is not kept.
@@ -142,7 +142,7 @@ impl Typing {
     }
 }
 
-impl Terminal for Typing {
+impl Terminal for LineEditor {
     fn confirm(&mut self, question: &str) -> bool {
         self.ask(question).is_ok_and(|answer| is_yes(&answer))
     }
@@ -212,7 +212,7 @@ fn create_private(path: &Path) -> io::Result<()> {
 
 /// What the editor asks about a line that is being typed.
 struct Helper {
-    names: Names,
+    names: KnownNames,
     files: FilenameCompleter,
     /// Without colour a hint could not be told from what is typed.
     has_hints: bool,
@@ -231,7 +231,7 @@ impl Completer for Helper {
 
     fn complete(&self, line: &str, cursor: usize, context: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
         let place = complete::place(line.get(..cursor).unwrap_or_default());
-        if matches!(place.kind(), Some(Kind::Path | Kind::Lesson)) {
+        if matches!(place.kind(), Some(ArgKind::Path | ArgKind::Lesson)) {
             return self.files.complete(line, cursor, context);
         }
         let candidates = place.candidates(&self.names);
@@ -241,9 +241,9 @@ impl Completer for Helper {
 }
 
 /// Arguments still to come: shown, never taken for typed.
-struct ToCome(String);
+struct ArgHint(String);
 
-impl Hint for ToCome {
+impl Hint for ArgHint {
     fn display(&self) -> &str {
         &self.0
     }
@@ -254,17 +254,17 @@ impl Hint for ToCome {
 }
 
 impl Hinter for Helper {
-    type Hint = ToCome;
+    type Hint = ArgHint;
 
-    fn hint(&self, line: &str, cursor: usize, _: &Context<'_>) -> Option<ToCome> {
+    fn hint(&self, line: &str, cursor: usize, _: &Context<'_>) -> Option<ArgHint> {
         if cursor < line.len() || !self.has_hints {
             return None;
         }
         // Enter was pressed inside quotes: without a word the prompt would seem to hang.
         if line.contains('\n') && split::is_open(line.as_bytes()) {
-            return Some(ToCome(OPEN_QUOTE.to_owned()));
+            return Some(ArgHint(OPEN_QUOTE.to_owned()));
         }
-        complete::place(line).hint().map(ToCome)
+        complete::place(line).hint().map(ArgHint)
     }
 }
 

@@ -192,7 +192,7 @@ fn parent(path: &Path) -> &Path {
 }
 
 pub(super) fn not_written(path: &Path, problem: &str, remedy: &'static str) -> CommandError {
-    let path = escape::shown(path.as_os_str().as_encoded_bytes());
+    let path = escape::abbreviated(path.as_os_str().as_encoded_bytes());
     CommandError::File { path, problem: problem.to_owned(), changed: "no file was written".to_owned(), remedy }
 }
 

@@ -5,10 +5,10 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
-use super::interrupt::Interrupt;
+use super::interrupt::CtrlC;
 use super::script::unreadable;
 use super::session::Terminal;
-use super::{Ending, Format, Output, ShellError, batch, look, prompt};
+use super::{OutputFormat, Printer, SessionStatus, ShellError, batch, look, prompt};
 use crate::bench::{self, BenchError, Workload};
 use crate::cluster::Cluster;
 use crate::command::{CommandError, Response, escape};
@@ -31,7 +31,7 @@ pub struct DemoOptions {
 }
 
 /// Shows the tour, or a script in its way. On a terminal it asks after each chapter what is next, elsewhere it runs through.
-pub fn walkthrough(options: &DemoOptions) -> Result<Ending, ShellError> {
+pub fn walkthrough(options: &DemoOptions) -> Result<SessionStatus, ShellError> {
     let chapters = match &options.script {
         Some(path) => read(path)?,
         None => demo::tour(),
@@ -41,23 +41,28 @@ pub fn walkthrough(options: &DemoOptions) -> Result<Ending, ShellError> {
     }
     if let Some(path) = &options.save {
         let wanted = (1..).zip(chapters).filter(|(number, _)| options.chapter.is_none_or(|only| only == *number));
-        return batch::save_chapters(wanted.map(|(_, chapter)| chapter).collect(), options.seed, path, Format::Text);
+        return batch::save_chapters(
+            wanted.map(|(_, chapter)| chapter).collect(),
+            options.seed,
+            path,
+            OutputFormat::Text,
+        );
     }
     let waits = options.pauses && io::stdout().is_terminal() && io::stdin().is_terminal();
-    let interrupt = Interrupt::listen(None);
-    let settings = demo::Settings { only: options.chapter, seed: options.seed, width: look().width };
+    let interrupt = CtrlC::listen(None);
+    let settings = demo::DemoSettings { only: options.chapter, seed: options.seed, width: look().width };
     let mut asker = waits.then(prompt::asker_for_next);
     let mut next = || asker.as_mut().map_or(NextChapter::Forward, |ask| ask());
     match demo::run(&chapters, settings, &interrupt.flag(), &mut next, &mut io::stdout()) {
-        Ok(demo::Ending::Shown) => Ok(Ending::Done),
-        Ok(demo::Ending::Stopped) => Ok(Ending::Interrupted),
-        Err(DemoError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Ending::Done),
+        Ok(demo::DemoStatus::Shown) => Ok(SessionStatus::Done),
+        Ok(demo::DemoStatus::Stopped) => Ok(SessionStatus::Interrupted),
+        Err(DemoError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
         Err(error) => Err(error.into()),
     }
 }
 
 pub(super) fn read(path: &Path) -> Result<Vec<Chapter>, CommandError> {
-    let name = escape::shown(path.as_os_str().as_encoded_bytes());
+    let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
     let text = fs::read_to_string(path).map_err(|error| unreadable(&name, &error, 0))?;
     demo::read(&text, &name).map_err(|problem| CommandError::File {
         path: name.clone(),
@@ -78,8 +83,8 @@ fn check(chapter: usize, chapters: &[Chapter]) -> Result<(), Error> {
 pub(super) fn demo(
     chapter: Option<u64>,
     cluster: &Cluster,
-    output: &mut Output,
-    interrupt: &Interrupt,
+    output: &mut Printer,
+    interrupt: &CtrlC,
     mut terminal: Option<&mut dyn Terminal>,
 ) -> Result<Option<Response>, CommandError> {
     let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
@@ -87,14 +92,14 @@ pub(super) fn demo(
     if let Some(chapter) = only {
         check(chapter, &chapters)?;
     }
-    let settings = |width| demo::Settings { only, seed: cluster.config().seed, width };
+    let settings = |width| demo::DemoSettings { only, seed: cluster.config().seed, width };
     let mut next = || terminal.as_mut().map_or(NextChapter::Forward, |terminal| terminal.next_chapter());
     let (ran, response) = match output.format() {
-        Format::Text => {
+        OutputFormat::Text => {
             let (results, width) = output.results();
             (demo::run(&chapters, settings(width), &interrupt.flag(), &mut next, results), None)
         }
-        Format::Json => {
+        OutputFormat::Json => {
             let mut text = Vec::new();
             let ran =
                 demo::run(&chapters, settings(MAX_WIDTH), &interrupt.flag(), &mut || NextChapter::Forward, &mut text);
@@ -103,8 +108,8 @@ pub(super) fn demo(
         }
     };
     match ran {
-        Ok(demo::Ending::Shown) => Ok(response),
-        Ok(demo::Ending::Stopped) => Err(stopped("demo")),
+        Ok(demo::DemoStatus::Shown) => Ok(response),
+        Ok(demo::DemoStatus::Stopped) => Err(stopped("demo")),
         Err(DemoError::Cluster(error)) => Err(error.into()),
         Err(DemoError::Output(error)) => Err(CommandError::Output(error)),
     }
@@ -115,8 +120,8 @@ pub(super) fn demo(
 pub(super) fn benchmark(
     ops: u64,
     cluster: &Cluster,
-    output: &mut Output,
-    interrupt: &Interrupt,
+    output: &mut Printer,
+    interrupt: &CtrlC,
     is_talk: bool,
 ) -> Result<Response, CommandError> {
     let given = usize::try_from(ops).unwrap_or(usize::MAX);
@@ -149,7 +154,7 @@ pub(super) fn benchmark(
 }
 
 /// A cluster like the session's, as far as a benchmark can run on one.
-fn settings(ops: u64, cluster: &Cluster, format: Format) -> bench::Settings {
+fn settings(ops: u64, cluster: &Cluster, format: OutputFormat) -> bench::Settings {
     let config = cluster.config();
     let members = cluster.members().len();
     let defaults = bench::Settings::new(bench::Flags {
@@ -167,7 +172,7 @@ fn settings(ops: u64, cluster: &Cluster, format: Format) -> bench::Settings {
         sync: config.sync,
         level: config.levels.write,
         seed: config.seed,
-        format: if format == Format::Json { bench::Format::Json } else { bench::Format::Text },
+        format: if format == OutputFormat::Json { bench::Format::Json } else { bench::Format::Text },
         ..defaults
     };
     // A level that so few nodes cannot reach would measure nothing.

@@ -18,11 +18,11 @@ pub(super) enum Lines {
     /// From where they can be read at once.
     Here(Box<dyn BufRead>),
     /// From a thread that waits for them: one that waits could not hear of Ctrl-C.
-    Arriving(Receiver<Arrival>),
+    Arriving(Receiver<NextLine>),
 }
 
 /// What a script gets next.
-pub(super) enum Arrival {
+pub(super) enum NextLine {
     /// A line without its end.
     Line(Vec<u8>),
     /// There are no more.
@@ -36,13 +36,13 @@ pub(super) enum Arrival {
 impl Lines {
     /// Returns the lines of a file, and its name for messages.
     pub(super) fn of_file(path: &Path) -> Result<(Lines, String), CommandError> {
-        let name = escape::shown(path.as_os_str().as_encoded_bytes());
+        let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
         let file = File::open(path).map_err(|error| unreadable(&name, &error, 0))?;
         Ok((Lines::Here(Box::new(BufReader::new(file))), name))
     }
 
     /// The lines of standard input, and where to say that waiting for them is over.
-    pub(super) fn of_standard_input() -> (Lines, SyncSender<Arrival>) {
+    pub(super) fn of_standard_input() -> (Lines, SyncSender<NextLine>) {
         let (sender, receiver) = sync_channel(LINES_AHEAD);
         let reading = sender.clone();
         // It ends with the input, with the script, or with the program.
@@ -50,7 +50,7 @@ impl Lines {
             let mut reader = BufReader::new(io::stdin());
             loop {
                 let arrival = read_line(&mut reader);
-                let is_last = !matches!(arrival, Arrival::Line(_));
+                let is_last = !matches!(arrival, NextLine::Line(_));
                 if reading.send(arrival).is_err() || is_last {
                     return;
                 }
@@ -59,10 +59,10 @@ impl Lines {
         (Lines::Arriving(receiver), sender)
     }
 
-    fn next(&mut self) -> Arrival {
+    fn next(&mut self) -> NextLine {
         match self {
             Lines::Here(reader) => read_line(reader),
-            Lines::Arriving(arrivals) => arrivals.recv().unwrap_or(Arrival::End),
+            Lines::Arriving(arrivals) => arrivals.recv().unwrap_or(NextLine::End),
         }
     }
 }
@@ -77,10 +77,10 @@ pub(super) fn run(
     let (mut comments, mut chapters) = (String::new(), 0);
     for number in 1_u64.. {
         let line = match lines.next() {
-            Arrival::Line(line) => line,
-            Arrival::End => break,
-            Arrival::Failed(error) => return Err(unreadable(name, &error, number - 1)),
-            Arrival::Interrupted => return Ok(session.stopped_before(Some(number))),
+            NextLine::Line(line) => line,
+            NextLine::End => break,
+            NextLine::Failed(error) => return Err(unreadable(name, &error, number - 1)),
+            NextLine::Interrupted => return Ok(session.stopped_before(Some(number))),
         };
         let text = if number == 1 { line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&line) } else { &line };
         if text.trim_ascii_start().first().is_none_or(|first| *first == b'#')
@@ -130,12 +130,12 @@ pub(super) fn unreadable(name: &str, error: &io::Error, done: u64) -> CommandErr
 
 /// Reads a line. Of one beyond the limit one byte more than the limit is kept, so that it will be refused, and the
 /// rest is passed over.
-fn read_line(reader: &mut impl BufRead) -> Arrival {
+fn read_line(reader: &mut impl BufRead) -> NextLine {
     let mut line = Vec::new();
     match read_into(reader, &mut line) {
-        Ok(true) => Arrival::Line(line),
-        Ok(false) => Arrival::End,
-        Err(error) => Arrival::Failed(error),
+        Ok(true) => NextLine::Line(line),
+        Ok(false) => NextLine::End,
+        Err(error) => NextLine::Failed(error),
     }
 }
 

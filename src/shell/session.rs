@@ -4,18 +4,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use super::complete::Names;
-use super::interrupt::Interrupt;
+use super::complete::KnownNames;
+use super::interrupt::CtrlC;
 use super::lesson::{self, OpenLesson};
 use super::save::{self, FindingsTarget, SaveTarget};
 use super::script::{self, Lines};
-use super::subject::{Asked, Desk, Subject};
-use super::{Output, ShellError};
-use crate::command::render::lasted;
+use super::subject::{SessionContext, Subject, TypedCommand};
+use super::{Printer, ShellError};
 use crate::command::render::text::error_line;
-use crate::command::shape::Shape;
+use crate::command::render::timespan;
+use crate::command::shape::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Command, CommandError, Parsed, Response, UsageError, escape, parse};
+use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError, escape, parse};
 use crate::demo::NextChapter;
 use crate::types::Time;
 
@@ -76,8 +76,8 @@ impl LineContext<'_> {
 /// What commands are executed on, and its output.
 pub struct Session {
     pub(super) subject: Box<dyn Subject>,
-    pub(super) output: Output,
-    pub(super) interrupt: Interrupt,
+    pub(super) output: Printer,
+    pub(super) interrupt: CtrlC,
     pub(super) lesson: Option<OpenLesson>,
     pub(super) save_at_end: Option<SaveTarget>,
     pub(super) data_dir: Option<PathBuf>,
@@ -86,13 +86,13 @@ pub struct Session {
     failures: u64,
     /// The first command that was mistyped, or lacked its file.
     pub(super) first_mistake: Option<String>,
-    names: Names,
+    names: KnownNames,
     is_timing: bool,
 }
 
 impl Session {
     /// A session on `subject`.
-    pub(super) fn new(subject: Box<dyn Subject>, output: Output) -> Session {
+    pub(super) fn new(subject: Box<dyn Subject>, output: Printer) -> Session {
         Session {
             subject,
             output,
@@ -102,14 +102,14 @@ impl Session {
             sourcing: Vec::new(),
             failures: 0,
             first_mistake: None,
-            interrupt: Interrupt::default(),
-            names: Names::default(),
+            interrupt: CtrlC::default(),
+            names: KnownNames::default(),
             is_timing: false,
         }
     }
 
     /// From here on `interrupt` stops what runs.
-    pub(super) fn heed(&mut self, interrupt: Interrupt) {
+    pub(super) fn set_interrupt(&mut self, interrupt: CtrlC) {
         self.subject.heed(&interrupt);
         self.interrupt = interrupt;
     }
@@ -134,7 +134,7 @@ impl Session {
     /// Writes the file of `--save`, if there is one. An open lesson is saved only if the session's own cluster is unused.
     pub(super) fn save(&mut self) -> Result<(), CommandError> {
         let own = self.lesson.as_mut().and_then(|lesson| lesson.waiting.simulated());
-        if own.is_some_and(|own| !own.journal.is_empty()) {
+        if own.is_some_and(|own| !own.undo.is_empty()) {
             self.leave_lesson();
         }
         if let (Some(target), Some(simulated)) = (&self.save_at_end, self.subject.simulated()) {
@@ -144,7 +144,7 @@ impl Session {
     }
 
     /// What can be completed now.
-    pub(super) fn names(&mut self) -> Names {
+    pub(super) fn names(&mut self) -> KnownNames {
         self.names.nodes = self.subject.nodes();
         self.names.clone()
     }
@@ -166,7 +166,7 @@ impl Session {
     pub(super) fn run(&mut self, line: &[u8], context: &mut LineContext<'_>) -> io::Result<Flow> {
         let statements = match split::statements(line) {
             Ok(statements) => statements,
-            Err(error) => return self.refuse(&escape::shown(line), None, error.into(), context),
+            Err(error) => return self.refuse(&escape::abbreviated(line), None, error.into(), context),
         };
         // `statements` has checked them all.
         for statement in statements.flatten() {
@@ -200,17 +200,17 @@ impl Session {
             Ok(parsed) if self.skips(&parsed.command) => Ok(Flow::Continue),
             Ok(parsed) => match (self.check_allowed(&parsed, &text, context.origin), parsed) {
                 (Err(error), parsed) => self.refuse(&text, Some(parsed.spec.name), error, context),
-                (Ok(()), Parsed { command: Command::Source { path }, .. }) => {
+                (Ok(()), ParsedCommand { command: Command::Source { path }, .. }) => {
                     self.source(&path, context).or_else(|error| self.fail(Some("source"), error, context))
                 }
-                (Ok(()), Parsed { command: Command::Lesson { name: Some(name) }, .. })
+                (Ok(()), ParsedCommand { command: Command::Lesson { name: Some(name) }, .. })
                     if self.subject.simulated().is_some() =>
                 {
                     let opened = self.start_lesson(&name).map(|()| Flow::Continue);
                     opened.or_else(|error| self.refuse(&text, Some("lesson"), error, context))
                 }
-                (Ok(()), Parsed { spec, command, opens_file }) => {
-                    self.run_command(Asked { name: spec.name, text, command, opens_file }, context)
+                (Ok(()), ParsedCommand { spec, command, opens_file }) => {
+                    self.run_command(TypedCommand { name: spec.name, text, command, opens_file }, context)
                 }
             },
         }?;
@@ -224,10 +224,10 @@ impl Session {
     fn skips(&mut self, command: &Command) -> bool {
         use Command as C;
         matches!(command, C::Save { .. } | C::Query(_) | C::Demo { .. } | C::Benchmark { .. } | C::Lesson { .. })
-            && self.subject.simulated().is_some_and(|simulated| simulated.journal.is_dry_run)
+            && self.subject.simulated().is_some_and(|simulated| simulated.undo.is_dry_run)
     }
 
-    fn check_allowed(&self, parsed: &Parsed, text: &str, origin: LineOrigin) -> Result<(), CommandError> {
+    fn check_allowed(&self, parsed: &ParsedCommand, text: &str, origin: LineOrigin) -> Result<(), CommandError> {
         if let Command::Delete { key, .. } = &parsed.command
             && text.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
             && let Some(name) = self.subject.nodes().into_iter().find(|node| node.as_bytes() == key)
@@ -261,7 +261,7 @@ impl Session {
         Err(UsageError::NotHere { command, place, instead: instead.to_owned() }.into())
     }
 
-    fn run_command(&mut self, asked: Asked, context: &mut LineContext<'_>) -> io::Result<Flow> {
+    fn run_command(&mut self, asked: TypedCommand, context: &mut LineContext<'_>) -> io::Result<Flow> {
         asked.command.keys().into_iter().for_each(|key| self.names.use_key(key));
         let target = match self.findings_target(&asked.command, context.terminal.as_deref_mut()) {
             Ok(target) => target,
@@ -303,7 +303,7 @@ impl Session {
             Err(error) => self.fail(Some(name), error, context)?,
         };
         self.subject.tell_the_rest(&mut self.output)?;
-        self.tell_time(started);
+        self.print_elapsed(started);
         Ok(flow)
     }
 
@@ -321,7 +321,7 @@ impl Session {
     /// Executes the command, or does what only a terminal can. Nothing is answered when the user does not want it.
     fn perform(
         &mut self,
-        mut asked: Asked,
+        mut asked: TypedCommand,
         mut terminal: Option<&mut dyn Terminal>,
     ) -> Result<Option<Response>, CommandError> {
         match (&mut asked.command, &mut terminal) {
@@ -338,7 +338,7 @@ impl Session {
             }
             _ => {}
         }
-        self.subject.perform(asked, Desk { output: &mut self.output, interrupt: &self.interrupt, terminal })
+        self.subject.perform(asked, SessionContext { output: &mut self.output, interrupt: &self.interrupt, terminal })
     }
 
     /// `source FILE`. An `exit` in the file ends only the file.
@@ -353,7 +353,7 @@ impl Session {
                 remedy: "remove this source command",
             });
         }
-        if Shape::of_file(&path).is_ok_and(|shape| shape != Shape::default()) {
+        if ScriptHeader::from_file(&path).is_ok_and(|shape| shape != ScriptHeader::default()) {
             self.output.note(&format!("source runs on this cluster; kvsim run {name} obeys the line `# with:`"));
         }
         self.sourcing.push(path);
@@ -367,10 +367,10 @@ impl Session {
         flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
     }
 
-    fn tell_time(&mut self, started: Option<Instant>) {
+    fn print_elapsed(&mut self, started: Option<Instant>) {
         if let Some(started) = started {
             let took = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
-            self.output.notice(&format!("{} wall clock", lasted(Time(took))));
+            self.output.notice(&format!("{} wall clock", timespan(Time(took))));
         }
     }
 

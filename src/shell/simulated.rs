@@ -3,24 +3,24 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::interrupt::Interrupt;
-use super::journal::{Journal, Travelled};
+use super::interrupt::CtrlC;
+use super::journal::{Rewound, UndoLog};
 use super::replay_script::ReplayScript;
 use super::save::{SaveTarget, SessionExport};
-use super::subject::{Asked, Desk, Subject};
-use super::{Output, ShellError, open, scratch};
+use super::subject::{SessionContext, Subject, TypedCommand};
+use super::{Printer, ShellError, open, scratch};
 use crate::cluster::Cluster;
 use crate::command::findings::Findings;
-use crate::command::render::{Look, text, typed};
+use crate::command::render::{TextStyle, duration_literal, text};
 use crate::command::{Command, CommandError, Response, escape};
 use crate::page::svg;
 use crate::sim::recording::RecordedEvent;
 use crate::types::Time;
 
 /// An open cluster.
-pub(super) struct Simulated {
+pub(super) struct SimSession {
     pub(super) cluster: Cluster,
-    pub(super) journal: Journal,
+    pub(super) undo: UndoLog,
     pub(super) script: ReplayScript,
     /// The title of the recording.
     pub(super) title: String,
@@ -36,13 +36,13 @@ enum Picture {
     Drawn { svg: String },
 }
 
-impl Simulated {
+impl SimSession {
     /// Starts to record a cluster that was just opened.
-    pub(super) fn new(mut cluster: Cluster, journal: Journal, directory: Option<PathBuf>) -> Simulated {
+    pub(super) fn new(mut cluster: Cluster, journal: UndoLog, directory: Option<PathBuf>) -> SimSession {
         cluster.start_recording();
         let script = ReplayScript::new(cluster.config(), cluster.members().len());
         let picture = Picture::Ring { key: None };
-        Simulated { cluster, journal, script, title: String::new(), directory, picture, running_since: None }
+        SimSession { cluster, undo: journal, script, title: String::new(), directory, picture, running_since: None }
     }
 
     pub(super) fn export(&self) -> SessionExport {
@@ -58,7 +58,7 @@ impl Simulated {
 
     /// Adds an answer to the recording, without line breaks in sentences: the page makes its own.
     pub(super) fn record_answer(&mut self, answer: Result<&Response, &CommandError>) {
-        let look = Look::default();
+        let look = TextStyle::default();
         let (bytes, plots) = match answer {
             Ok(Response::Findings(findings)) => {
                 let rest = Response::Findings(Box::new(Findings { plots: Vec::new(), ..(**findings).clone() }));
@@ -76,7 +76,7 @@ impl Simulated {
         self.cluster.narrate(|| RecordedEvent::Command { text: cut(text) });
     }
 
-    /// Lets time pass. All calls up to [`Simulated::stop_time`] count as one `advance`.
+    /// Lets time pass. All calls up to [`SimSession::stop_time`] count as one `advance`.
     pub(super) fn run_time(&mut self, duration: Time) {
         if self.running_since.is_none() {
             self.record_command("advance");
@@ -90,17 +90,17 @@ impl Simulated {
         if let Some(since) = self.running_since.take() {
             let text = self.advance_since(since);
             self.script.push(&text);
-            self.journal.end_advance(&mut self.cluster, text, since);
+            self.undo.end_advance(&mut self.cluster, text, since);
         }
     }
 
     fn advance_since(&self, since: Time) -> String {
-        format!("advance {}", typed(self.cluster.now().since(since)))
+        format!("advance {}", duration_literal(self.cluster.now().since(since)))
     }
 
     /// Undoes everything since the journal's checkpoint. Returns false if there was nothing.
-    pub(super) fn return_to_checkpoint(&mut self, interrupt: &Interrupt) -> Result<bool, CommandError> {
-        let Some(travelled) = self.journal.return_to_checkpoint(interrupt)? else { return Ok(false) };
+    pub(super) fn return_to_checkpoint(&mut self, interrupt: &CtrlC) -> Result<bool, CommandError> {
+        let Some(travelled) = self.undo.return_to_checkpoint(interrupt)? else { return Ok(false) };
         self.script.return_to_checkpoint();
         self.arrive(travelled);
         Ok(true)
@@ -108,19 +108,19 @@ impl Simulated {
 
     /// From here on `back` and `goto` stop at the present state.
     pub(super) fn set_checkpoint(&mut self) {
-        self.journal.set_checkpoint();
+        self.undo.set_checkpoint();
         self.script.set_checkpoint();
     }
 
-    fn arrive(&mut self, Travelled { undone, mut cluster, transcript_end }: Travelled) -> Response {
+    fn arrive(&mut self, Rewound { undone, mut cluster, transcript_end }: Rewound) -> Response {
         cluster.take_transcript(&mut self.cluster, transcript_end);
         self.cluster = cluster;
         self.picture = Picture::Ring { key: None };
         Response::WentBack { undone, now: self.cluster.now() }
     }
 
-    fn execute(&mut self, asked: Asked, output: &mut Output) -> Result<Response, CommandError> {
-        let Asked { text, command, opens_file, .. } = asked;
+    fn execute(&mut self, asked: TypedCommand, output: &mut Printer) -> Result<Response, CommandError> {
+        let TypedCommand { text, command, opens_file, .. } = asked;
         let is_for_script = !matches!(
             command,
             Command::Help { .. }
@@ -132,7 +132,7 @@ impl Simulated {
         let is_dump = matches!(command, Command::Dump { .. });
         let before = self.cluster.event_hash();
         let progress = &mut |milestone| output.progress(milestone, Response::Loaded);
-        let answer = self.journal.execute(&mut self.cluster, (text.clone(), command), progress);
+        let answer = self.undo.execute(&mut self.cluster, (text.clone(), command), progress);
         let was_refused = matches!(answer, Err(CommandError::Usage(_) | CommandError::File { .. }));
         if is_for_script && !(was_refused && self.cluster.event_hash() == before) {
             self.script.push(&text);
@@ -155,12 +155,12 @@ impl Simulated {
     }
 }
 
-impl Subject for Simulated {
-    fn simulated(&mut self) -> Option<&mut Simulated> {
+impl Subject for SimSession {
+    fn simulated(&mut self) -> Option<&mut SimSession> {
         Some(self)
     }
 
-    fn heed(&mut self, interrupt: &Interrupt) {
+    fn heed(&mut self, interrupt: &CtrlC) {
         self.cluster.set_interrupt(interrupt.flag());
     }
 
@@ -172,15 +172,15 @@ impl Subject for Simulated {
         Ok(self.cluster.count())
     }
 
-    fn perform(&mut self, asked: Asked, desk: Desk<'_>) -> Result<Option<Response>, CommandError> {
-        let Desk { output, interrupt, terminal } = desk;
+    fn perform(&mut self, asked: TypedCommand, desk: SessionContext<'_>) -> Result<Option<Response>, CommandError> {
+        let SessionContext { output, interrupt, terminal } = desk;
         let bar = &mut |milestone| {
             output.bar(milestone);
             Ok(())
         };
         let travelled = match asked.command {
-            Command::Back { count } => self.journal.back(count, interrupt, bar)?,
-            Command::GoTo { time } if time < self.cluster.now() => self.journal.go_to(time, interrupt, bar)?,
+            Command::Back { count } => self.undo.back(count, interrupt, bar)?,
+            Command::GoTo { time } if time < self.cluster.now() => self.undo.go_to(time, interrupt, bar)?,
             Command::Demo { chapter } => return scratch::demo(chapter, &self.cluster, output, interrupt, terminal),
             Command::Benchmark { ops } => {
                 return scratch::benchmark(ops, &self.cluster, output, interrupt, terminal.is_some()).map(Some);
@@ -204,7 +204,7 @@ impl Subject for Simulated {
     }
 
     /// Clients that have ended while the command ran.
-    fn tell_the_rest(&mut self, output: &mut Output) -> io::Result<()> {
+    fn tell_the_rest(&mut self, output: &mut Printer) -> io::Result<()> {
         let Some(response) = self.cluster.take_clients().map(Response::ClientsEnded) else { return Ok(()) };
         self.stop_time();
         self.record_answer(Ok(&response));

@@ -3,14 +3,14 @@
 
 use std::io;
 
-use super::interrupt::Interrupt;
+use super::interrupt::CtrlC;
 use super::session::Terminal;
-use super::simulated::Simulated;
-use super::{Output, ShellError};
+use super::simulated::SimSession;
+use super::{Printer, ShellError};
 use crate::command::{Command, CommandError, Response};
 
 /// A command that was read, and what a person sees of it.
-pub(super) struct Asked {
+pub(super) struct TypedCommand {
     /// Its name.
     pub(super) name: &'static str,
     /// As it was typed.
@@ -20,9 +20,9 @@ pub(super) struct Asked {
 }
 
 /// What a command may need of the session that runs it.
-pub(super) struct Desk<'a> {
-    pub(super) output: &'a mut Output,
-    pub(super) interrupt: &'a Interrupt,
+pub(super) struct SessionContext<'a> {
+    pub(super) output: &'a mut Printer,
+    pub(super) interrupt: &'a CtrlC,
     /// Who types, if anybody does.
     pub(super) terminal: Option<&'a mut dyn Terminal>,
 }
@@ -30,12 +30,12 @@ pub(super) struct Desk<'a> {
 /// What commands are executed on.
 pub(super) trait Subject {
     /// Returns the subject if it is a simulated cluster.
-    fn simulated(&mut self) -> Option<&mut Simulated> {
+    fn simulated(&mut self) -> Option<&mut SimSession> {
         None
     }
 
     /// From here on `interrupt` stops what runs.
-    fn heed(&mut self, interrupt: &Interrupt);
+    fn heed(&mut self, interrupt: &CtrlC);
 
     /// The names of its nodes.
     fn nodes(&self) -> Vec<String>;
@@ -44,10 +44,10 @@ pub(super) trait Subject {
     fn count(&mut self) -> Result<u64, CommandError>;
 
     /// Executes a command. Nothing is answered where all there is to see has been shown.
-    fn perform(&mut self, asked: Asked, desk: Desk<'_>) -> Result<Option<Response>, CommandError>;
+    fn perform(&mut self, asked: TypedCommand, desk: SessionContext<'_>) -> Result<Option<Response>, CommandError>;
 
     /// Tells, behind an answer or an error, what else came of it.
-    fn tell_the_rest(&mut self, output: &mut Output) -> io::Result<()>;
+    fn tell_the_rest(&mut self, output: &mut Printer) -> io::Result<()>;
 
     /// Makes safe what a typed line has done.
     fn settle(&mut self) -> Result<(), CommandError>;

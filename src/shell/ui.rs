@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io, mem};
 
-use super::complete::{self, Names};
+use super::complete::{self, KnownNames};
 use super::lesson::LESSON_SEED;
 use super::script::{self, Lines};
 use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::simulated::Simulated;
-use super::{Ending, Format, Input, Options, Output, ShellError, begin, end, scratch};
+use super::simulated::SimSession;
+use super::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, begin, end, scratch};
 use crate::demo;
-use crate::drive::clock::SteadyClock;
+use crate::drive::clock::MonotonicClock;
 use crate::page::{self, LiveState, PageData};
 use crate::serve::http::ui::{Completion, PageInput, UiServer};
 use crate::types::Time;
@@ -21,7 +21,7 @@ use crate::types::Time;
 #[derive(Clone, Debug)]
 pub struct UiOptions {
     /// The session. If its input is a file, that is played first.
-    pub session: Options,
+    pub session: SessionOptions,
     /// The port on 127.0.0.1; 0 for any free one.
     pub port: u16,
     /// True to open the browser.
@@ -29,20 +29,22 @@ pub struct UiOptions {
 }
 
 /// Serves the page and runs its commands, until Ctrl-C.
-pub fn run_ui(options: &UiOptions) -> Result<Ending, ShellError> {
-    let mut session = begin(&options.session, Output::standard(options.session.format, false), false)?;
+pub fn run_ui(options: &UiOptions) -> Result<SessionStatus, ShellError> {
+    let mut session = begin(&options.session, Printer::standard(options.session.format, false), false)?;
     // The script's answers go to standard error: standard output has only the address.
-    let mut terminal =
-        mem::replace(&mut session.output, Output::to(Format::Text, Box::new(io::stderr()), Box::new(io::stderr())));
+    let mut terminal = mem::replace(
+        &mut session.output,
+        Printer::to(OutputFormat::Text, Box::new(io::stderr()), Box::new(io::stderr())),
+    );
     let ran = serve(&mut session, options, &mut terminal);
-    session.subject.simulated().into_iter().for_each(Simulated::stop_time);
+    session.subject.simulated().into_iter().for_each(SimSession::stop_time);
     session.output = terminal;
     end(session, ran, true)
 }
 
-fn serve(session: &mut Session, options: &UiOptions, terminal: &mut Output) -> Result<Flow, ShellError> {
-    session.heed(session.interrupt.clone());
-    let names = Arc::new(Mutex::new(Names::default()));
+fn serve(session: &mut Session, options: &UiOptions, terminal: &mut Printer) -> Result<Flow, ShellError> {
+    session.set_interrupt(session.interrupt.clone());
+    let names = Arc::new(Mutex::new(KnownNames::default()));
     let known = Arc::clone(&names);
     let complete = move |text: &str| {
         let place = complete::place(text);
@@ -59,7 +61,7 @@ fn serve(session: &mut Session, options: &UiOptions, terminal: &mut Output) -> R
         server.end_on_hangup()?;
     }
     play_script(session, &options.session)?;
-    session.output = Output::silent();
+    session.output = Printer::silent();
 
     let publish = |session: &mut Session, speed| {
         *names.lock().unwrap_or_else(PoisonError::into_inner) = session.names();
@@ -76,7 +78,7 @@ fn serve(session: &mut Session, options: &UiOptions, terminal: &mut Output) -> R
         "open this address in a browser; Ctrl-C ends"
     });
 
-    let (clock, mut next_tick, mut speed) = (SteadyClock::start(), Time(0), 0.0);
+    let (clock, mut next_tick, mut speed) = (MonotonicClock::start(), Time(0), 0.0);
     while !server.is_ending() {
         match server.inputs.recv_timeout(Duration::from_micros(next_tick.since(clock.now()).0)) {
             Ok(input) => speed = on_input(session, input, speed)?,
@@ -95,8 +97,8 @@ fn serve(session: &mut Session, options: &UiOptions, terminal: &mut Output) -> R
 }
 
 /// Plays the script. One with questions, exercises or several chapters becomes a lesson.
-fn play_script(session: &mut Session, options: &Options) -> Result<(), ShellError> {
-    let Input::File(path) = &options.input else { return Ok(()) };
+fn play_script(session: &mut Session, options: &SessionOptions) -> Result<(), ShellError> {
+    let LineSource::File(path) = &options.input else { return Ok(()) };
     // A pipe can be read only once.
     if path.is_file() && fs::read_to_string(path).is_ok_and(|script| demo::is_lesson(&script)) {
         return Ok(session.open_lesson(scratch::read(path)?.into(), 0, LESSON_SEED)?);
@@ -107,7 +109,7 @@ fn play_script(session: &mut Session, options: &Options) -> Result<(), ShellErro
 
 /// Returns the speed from now on. Going back and changing the cluster stop time.
 fn on_input(session: &mut Session, input: PageInput, speed: f64) -> Result<f64, ShellError> {
-    session.subject.simulated().into_iter().for_each(Simulated::stop_time);
+    session.subject.simulated().into_iter().for_each(SimSession::stop_time);
     let now = |session: &mut Session| session.subject.simulated().map(|simulated| simulated.cluster.now());
     match input {
         PageInput::Speed(speed) => Ok(speed),

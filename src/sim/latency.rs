@@ -72,7 +72,7 @@ pub enum Latency {
 
 /// What is wrong with a description.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NotALatency {
+pub struct LatencyParseError {
     /// The character from which on it is wrong, counted from 1.
     pub at: usize,
     /// What has to be there.
@@ -88,13 +88,13 @@ impl Latency {
     pub const SYNC: Latency = Latency::Tailed { least: Time(700), tail_us: 300.0 };
 
     /// Reads a description, `file:` apart.
-    pub fn parse(text: &str) -> Result<Latency, NotALatency> {
+    pub fn parse(text: &str) -> Result<Latency, LatencyParseError> {
         describe::parse(text)
     }
 
     /// The times in `text`, in milliseconds, one a line; empty lines and what follows a `#` mean nothing. The error
     /// counts lines instead of characters.
-    pub fn measured(name: &str, text: &str) -> Result<Latency, NotALatency> {
+    pub fn measured(name: &str, text: &str) -> Result<Latency, LatencyParseError> {
         describe::measured(name, text)
     }
 

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::latency::Latency;
-use crate::types::rng::{Rng, Streams};
+use crate::types::rng::{Rng, RngStreams};
 use crate::types::{NodeId, Time};
 
 /// Delays, faults and accounts. The messages themselves are events.
@@ -21,9 +21,9 @@ pub struct Network {
     usual: Latency,
     rng: Rng,
     control: Rng,
-    drop: Chance,
-    duplicate: Chance,
-    corrupt: Chance,
+    drop: RandomFault,
+    duplicate: RandomFault,
+    corrupt: RandomFault,
     /// Nothing gets from the first to the second.
     cuts: BTreeSet<(NodeId, NodeId)>,
     /// By how much messages from and to a node are slower.
@@ -33,16 +33,16 @@ pub struct Network {
 
 /// Something that happens to a part of all messages.
 #[derive(Debug)]
-struct Chance {
+struct RandomFault {
     probability: f64,
     /// How often it did.
     struck: u64,
     rng: Rng,
 }
 
-impl Chance {
-    fn never(rng: Rng) -> Chance {
-        Chance { probability: 0.0, struck: 0, rng }
+impl RandomFault {
+    fn never(rng: Rng) -> RandomFault {
+        RandomFault { probability: 0.0, struck: 0, rng }
     }
 
     fn strikes(&mut self) -> bool {
@@ -63,13 +63,13 @@ pub enum Traffic {
 
 /// What becomes of a message that is sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum MessageFate {
     /// It is lost at random.
     Dropped,
     /// It is lost because nothing gets there.
     Cut,
     /// It is on its way.
-    OnItsWay {
+    InFlight {
         /// For so long.
         delay: Time,
         /// A second copy is, too.
@@ -94,7 +94,7 @@ pub struct MessageCounts {
 
 /// What the network did to messages at random.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Struck {
+pub struct RandomFaults {
     /// Lost.
     pub dropped: u64,
     /// Sent twice.
@@ -105,15 +105,15 @@ pub struct Struck {
 
 impl Network {
     /// A network without faults whose delays are drawn from `latency`.
-    pub fn new(latency: Latency, streams: &Streams) -> Network {
+    pub fn new(latency: Latency, streams: &RngStreams) -> Network {
         Network {
             usual: latency.clone(),
             latency,
             rng: streams.stream("network"),
             control: streams.stream("network control"),
-            drop: Chance::never(streams.stream("network drop")),
-            duplicate: Chance::never(streams.stream("network duplicate")),
-            corrupt: Chance::never(streams.stream("network corrupt")),
+            drop: RandomFault::never(streams.stream("network drop")),
+            duplicate: RandomFault::never(streams.stream("network duplicate")),
+            corrupt: RandomFault::never(streams.stream("network corrupt")),
             cuts: BTreeSet::new(),
             slow: BTreeMap::new(),
             counts: MessageCounts::default(),
@@ -121,22 +121,22 @@ impl Network {
     }
 
     /// Draws all later delays and faults from `streams`.
-    pub fn reseed(&mut self, streams: &Streams) {
+    pub fn reseed(&mut self, streams: &RngStreams) {
         let Network { rng, control, drop, duplicate, corrupt, .. } = Network::new(Latency::NETWORK, streams);
         (self.rng, self.control) = (rng, control);
         (self.drop.rng, self.duplicate.rng, self.corrupt.rng) = (drop.rng, duplicate.rng, corrupt.rng);
     }
 
     /// Takes a message, and says what becomes of it.
-    pub fn send(&mut self, from: NodeId, to: NodeId, traffic: Traffic) -> Fate {
+    pub fn send(&mut self, from: NodeId, to: NodeId, traffic: Traffic) -> MessageFate {
         self.counts.sent += 1;
         if self.is_cut(from, to) {
             self.counts.dropped += 1;
-            return Fate::Cut;
+            return MessageFate::Cut;
         }
         if self.drop.strikes() {
             self.counts.dropped += 1;
-            return Fate::Dropped;
+            return MessageFate::Dropped;
         }
         self.counts.in_flight += 1;
         let factor = self.slowness(from, to);
@@ -147,7 +147,7 @@ impl Network {
             self.counts.in_flight += 1;
             times(self.latency.sample(&mut self.duplicate.rng), factor)
         });
-        Fate::OnItsWay { delay, again }
+        MessageFate::InFlight { delay, again }
     }
 
     /// What the way from a client to `node` and back takes. Clients are no nodes: faults of the links between nodes do not
@@ -242,8 +242,8 @@ impl Network {
     }
 
     /// What was done to messages at random.
-    pub fn struck(&self) -> Struck {
-        Struck { dropped: self.drop.struck, duplicated: self.duplicate.struck, corrupted: self.corrupt.struck }
+    pub fn random_faults(&self) -> RandomFaults {
+        RandomFaults { dropped: self.drop.struck, duplicated: self.duplicate.struck, corrupted: self.corrupt.struck }
     }
 
     /// Of two slow nodes the slower one sets the pace.

@@ -9,7 +9,7 @@ use crate::types::Time;
 #[derive(Debug)]
 pub struct EventQueue<E> {
     /// The next event's ticket is on top. Those of events that were called off stay until they would be.
-    order: BinaryHeap<Reverse<Ticket>>,
+    order: BinaryHeap<Reverse<EventId>>,
     /// Each event in its ticket's place, with its ticket's sequence number.
     events: Vec<Option<(u64, E)>>,
     /// Places in `events` that are free.
@@ -21,27 +21,27 @@ pub struct EventQueue<E> {
 
 /// An event's place in the queue, for calling it off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Ticket {
+pub struct EventId {
     at: Time,
     sequence: u64,
     place: usize,
 }
 
 /// By time, then by sequence number. As one number they are compared without a branch, which the heap would mispredict.
-impl Ord for Ticket {
-    fn cmp(&self, other: &Ticket) -> Ordering {
-        let rank = |ticket: &Ticket| u128::from(ticket.at.0) << 64 | u128::from(ticket.sequence);
+impl Ord for EventId {
+    fn cmp(&self, other: &EventId) -> Ordering {
+        let rank = |ticket: &EventId| u128::from(ticket.at.0) << 64 | u128::from(ticket.sequence);
         rank(self).cmp(&rank(other))
     }
 }
 
-impl PartialOrd for Ticket {
-    fn partial_cmp(&self, other: &Ticket) -> Option<Ordering> {
+impl PartialOrd for EventId {
+    fn partial_cmp(&self, other: &EventId) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ticket {
+impl EventId {
     /// When the event falls due.
     pub fn at(self) -> Time {
         self.at
@@ -56,7 +56,7 @@ impl<E> EventQueue<E> {
 
     /// Adds an event, after all others of the same time. O(log events).
     #[inline]
-    pub fn schedule(&mut self, at: Time, event: E) -> Ticket {
+    pub fn schedule(&mut self, at: Time, event: E) -> EventId {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         let place = self.free.pop().unwrap_or_else(|| {
@@ -66,13 +66,13 @@ impl<E> EventQueue<E> {
         if let Some(free @ None) = self.events.get_mut(place) {
             *free = Some((sequence, event));
         }
-        let ticket = Ticket { at, sequence, place };
+        let ticket = EventId { at, sequence, place };
         self.order.push(Reverse(ticket));
         ticket
     }
 
     /// Sets the alarm that `timer` stands for to `at`, instead of when it would have rung. At [`Time::NEVER`] none rings.
-    pub fn reset(&mut self, timer: &mut Option<Ticket>, at: Time, event: E) {
+    pub fn reset(&mut self, timer: &mut Option<EventId>, at: Time, event: E) {
         if timer.is_some_and(|timer| timer.at() == at) {
             return;
         }
@@ -83,7 +83,7 @@ impl<E> EventQueue<E> {
     }
 
     /// Calls an event off. False when it has happened already. O(log events), all in all.
-    pub fn cancel(&mut self, ticket: Ticket) -> bool {
+    pub fn cancel(&mut self, ticket: EventId) -> bool {
         let is_there = self.take(ticket).is_some();
         self.stale += usize::from(is_there);
         self.drop_stale();
@@ -107,7 +107,7 @@ impl<E> EventQueue<E> {
         self.events.iter().flatten().map(|(_, event)| event)
     }
 
-    fn take(&mut self, ticket: Ticket) -> Option<E> {
+    fn take(&mut self, ticket: EventId) -> Option<E> {
         let place = self.events.get_mut(ticket.place)?;
         let (_, event) = place.take_if(|(sequence, _)| *sequence == ticket.sequence)?;
         self.free.push(ticket.place);
@@ -117,7 +117,7 @@ impl<E> EventQueue<E> {
     /// Drops the tickets on top that stand for nothing, and all such once most do.
     fn drop_stale(&mut self) {
         let events = &self.events;
-        let stands = |ticket: &Ticket| {
+        let stands = |ticket: &EventId| {
             events.get(ticket.place).and_then(Option::as_ref).is_some_and(|(sequence, _)| *sequence == ticket.sequence)
         };
         while self.stale > 0 && self.order.peek().is_some_and(|Reverse(ticket)| !stands(ticket)) {

@@ -81,7 +81,7 @@ pub enum RecordedEvent {
     /// A paragraph of a chapter.
     Say { text: String, conclusion: bool },
     /// A multiple-choice question.
-    Question(Question),
+    Question(QuizQuestion),
     /// An exercise.
     Exercise { text: String, hint: String, solution: Vec<String> },
     /// The ring in force, and during a ring change the one to come.
@@ -122,9 +122,9 @@ pub enum RecordedEvent {
         outcome: &'static str,
         acks: Vec<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        version: Option<Text<Stamp>>,
+        version: Option<AsText<Stamp>>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        value: Option<Text<ShortValue>>,
+        value: Option<AsText<ShortValue>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<&'static str>,
     },
@@ -137,30 +137,30 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         op: Option<u64>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        key: Option<Text<ShortKey>>,
+        key: Option<AsText<ShortKey>>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        version: Option<Text<Stamp>>,
+        version: Option<AsText<Stamp>>,
     },
     /// A message arrives, or is lost.
     Arrive { id: u32, fate: &'static str },
     /// A node holds another version of a key, or none.
     Store {
         node: Label,
-        key: Text<ShortKey>,
+        key: AsText<ShortKey>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        version: Option<Text<Stamp>>,
+        version: Option<AsText<Stamp>>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        value: Option<Text<ShortValue>>,
+        value: Option<AsText<ShortValue>>,
         cause: &'static str,
     },
     /// A node keeps a hint, or no longer.
-    Hint { node: Label, target: Label, key: Text<ShortKey>, what: &'static str },
+    Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
     /// A moment worth going to.
     Mark {
         kind: &'static str,
         text: String,
         #[serde(skip_serializing_if = "Option::is_none")]
-        key: Option<Text<ShortKey>>,
+        key: Option<AsText<ShortKey>>,
         ops: Vec<u64>,
     },
     /// The number of messages in each of `spans` spans of `ms` milliseconds, compressed.
@@ -217,12 +217,12 @@ pub struct OperationStart {
     /// `put`, `get` or `del`.
     pub what: &'static str,
     /// The key.
-    pub key: Text<ShortKey>,
+    pub key: AsText<ShortKey>,
     /// The key's hash, in 16 hexadecimal digits.
     pub token: String,
     /// The value of a put.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub value: Option<Text<ShortValue>>,
+    pub value: Option<AsText<ShortValue>>,
     /// The key's replicas, in preference order.
     pub replicas: Vec<Label>,
     /// The number of replicas that must answer.
@@ -233,7 +233,7 @@ pub struct OperationStart {
 
 /// A multiple-choice question.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
-pub struct Question {
+pub struct QuizQuestion {
     /// The question.
     pub text: String,
     /// The possible answers.
@@ -295,9 +295,9 @@ impl Activity {
 
 /// Serializes a value as the text that it displays. Most events are never saved, so the text is made late.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Text<T>(pub T);
+pub struct AsText<T>(pub T);
 
-impl<T: fmt::Display> Serialize for Text<T> {
+impl<T: fmt::Display> Serialize for AsText<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&self.0)
     }
@@ -320,8 +320,8 @@ pub struct ShortValue(Value);
 
 impl ShortValue {
     /// Keeps the beginning of `value`.
-    pub fn text(value: &Value) -> Text<ShortValue> {
-        Text(ShortValue(value.get(..=MAX_TEXT).map_or_else(|| value.clone(), Value::from)))
+    pub fn text(value: &Value) -> AsText<ShortValue> {
+        AsText(ShortValue(value.get(..=MAX_TEXT).map_or_else(|| value.clone(), Value::from)))
     }
 }
 

@@ -18,7 +18,7 @@ pub struct Trace {
     /// The latest of those that are not of an operation's daily course: they would be washed away by it.
     landmarks: VecDeque<TraceEvent>,
     /// Whether only the hash is wanted.
-    forgets: bool,
+    is_hash_only: bool,
     hash: u64,
     total: u64,
     scratch: Vec<u8>,
@@ -64,14 +64,14 @@ impl Trace {
             event.key.as_ref(),
         );
         self.total += 1;
-        if !self.forgets {
+        if !self.is_hash_only {
             self.keep(event);
         }
     }
 
     /// From here on no event is kept, for who needs no more than the hash.
-    pub fn forget(&mut self) {
-        (self.kept, self.landmarks, self.forgets) = (Vec::new(), VecDeque::new(), true);
+    pub fn keep_only_hash(&mut self) {
+        (self.kept, self.landmarks, self.is_hash_only) = (Vec::new(), VecDeque::new(), true);
     }
 
     fn keep(&mut self, event: TraceEvent) {
@@ -88,9 +88,9 @@ impl Trace {
         }
     }
 
-    /// Returns true after [`Trace::forget`].
-    pub fn forgets(&self) -> bool {
-        self.forgets
+    /// Returns true after [`Trace::keep_only_hash`].
+    pub fn is_hash_only(&self) -> bool {
+        self.is_hash_only
     }
 
     /// Takes an event into the hash only, without building it: time, node, peer, number and digest; kind and what; key.
@@ -140,11 +140,11 @@ impl Trace {
 
 /// Whether an event is none of those that every operation makes a dozen of.
 fn is_landmark(kind: &str) -> bool {
-    !DAILY.contains(&kind)
+    !ROUTINE_KINDS.contains(&kind)
 }
 
 /// The kinds of an operation's events.
-const DAILY: [&str; 11] =
+const ROUTINE_KINDS: [&str; 11] =
     ["start", "answer", "send", "deliver", "local", "drop", "cut", "duplicate", "replan", "commit", "upkeep"];
 /// How many landmarks are kept: what a hundred nodes have to say of ten that die, return and die again.
 pub const KEPT_LANDMARKS: usize = 8_192;

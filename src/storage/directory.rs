@@ -3,7 +3,7 @@
 //! | name | what |
 //! |---|---|
 //! | `LOCK` | locked while a process has the directory; holds that process's id |
-//! | `FORMAT` | how the directory was created: see [`Format`]; whether it has nodes |
+//! | `FORMAT` | how the directory was created: see [`Manifest`]; whether it has nodes |
 //! | `FORMAT.tmp` | the FORMAT of a directory that is being founded, or the next FORMAT |
 //! | `PEERS`, `PEERS.tmp` | of a node that is a process of its own: where it last heard that the others are |
 //! | `_BOOTS`, `_BOOTS.tmp` | of simulated nodes: how often the power of each has failed |
@@ -12,7 +12,7 @@
 //!
 //! Anything else is refused: it is not ours to touch. A directory is founded in three steps: FORMAT.tmp is written,
 //! whole and synced; the first nodes are made, until each of their logs durably holds the first topology; then
-//! [`Directory::found`] gives FORMAT its own name. Nobody is served before that, so a start that was cut off has
+//! [`Directory::finish_creation`] gives FORMAT its own name. Nobody is served before that, so a start that was cut off has
 //! nothing to lose, and the next one begins anew:
 //!
 //! | found | what it is | what is done |
@@ -25,7 +25,7 @@
 //!
 //! FORMAT says `nodes: some` from when the first node was durably added until before the last one's files go, so that
 //! a directory whose logs are all gone is not taken for an empty cluster. It errs on the side of `none`: who finds
-//! `none` beside nodes brings it up to date ([`Directory::note_nodes`]). FORMAT is replaced in one step, by FORMAT.tmp.
+//! `none` beside nodes brings it up to date ([`Directory::set_has_nodes`]). FORMAT is replaced in one step, by FORMAT.tmp.
 //! Format 1 did not say it.
 //!
 //! The lock is advisory and that of the operating system: it ends with the process, however that ends. Where the
@@ -42,7 +42,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::StorageError;
 use super::disk::{Disk, RealDisk};
 use super::log::files::FileName;
-use crate::sync::process::Process;
+use crate::sync::process::OwnerProcess;
 use crate::sync::{Arc, Mutex, PoisonError};
 use crate::types::{NodeId, check_label, named_enum};
 
@@ -59,7 +59,7 @@ named_enum! {
 
 /// What a data directory was created with, for good.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Format {
+pub struct Manifest {
     /// The kind of its time.
     pub clock: ClockKind,
     /// Copies of each key.
@@ -87,14 +87,14 @@ pub struct Directory {
     /// Its files.
     pub disk: Arc<dyn Disk>,
     /// What it was created with.
-    pub format: Format,
+    pub format: Manifest,
     /// Whether it was created just now. Until it is founded the next opening begins anew.
     pub is_new: bool,
     path: PathBuf,
     /// What FORMAT says of nodes; `None` if it does not, or is not known to.
     has_nodes: Mutex<Option<bool>>,
     /// None on a disk that nobody else has.
-    lock: Option<Arc<Lock>>,
+    lock: Option<Arc<LockFile>>,
 }
 
 /// A data directory that this process has to itself. The lock is held as long as a clone lives.
@@ -103,7 +103,7 @@ pub struct LockedDir {
     /// Its files.
     pub disk: Arc<dyn Disk>,
     path: PathBuf,
-    lock: Option<Arc<Lock>>,
+    lock: Option<Arc<LockFile>>,
 }
 
 impl LockedDir {
@@ -114,35 +114,35 @@ impl LockedDir {
         let disk = Arc::new(RealDisk::new(path).map_err(|error| unlisted(path, &error))?);
         if !rewrite::is_unfinished(&*disk).map_err(|error| unlisted(path, &error))? {
             // Before the lock too: in a directory that is not ours not even a LOCK is left behind.
-            Listing::read(&*disk, path)?;
+            DirListing::read(&*disk, path)?;
         }
         let lock = Some(Arc::new(lock(&disk, path)?));
-        rewrite::recover(&*disk).map_err(|error| StorageError::making(&path.display().to_string(), &error))?;
+        rewrite::recover(&*disk).map_err(|error| StorageError::creating(&path.display().to_string(), &error))?;
         Ok(LockedDir { disk, path: path.to_owned(), lock })
     }
 }
 
 impl Directory {
     /// Opens the data directory at `path`, or creates it as `fresh` says if it is missing, empty, or was never founded.
-    /// Gives the names of the node directories in it too, sorted. A new one must be founded: see [`Directory::found`].
+    /// Gives the names of the node directories in it too, sorted. A new one must be founded: see [`Directory::finish_creation`].
     ///
     /// E110 when another process has it, E106 when its clock is not of `fresh`'s kind, E103 for a file that does not
     /// belong there, E104 when it is of a newer kvsim, E101 when FORMAT is damaged, E122 without
     /// permission or where no directory can be, E120 when there is no room for it.
-    pub fn open(path: &Path, fresh: &Format) -> Result<(Directory, Vec<String>), StorageError> {
-        Directory::enter(LockedDir::lock(path)?, fresh)
+    pub fn open(path: &Path, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
+        Directory::open_locked(LockedDir::lock(path)?, fresh)
     }
 
     /// The same on a disk that nobody else has, so without a lock: files in memory, images, disks with faults.
-    pub fn on_disk(disk: Arc<dyn Disk>, fresh: &Format) -> Result<(Directory, Vec<String>), StorageError> {
-        Directory::enter(LockedDir { disk, path: PathBuf::new(), lock: None }, fresh)
+    pub fn on_disk(disk: Arc<dyn Disk>, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
+        Directory::open_locked(LockedDir { disk, path: PathBuf::new(), lock: None }, fresh)
     }
 
     /// The same for a directory that is locked already.
-    pub fn enter(locked: LockedDir, fresh: &Format) -> Result<(Directory, Vec<String>), StorageError> {
+    pub fn open_locked(locked: LockedDir, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
         let (disk, path, lock) = (locked.disk, locked.path.as_path(), locked.lock);
-        let listing = Listing::read(&*disk, path)?;
-        let making = |error: io::Error| StorageError::making(&path.join(FORMAT).display().to_string(), &error);
+        let listing = DirListing::read(&*disk, path)?;
+        let making = |error: io::Error| StorageError::creating(&path.join(FORMAT).display().to_string(), &error);
         let is_new = !listing.has_format;
         if is_new {
             begin(&*disk, &listing, fresh).map_err(making)?;
@@ -163,14 +163,14 @@ impl Directory {
 
     /// Makes a new directory last: from here on what is in it is recovered. Each of its nodes must durably hold the
     /// first topology before, and nobody may have been served.
-    pub fn found(&self) -> Result<(), StorageError> {
+    pub fn finish_creation(&self) -> Result<(), StorageError> {
         let founded = self.disk.rename(FORMAT_TMP, FORMAT).and_then(|()| self.disk.sync_dir(""));
-        founded.map_err(|error| StorageError::making(&self.path.join(FORMAT).display().to_string(), &error))
+        founded.map_err(|error| StorageError::creating(&self.path.join(FORMAT).display().to_string(), &error))
     }
 
     /// Lets FORMAT say whether there are nodes, durably; at once if it does. `true` only when a node's log durably holds
     /// a topology that names it, `false` only when one that names none is in every log, and then before the last goes.
-    pub fn note_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
+    pub fn set_has_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
         let mut noted = self.has_nodes.lock().unwrap_or_else(PoisonError::into_inner);
         if *noted == Some(has_nodes) {
             return Ok(());
@@ -185,7 +185,7 @@ impl Directory {
             self.disk.rename(FORMAT_TMP, FORMAT)?;
             self.disk.sync_dir("")
         };
-        rewrite().map_err(|error| StorageError::making(&self.path.join(FORMAT).display().to_string(), &error))?;
+        rewrite().map_err(|error| StorageError::creating(&self.path.join(FORMAT).display().to_string(), &error))?;
         *noted = Some(has_nodes);
         Ok(())
     }
@@ -196,7 +196,7 @@ impl Directory {
     }
 
     /// The text of a note, as it was kept last; empty before the first.
-    pub fn note(&self, note: Note) -> Result<String, StorageError> {
+    pub fn read_note(&self, note: Note) -> Result<String, StorageError> {
         let name = note.name();
         let reading = |error: io::Error| StorageError::reading(name, 0, &error);
         if !self.disk.list("").map_err(reading)?.iter().any(|found| found == name) {
@@ -207,7 +207,7 @@ impl Directory {
     }
 
     /// Replaces the text of a note, durably, in one step.
-    pub fn keep_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
+    pub fn write_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
         let (name, temporary) = (note.name(), &format!("{}{TEMPORARY}", note.name()));
         let keep = || {
             if self.disk.list("")?.iter().any(|found| found == temporary) {
@@ -219,7 +219,7 @@ impl Directory {
             self.disk.rename(temporary, name)?;
             self.disk.sync_dir("")
         };
-        keep().map_err(|error| StorageError::making(&self.path.join(name).display().to_string(), &error))
+        keep().map_err(|error| StorageError::creating(&self.path.join(name).display().to_string(), &error))
     }
 
     /// Whether others are kept out, as they are of real files.
@@ -228,7 +228,7 @@ impl Directory {
     }
 
     /// E102 where FORMAT says that there are nodes: for who finds no log that tells of any.
-    pub fn expect_none(&self) -> Result<(), StorageError> {
+    pub fn expect_no_nodes(&self) -> Result<(), StorageError> {
         let noted = self.has_nodes.lock().unwrap_or_else(PoisonError::into_inner);
         match *noted {
             Some(true) => Err(StorageError::AllLogsGone { directory: self.path.display().to_string() }),
@@ -239,7 +239,7 @@ impl Directory {
     /// FILE-1, for checkers: an error where the next start would not find a data directory here, or another one. The
     /// directory must be founded.
     pub fn verify(&self) -> Result<(), StorageError> {
-        if !Listing::read(&*self.disk, &self.path)?.has_format {
+        if !DirListing::read(&*self.disk, &self.path)?.has_format {
             return Err(StorageError::NoFormat { directory: self.path.display().to_string() });
         }
         match read_format(&*self.disk, FORMAT)? {
@@ -249,7 +249,7 @@ impl Directory {
     }
 
     /// E140 when a flag the user gave says other than the directory was created with.
-    pub fn check(&self, copies: Option<u8>, vnodes: Option<u16>) -> Result<(), StorageError> {
+    pub fn check_flags(&self, copies: Option<u8>, vnodes: Option<u16>) -> Result<(), StorageError> {
         let copies = copies.map(|given| ("--replicas", u64::from(given), u64::from(self.format.copies)));
         let vnodes = vnodes.map(|given| ("--vnodes", u64::from(given), u64::from(self.format.vnodes)));
         let contradiction = [copies, vnodes].into_iter().flatten().find(|(_, given, kept)| given != kept);
@@ -262,12 +262,12 @@ impl Directory {
 
 /// The locked LOCK file.
 #[derive(Debug)]
-struct Lock {
+struct LockFile {
     file: File,
-    owner: Process,
+    owner: OwnerProcess,
 }
 
-impl Drop for Lock {
+impl Drop for LockFile {
     /// Closing the file would do, but for a child process in the making: until it runs its program it has our files
     /// open too, and with them the lock. A child that was forked must not unlock it for its parent.
     fn drop(&mut self) {
@@ -286,7 +286,7 @@ pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {
     xxh3_64_with_seed(&bytes, cluster_uid)
 }
 
-impl Format {
+impl Manifest {
     /// The file's text: the format, whether there are nodes, and a checksum against bit rot and hasty editing. Without
     /// word of nodes it is that of format 1.
     fn to_text(self, has_nodes: Option<bool>) -> String {
@@ -302,11 +302,11 @@ impl Format {
         format!("{text}check: {check:016x}\n")
     }
 
-    /// What `text` says; `None` unless it is exactly what [`Format::to_text`] writes.
-    fn from_text(text: &str) -> Option<(Format, Option<bool>)> {
+    /// What `text` says; `None` unless it is exactly what [`Manifest::to_text`] writes.
+    fn from_text(text: &str) -> Option<(Manifest, Option<bool>)> {
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         let clock = field("clock")?;
-        let format = Format {
+        let format = Manifest {
             clock: [ClockKind::Virtual, ClockKind::Wall].into_iter().find(|kind| kind.name() == clock)?,
             copies: field("copies")?.parse().ok()?,
             vnodes: field("vnodes")?.parse().ok()?,
@@ -319,18 +319,18 @@ impl Format {
 
 /// What is in a data directory.
 #[derive(Debug, Default)]
-struct Listing {
+struct DirListing {
     has_format: bool,
     has_temporary: bool,
     labels: Vec<String>,
 }
 
-impl Listing {
-    fn read(disk: &dyn Disk, path: &Path) -> Result<Listing, StorageError> {
+impl DirListing {
+    fn read(disk: &dyn Disk, path: &Path) -> Result<DirListing, StorageError> {
         let shown = |name: &str| path.join(name).display().to_string();
         let names = disk.list("").map_err(|error| unlisted(path, &error))?;
         let is_rewritten = names.iter().any(|name| name == rewrite::BEGUN);
-        let mut listing = Listing::default();
+        let mut listing = DirListing::default();
         for name in names {
             match (name.as_str(), name.strip_suffix('/')) {
                 (LOCK, _) => {}
@@ -393,16 +393,16 @@ fn create(path: &Path) -> Result<(), StorageError> {
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
             StorageError::Foreign { file: path.display().to_string() }
         }
-        _ => StorageError::making(&path.display().to_string(), &error),
+        _ => StorageError::creating(&path.display().to_string(), &error),
     })
 }
 
 /// Takes the lock, and leaves this process's id in it for whoever comes next.
-fn lock(disk: &RealDisk, path: &Path) -> Result<Lock, StorageError> {
-    let failed = |error| StorageError::making(&path.join(LOCK).display().to_string(), &error);
+fn lock(disk: &RealDisk, path: &Path) -> Result<LockFile, StorageError> {
+    let failed = |error| StorageError::creating(&path.join(LOCK).display().to_string(), &error);
     let file = disk.open_or_create(LOCK).map_err(failed)?;
     let mut lock = match file.try_lock() {
-        Ok(()) => Lock { file, owner: Process::current() },
+        Ok(()) => LockFile { file, owner: OwnerProcess::current() },
         Err(TryLockError::WouldBlock) => {
             let pid = io::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
             return Err(StorageError::InUse { directory: path.display().to_string(), pid });
@@ -414,7 +414,7 @@ fn lock(disk: &RealDisk, path: &Path) -> Result<Lock, StorageError> {
     Ok(lock)
 }
 
-fn read_format(disk: &dyn Disk, name: &str) -> Result<(Format, Option<bool>), StorageError> {
+fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), StorageError> {
     let bytes = read_small(disk, name, MAX_FORMAT_BYTES).map_err(|error| StorageError::reading(name, 0, &error))?;
     let text = String::from_utf8_lossy(&bytes);
     let mut lines = text.lines();
@@ -426,7 +426,7 @@ fn read_format(disk: &dyn Disk, name: &str) -> Result<(Format, Option<bool>), St
         Some(found) if found > FORMAT_VERSION => {
             Err(StorageError::Newer { file: name.to_owned(), found, known: FORMAT_VERSION })
         }
-        _ => Format::from_text(&text).ok_or(StorageError::DamagedFormat { file: name.to_owned() }),
+        _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file: name.to_owned() }),
     }
 }
 
@@ -440,7 +440,7 @@ fn read_small(disk: &dyn Disk, name: &str, most: usize) -> io::Result<Vec<u8>> {
 }
 
 /// Removes what a start that was cut off has left, and begins one.
-fn begin(disk: &dyn Disk, listing: &Listing, fresh: &Format) -> io::Result<()> {
+fn begin(disk: &dyn Disk, listing: &DirListing, fresh: &Manifest) -> io::Result<()> {
     if listing.has_temporary {
         listing.labels.iter().try_for_each(|label| disk.remove_dir_all(label))?;
         // Nodes without a FORMAT.tmp would be nobody's: they are gone for good before it goes.
@@ -458,7 +458,7 @@ fn write_temporary(disk: &dyn Disk, text: &str) -> io::Result<()> {
 }
 
 /// Ends what the last process left undone in a directory that was founded.
-fn settle(disk: &dyn Disk, listing: &Listing) -> io::Result<()> {
+fn settle(disk: &dyn Disk, listing: &DirListing) -> io::Result<()> {
     if listing.has_temporary {
         disk.remove(FORMAT_TMP)?;
     }

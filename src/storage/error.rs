@@ -235,12 +235,12 @@ impl StorageError {
     }
 
     /// The making of `path`, or of a file in it, that failed: no node is there yet.
-    pub(crate) fn making(path: &str, error: &io::Error) -> StorageError {
-        StorageError::writing(path, error).of_making()
+    pub(crate) fn creating(path: &str, error: &io::Error) -> StorageError {
+        StorageError::writing(path, error).during_creation()
     }
 
     /// The same failure where a node's log was to be made: there is no node yet that could stop.
-    pub(crate) fn of_making(self) -> StorageError {
+    pub(crate) fn during_creation(self) -> StorageError {
         match self {
             StorageError::DiskFull { file } => StorageError::NoRoom { path: file },
             StorageError::FlushFailed { file, why } => StorageError::NotMade { path: file, why },

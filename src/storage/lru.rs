@@ -1,6 +1,6 @@
 //! The value cache: of the values used, the least recently used goes first.
 //!
-//! A shard is a slab of values. There is no way in by key: whoever looks up a key in the table finds there the [`Place`]
+//! A shard is a slab of values. There is no way in by key: whoever looks up a key in the table finds there the [`CacheIndex`]
 //! that the cache gave its value, so one hash table serves both. Beside each value lies of which version it is, so a
 //! place whose value has gone finds nothing. The key's token and the stamp say that: as stamps are given once, no two
 //! keys have both in common.
@@ -36,15 +36,15 @@ mod tests;
 
 /// Where in the cache a version's value was put.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Place(u32);
+pub struct CacheIndex(u32);
 
-impl Place {
+impl CacheIndex {
     /// Nowhere.
-    pub const NONE: Place = Place(u32::MAX);
+    pub const NONE: CacheIndex = CacheIndex(u32::MAX);
 
     #[cfg(test)]
-    pub(super) fn at(index: u32) -> Place {
-        Place(index)
+    pub(super) fn at(index: u32) -> CacheIndex {
+        CacheIndex(index)
     }
 }
 
@@ -53,14 +53,14 @@ impl Place {
 #[derive(Debug)]
 pub struct Cache {
     /// A power of two of them.
-    shards: Box<[Aligned]>,
+    shards: Box<[AlignedShard]>,
     capacity: usize,
 }
 
 /// A shard that begins with a cache line.
 #[derive(Debug)]
 #[repr(align(64))]
-struct Aligned(Mutex<Shard>);
+struct AlignedShard(Mutex<CacheShard>);
 
 /// Lookups since the cache was made, and values held now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -78,43 +78,43 @@ impl Cache {
     pub fn new(entries: usize) -> Cache {
         let count = shard_count(entries);
         let share = |shard: usize| entries / count + usize::from(shard < entries % count);
-        let shards = (0..count).map(|shard| Aligned(Mutex::new(Shard::new(share(shard))))).collect();
+        let shards = (0..count).map(|shard| AlignedShard(Mutex::new(CacheShard::new(share(shard))))).collect();
         Cache { shards, capacity: entries }
     }
 
     /// The value of this version, if it is at `place` still; now the most recently used. Counts a hit or a miss.
-    pub fn get(&self, key: &Key, stamp: Stamp, place: Place) -> Option<Value> {
-        self.shard(key).get(Version::of(key, stamp), place)
+    pub fn get(&self, key: &Key, stamp: Stamp, place: CacheIndex) -> Option<Value> {
+        self.shard(key).get(CacheTag::of(key, stamp), place)
     }
 
     /// Holds the value of this version of a key of which no other is held, now the most recently used, evicting the least
     /// recently used when full. Returns where it is.
-    pub fn put(&self, key: &Key, stamp: Stamp, value: Value) -> Place {
+    pub fn put(&self, key: &Key, stamp: Stamp, value: Value) -> CacheIndex {
         // What is evicted is freed after the lock is released.
-        let (place, _freed) = self.shard(key).put(Version::of(key, stamp), value);
+        let (place, _freed) = self.shard(key).put(CacheTag::of(key, stamp), value);
         place
     }
 
     /// Holds the value of this version, now the most recently used, in place of the key's `old` version, if that is at
     /// `place` still. Returns where it is: there, or nowhere.
-    pub fn replace(&self, key: &Key, old: Stamp, place: Place, stamp: Stamp, value: Value) -> Place {
-        if place == Place::NONE {
+    pub fn replace(&self, key: &Key, old: Stamp, place: CacheIndex, stamp: Stamp, value: Value) -> CacheIndex {
+        if place == CacheIndex::NONE {
             return place;
         }
-        let (old, new) = (Version::of(key, old), Version::of(key, stamp));
+        let (old, new) = (CacheTag::of(key, old), CacheTag::of(key, stamp));
         // What is replaced is freed after the lock is released, and so is the new value where it is not held.
         let freed = self.shard(key).replace(old, place, new, value);
-        if freed.is_ok() { place } else { Place::NONE }
+        if freed.is_ok() { place } else { CacheIndex::NONE }
     }
 
     /// Forgets the value of this version, if it is at `place` still.
-    pub fn remove(&self, key: &Key, stamp: Stamp, place: Place) {
-        let _freed = self.shard(key).remove(Version::of(key, stamp), place);
+    pub fn remove(&self, key: &Key, stamp: Stamp, place: CacheIndex) {
+        let _freed = self.shard(key).remove(CacheTag::of(key, stamp), place);
     }
 
     /// The value, without making it recently used and without counting.
-    pub fn peek(&self, key: &Key, stamp: Stamp, place: Place) -> Option<Value> {
-        self.shard(key).peek(Version::of(key, stamp), place)
+    pub fn peek(&self, key: &Key, stamp: Stamp, place: CacheIndex) -> Option<Value> {
+        self.shard(key).peek(CacheTag::of(key, stamp), place)
     }
 
     /// Counts a miss without a lookup: for a read known to have no value here.
@@ -157,7 +157,7 @@ impl Cache {
 
     /// Has the processor fetch what [`Cache::get`] and [`Cache::replace`] will read then: the entry at `place`.
     #[inline]
-    pub(super) fn prefetch_entry(&self, key: &Key, place: Place) {
+    pub(super) fn prefetch_entry(&self, key: &Key, place: CacheIndex) {
         if let Some(entry) = self.shard(key).entries.get(place.0 as usize) {
             prefetch(entry);
         }
@@ -165,8 +165,8 @@ impl Cache {
 
     /// And last, the beginning of the value in that entry.
     #[inline]
-    pub(super) fn prefetch_value(&self, key: &Key, place: Place) {
-        if let Some(Entry { held: Some((_, value)), .. }) = self.shard(key).entries.get(place.0 as usize) {
+    pub(super) fn prefetch_value(&self, key: &Key, place: CacheIndex) {
+        if let Some(CacheEntry { held: Some((_, value)), .. }) = self.shard(key).entries.get(place.0 as usize) {
             let start = value.as_ptr();
             prefetch(start);
             prefetch(start.wrapping_add(LINE));
@@ -177,7 +177,7 @@ impl Cache {
         (key.token().0 >> SHARD_BITS_FROM) as usize & (self.shards.len() - 1)
     }
 
-    fn shard(&self, key: &Key) -> MutexGuard<'_, Shard> {
+    fn shard(&self, key: &Key) -> MutexGuard<'_, CacheShard> {
         locked(&self.shards[self.index(key)])
     }
 }
@@ -185,8 +185,8 @@ impl Cache {
 /// A slab, and the order of use. What a lookup needs comes first, to share the line of the lock.
 #[derive(Debug)]
 #[repr(C)]
-struct Shard {
-    entries: Vec<Entry>,
+struct CacheShard {
+    entries: Vec<CacheEntry>,
     /// Counts uses. No two have the same number, and none has 0.
     clock: u64,
     hits: u64,
@@ -199,18 +199,18 @@ struct Shard {
 }
 
 /// The lock's word takes eight bytes of its line.
-const _: () = assert!(offset_of!(Shard, capacity) <= LINE - 8);
+const _: () = assert!(offset_of!(CacheShard, capacity) <= LINE - 8);
 
 /// One cache line.
 #[derive(Debug)]
 #[repr(align(64))]
-struct Entry {
+struct CacheEntry {
     used: u64,
-    held: Option<(Version, Value)>,
+    held: Option<(CacheTag, Value)>,
 }
 
-impl Entry {
-    fn value_of(&self, version: Version) -> Option<&Value> {
+impl CacheEntry {
+    fn value_of(&self, version: CacheTag) -> Option<&Value> {
         self.held
             .as_ref()
             .filter(|(of, _)| *of == version || planted!(L01) && of.token == version.token)
@@ -220,20 +220,20 @@ impl Entry {
 
 /// What no two values held are both of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Version {
+struct CacheTag {
     token: Token,
     stamp: Stamp,
 }
 
-impl Version {
-    fn of(key: &Key, stamp: Stamp) -> Version {
-        Version { token: key.token(), stamp }
+impl CacheTag {
+    fn of(key: &Key, stamp: Stamp) -> CacheTag {
+        CacheTag { token: key.token(), stamp }
     }
 }
 
-impl Shard {
-    fn new(capacity: usize) -> Shard {
-        Shard {
+impl CacheShard {
+    fn new(capacity: usize) -> CacheShard {
+        CacheShard {
             entries: Vec::new(),
             clock: 0,
             hits: 0,
@@ -248,7 +248,7 @@ impl Shard {
         self.entries.len() - self.free.len()
     }
 
-    fn get(&mut self, version: Version, place: Place) -> Option<Value> {
+    fn get(&mut self, version: CacheTag, place: CacheIndex) -> Option<Value> {
         self.clock += 1;
         let now = self.clock;
         let found = self.entries.get_mut(place.0 as usize).and_then(|entry| {
@@ -261,14 +261,14 @@ impl Shard {
         found
     }
 
-    fn peek(&self, version: Version, place: Place) -> Option<Value> {
+    fn peek(&self, version: CacheTag, place: CacheIndex) -> Option<Value> {
         self.entries.get(place.0 as usize)?.value_of(version).cloned()
     }
 
     /// Returns where the value is, and the one that is no longer held.
-    fn put(&mut self, version: Version, value: Value) -> (Place, Option<Value>) {
+    fn put(&mut self, version: CacheTag, value: Value) -> (CacheIndex, Option<Value>) {
         if self.capacity == 0 {
-            return (Place::NONE, None);
+            return (CacheIndex::NONE, None);
         }
         let place = self.vacate();
         self.clock += 1;
@@ -278,7 +278,7 @@ impl Shard {
     }
 
     /// Gives back the memory that is no longer held; as an error the new value, which is not.
-    fn replace(&mut self, old: Version, place: Place, new: Version, value: Value) -> Result<Value, Value> {
+    fn replace(&mut self, old: CacheTag, place: CacheIndex, new: CacheTag, value: Value) -> Result<Value, Value> {
         let Some(entry) = self.entries.get_mut(place.0 as usize) else { return Err(value) };
         let Some((version, held)) = entry.held.as_mut().filter(|(version, _)| *version == old) else {
             return Err(value);
@@ -297,15 +297,15 @@ impl Shard {
     }
 
     /// An entry for another value: a free one, or a new one, or, where the shard is full, the least recently used.
-    fn vacate(&mut self) -> Place {
+    fn vacate(&mut self) -> CacheIndex {
         if self.len() < self.capacity + usize::from(planted!(L04)) {
             let index = self.free.pop().unwrap_or_else(|| {
                 let index = self.entries.len() as u32;
-                self.entries.push(Entry { used: 0, held: None });
+                self.entries.push(CacheEntry { used: 0, held: None });
                 self.order.push(Reverse((0, index)));
                 index
             });
-            return Place(index);
+            return CacheIndex(index);
         }
         loop {
             #[expect(clippy::expect_used, reason = "a shard that holds something has it in its order")]
@@ -313,13 +313,13 @@ impl Shard {
             let Reverse((known, index)) = &mut *oldest;
             let used = self.entries[*index as usize].used;
             if *known == used {
-                return Place(*index);
+                return CacheIndex(*index);
             }
             *known = used;
         }
     }
 
-    fn remove(&mut self, version: Version, place: Place) -> Option<Value> {
+    fn remove(&mut self, version: CacheTag, place: CacheIndex) -> Option<Value> {
         let entry = self.entries.get_mut(place.0 as usize).filter(|entry| entry.value_of(version).is_some())?;
         self.free.push(place.0);
         entry.held.take().map(|(_, freed)| freed)
@@ -347,6 +347,6 @@ fn shard_count(entries: usize) -> usize {
 }
 
 /// A panic elsewhere does not make the cache wrong: no method can panic between two writes of one shard.
-fn locked(shard: &Aligned) -> MutexGuard<'_, Shard> {
+fn locked(shard: &AlignedShard) -> MutexGuard<'_, CacheShard> {
     shard.0.lock().unwrap_or_else(PoisonError::into_inner)
 }

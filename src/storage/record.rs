@@ -25,7 +25,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::types::{Entry, Epoch, Key, MAX_VALUE_CAP, NodeId, Stamp, Time, Token, TokenRange, named_enum};
 
-pub use header::{FORMAT_VERSION, HEADER_BYTES, HeaderFlaw, SegmentHeader};
+pub use header::{FORMAT_VERSION, HEADER_BYTES, HeaderError, SegmentHeader};
 
 /// What a record says.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -157,33 +157,33 @@ pub(super) fn seal(record: &mut [u8], seed: u64) {
 }
 
 /// Whether `bytes` are those of one record that was written with `seed`.
-pub(super) fn verify(bytes: &[u8], seed: u64) -> Result<(), Flaw> {
+pub(super) fn verify(bytes: &[u8], seed: u64) -> Result<(), RecordError> {
     match framed(bytes, seed)? {
         (_, whole) if whole.len() == bytes.len() => Ok(()),
-        _ => Err(Flaw::Length),
+        _ => Err(RecordError::Length),
     }
 }
 
 /// The record at the start of `bytes`, and how long it is.
-pub fn decode(bytes: &[u8], seed: u64) -> Result<(Record, usize), Flaw> {
+pub fn decode(bytes: &[u8], seed: u64) -> Result<(Record, usize), RecordError> {
     let (frame, whole) = framed(bytes, seed)?;
-    let body = whole.get(FRAME_BYTES..).and_then(|body| decode_body(frame.kind, body)).ok_or(Flaw::Body)?;
-    let Frame { sequence, synced, epoch, .. } = frame;
+    let body = whole.get(FRAME_BYTES..).and_then(|body| decode_body(frame.kind, body)).ok_or(RecordError::Body)?;
+    let RecordHeader { sequence, synced, epoch, .. } = frame;
     Ok((Record { sequence, synced, epoch: Epoch(epoch), body }, whole.len()))
 }
 
 /// The frame at the start of `bytes`, and all bytes of its record, whose checksum is right.
-fn framed(bytes: &[u8], seed: u64) -> Result<(Frame, &[u8]), Flaw> {
-    let frame = Frame::read(bytes).ok_or(Flaw::CutOff)?;
-    let length = frame.checked_length().ok_or(Flaw::Length)?;
-    let whole = bytes.get(..length).ok_or(Flaw::CutOff)?;
-    if frame.matches(whole, seed) { Ok((frame, whole)) } else { Err(Flaw::Checksum) }
+fn framed(bytes: &[u8], seed: u64) -> Result<(RecordHeader, &[u8]), RecordError> {
+    let frame = RecordHeader::read(bytes).ok_or(RecordError::CutOff)?;
+    let length = frame.checked_length().ok_or(RecordError::Length)?;
+    let whole = bytes.get(..length).ok_or(RecordError::CutOff)?;
+    if frame.matches(whole, seed) { Ok((frame, whole)) } else { Err(RecordError::Checksum) }
 }
 
 named_enum! {
     /// Why bytes are no record.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum Flaw {
+    pub enum RecordError {
         /// They end before the record does.
         CutOff = "the record is cut off",
         /// A length that no record has.
@@ -197,7 +197,7 @@ named_enum! {
     }
 }
 
-impl fmt::Display for Flaw {
+impl fmt::Display for RecordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
@@ -205,7 +205,7 @@ impl fmt::Display for Flaw {
 
 /// The fixed part of a record, not yet verified.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Frame {
+pub(super) struct RecordHeader {
     pub(super) checksum: u64,
     pub(super) length: u32,
     pub(super) sequence: u64,
@@ -214,11 +214,11 @@ pub(super) struct Frame {
     pub(super) kind: u8,
 }
 
-impl Frame {
+impl RecordHeader {
     /// The first bytes as a frame; `None` when there are too few.
-    pub(super) fn read(bytes: &[u8]) -> Option<Frame> {
-        let mut reader = Reader(bytes);
-        Some(Frame {
+    pub(super) fn read(bytes: &[u8]) -> Option<RecordHeader> {
+        let mut reader = ByteReader(bytes);
+        Some(RecordHeader {
             checksum: reader.u64()?,
             length: reader.u32()?,
             sequence: reader.u64()?,
@@ -313,7 +313,7 @@ fn encode_range(buffer: &mut Vec<u8>, range: TokenRange) {
 
 /// The body of a record of type `kind`; `None` unless `bytes` are exactly one.
 fn decode_body(kind: u8, bytes: &[u8]) -> Option<Body> {
-    let mut reader = Reader(bytes);
+    let mut reader = ByteReader(bytes);
     let body = match kind {
         KIND_VERSION => decode_version(&mut reader)?,
         KIND_DISCARD => {
@@ -339,7 +339,7 @@ fn decode_body(kind: u8, bytes: &[u8]) -> Option<Body> {
     reader.0.is_empty().then_some(body)
 }
 
-fn decode_version(reader: &mut Reader<'_>) -> Option<Body> {
+fn decode_version(reader: &mut ByteReader<'_>) -> Option<Body> {
     let stamp = reader.stamp()?;
     let flags = reader.u8()?;
     let expires = if flags & EXPIRES == 0 { None } else { Some(Time(reader.u64()?)) };
@@ -350,9 +350,9 @@ fn decode_version(reader: &mut Reader<'_>) -> Option<Body> {
 }
 
 /// Takes numbers off the front of bytes; `None` where they run out.
-struct Reader<'a>(&'a [u8]);
+struct ByteReader<'a>(&'a [u8]);
 
-impl<'a> Reader<'a> {
+impl<'a> ByteReader<'a> {
     fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (array, rest) = self.0.split_first_chunk::<N>()?;
         self.0 = rest;

@@ -20,24 +20,24 @@ mod prefix;
 mod survey;
 
 pub(super) use self::survey::read_header;
-use self::survey::{Survey, Verdict};
+use self::survey::{LogScan, ScanResult};
 use super::StorageError;
 use super::disk::{Disk, DiskFile};
-use super::log::files::{self, FileName, Loss, Segment};
-use super::log::{Location, Log, LogIdentity, Recovered};
+use super::log::files::{self, FileName, LossMarker, Segment};
+use super::log::{Location, Log, LogIdentity, LogRecovery};
 use super::record::{self, Body, HEADER_BYTES, Record, SegmentHeader};
 use crate::sync::Arc;
 use crate::types::Epoch;
 
 /// A log read back, ready for appends.
 #[derive(Debug)]
-pub(super) struct Recovery {
+pub(super) struct RecoveredLog {
     /// The segments that take no more appends, oldest first.
     pub(super) closed: Vec<Segment>,
     /// The one that does, and its file.
     pub(super) active: Segment,
     pub(super) file: Arc<dyn DiskFile>,
-    pub(super) recovered: Recovered,
+    pub(super) recovered: LogRecovery,
     /// The epoch of the last record.
     epoch: Epoch,
 }
@@ -48,25 +48,25 @@ pub(super) fn recover(
     identity: &LogIdentity,
     keep_prefix: bool,
     replay: &mut dyn FnMut(Location, Record),
-) -> Result<Recovery, StorageError> {
+) -> Result<RecoveredLog, StorageError> {
     let directory = &identity.directory;
-    let listing = Listing::read(disk, directory)?;
-    let mut survey = Survey::new(disk, identity, &listing);
-    let mut recovered = Recovered::default();
+    let listing = LogFiles::read(disk, directory)?;
+    let mut survey = LogScan::new(disk, identity, &listing);
+    let mut recovered = LogRecovery::default();
     match survey.read(replay)? {
-        Verdict::Sound => remove(disk, &listing.temporaries)?,
-        Verdict::Torn(torn) => {
+        ScanResult::Sound => remove(disk, &listing.temporaries)?,
+        ScanResult::Torn(torn) => {
             recovered.torn = Some(torn);
             remove(disk, &listing.temporaries)?;
         }
-        Verdict::Damaged(damage) if keep_prefix => {
+        ScanResult::Damaged(damage) if keep_prefix => {
             remove(disk, &listing.temporaries)?;
             recovered.set_aside = Some(prefix::set_aside(disk, directory, &listing, &damage)?);
         }
-        Verdict::Damaged(damage) => return Err(damage.error),
+        ScanResult::Damaged(damage) => return Err(damage.error),
     }
     recovered.records = survey.records;
-    let cut = recovered.set_aside.is_some().then_some(Loss::Promises);
+    let cut = recovered.set_aside.is_some().then_some(LossMarker::Promises);
     let lost = cut.or(listing.marked);
     let mut recovery = Settling { disk, directory, survey }.settle(recovered)?;
     if let Some(loss) = lost {
@@ -77,7 +77,7 @@ pub(super) fn recover(
 
 /// The files in a node's directory.
 #[derive(Debug, Default)]
-struct Listing {
+struct LogFiles {
     /// The first sequence numbers of the segments, ascending.
     segments: Vec<u64>,
     /// Names of unfinished files.
@@ -85,13 +85,13 @@ struct Listing {
     /// Names of files set aside earlier.
     set_aside: Vec<String>,
     /// What was lost and is not noted in the log yet.
-    marked: Option<Loss>,
+    marked: Option<LossMarker>,
 }
 
-impl Listing {
+impl LogFiles {
     /// Lists the directory, creating it if need be. A name that no file of a log has is refused: it is either not
     /// ours to touch or ours and damaged. What is left of a log that was removed goes first.
-    fn read(disk: &dyn Disk, directory: &str) -> Result<Listing, StorageError> {
+    fn read(disk: &dyn Disk, directory: &str) -> Result<LogFiles, StorageError> {
         if Log::is_removed(disk, directory)? {
             Log::remove(disk, directory)?;
         }
@@ -102,7 +102,7 @@ impl Listing {
         };
         create().map_err(|error| StorageError::writing(directory, &error))?;
         let names = disk.list(directory).map_err(|error| StorageError::reading(directory, 0, &error))?;
-        let mut listing = Listing::default();
+        let mut listing = LogFiles::default();
         for name in names {
             let path = format!("{directory}/{name}");
             match FileName::parse(&name) {
@@ -123,11 +123,11 @@ impl Listing {
 struct Settling<'a> {
     disk: &'a dyn Disk,
     directory: &'a str,
-    survey: Survey<'a>,
+    survey: LogScan<'a>,
 }
 
 impl Settling<'_> {
-    fn settle(mut self, mut recovered: Recovered) -> Result<Recovery, StorageError> {
+    fn settle(mut self, mut recovered: LogRecovery) -> Result<RecoveredLog, StorageError> {
         recovered.last_sequence = self.survey.last_sequence;
         // The names found must be durable before anything is removed or cut on the strength of them: the last crash
         // may have come between the rename of a merged segment and the sync of the directory.
@@ -145,7 +145,7 @@ impl Settling<'_> {
             }
         };
         let epoch = self.survey.epoch;
-        Ok(Recovery { closed: self.survey.segments, active, file, recovered, epoch })
+        Ok(RecoveredLog { closed: self.survey.segments, active, file, recovered, epoch })
     }
 
     /// Cuts a segment to its good part and syncs it.
@@ -181,7 +181,7 @@ impl Settling<'_> {
     }
 }
 
-impl Recovery {
+impl RecoveredLog {
     /// Appends a record behind the last one and syncs it.
     fn append(&mut self, body: Body, replay: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
         let epoch = self.epoch;

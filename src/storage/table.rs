@@ -22,7 +22,7 @@ use std::mem::offset_of;
 use std::ops::RangeInclusive;
 
 use super::log::Location;
-use super::lru::Place;
+use super::lru::CacheIndex;
 use super::prefetch::prefetch;
 use crate::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::types::{Entry, Key, KeyCounts, RangeFloor, Stamp, Time, Token, TokenRange, Value};
@@ -53,12 +53,12 @@ pub(super) struct Slot {
     /// Its record.
     pub(super) at: Location,
     /// Where in the cache its value is, if it is there.
-    pub(super) cached: Place,
+    pub(super) cached: CacheIndex,
 }
 
 impl Slot {
     /// What the table knows of `entry`, whose record is `at`.
-    pub(super) fn new(entry: &Entry, at: Location, cached: Place) -> Slot {
+    pub(super) fn new(entry: &Entry, at: Location, cached: CacheIndex) -> Slot {
         Slot { stamp: entry.stamp, expires: entry.expires, tombstone: entry.value.is_none(), at, cached }
     }
 
@@ -92,7 +92,7 @@ pub(super) struct Table {
 struct Aligned(Mutex<Shard>);
 
 /// One lock's worth of the table.
-pub(super) type Locked<'a> = MutexGuard<'a, Shard>;
+pub(super) type ShardGuard<'a> = MutexGuard<'a, Shard>;
 
 impl Table {
     /// An empty table of `shards` shards, rounded up to a power of two.
@@ -104,7 +104,7 @@ impl Table {
     }
 
     /// The shard that holds `token`.
-    pub(super) fn lock(&self, token: Token) -> Locked<'_> {
+    pub(super) fn lock(&self, token: Token) -> ShardGuard<'_> {
         self.lock_shard(self.index(token))
     }
 
@@ -117,7 +117,7 @@ impl Table {
     }
 
     /// Every shard, locked in ascending order: the one order in which more than one may be held.
-    pub(super) fn lock_all(&self) -> Vec<Locked<'_>> {
+    pub(super) fn lock_all(&self) -> Vec<ShardGuard<'_>> {
         (0..self.shards.len()).map(|index| self.lock_shard(index)).collect()
     }
 
@@ -128,7 +128,7 @@ impl Table {
     }
 
     /// A shard by its index, as [`Table::parts`] gives it.
-    pub(super) fn lock_shard(&self, index: usize) -> Locked<'_> {
+    pub(super) fn lock_shard(&self, index: usize) -> ShardGuard<'_> {
         // No method of a shard can panic half-way, so a poisoned one is whole.
         self.shards[index].0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -246,7 +246,7 @@ impl Shard {
     }
 
     /// The newest version of `key`, unless it is droppable.
-    pub(super) fn held(&self, key: &Key) -> Option<Slot> {
+    pub(super) fn current(&self, key: &Key) -> Option<Slot> {
         self.get(key).filter(|slot| !self.is_droppable(key, slot))
     }
 
@@ -273,7 +273,7 @@ impl Shard {
     }
 
     /// Notes where in the cache the value of `key` is now.
-    pub(super) fn set_cached(&mut self, key: &Key, place: Place) {
+    pub(super) fn set_cached(&mut self, key: &Key, place: CacheIndex) {
         self.slots.set_cached(key, place);
     }
 

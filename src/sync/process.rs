@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The process that made this value.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Process(usize);
+pub(crate) struct OwnerProcess(usize);
 
-impl Process {
+impl OwnerProcess {
     /// This process.
-    pub(crate) fn current() -> Process {
+    pub(crate) fn current() -> OwnerProcess {
         #[cfg(all(unix, not(miri)))]
         count_forks();
-        Process(FORKS.load(Ordering::Relaxed))
+        OwnerProcess(FORKS.load(Ordering::Relaxed))
     }
 
     /// Whether this is the calling process, and not one that it was forked from.

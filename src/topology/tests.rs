@@ -303,7 +303,7 @@ fn a_topology_comes_back_from_its_bytes() {
 #[test]
 fn equal_bytes_are_decoded_once() {
     let (one, other) = (topology(3, members(3), None).encode(), topology(2, members(3), None).encode());
-    let mut decoded = Decoded::default();
+    let mut decoded = TopologyCache::default();
     let first = decoded.decode(&one).expect("its own bytes");
     assert_eq!(decoded.decode(&other).expect("its own bytes").record().copies, 2);
     assert!(Arc::ptr_eq(&first, &decoded.decode(&one).expect("its own bytes")));

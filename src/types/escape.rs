@@ -54,7 +54,7 @@ pub fn word(bytes: &[u8]) -> String {
 }
 
 /// The beginning of `bytes`, escaped, for a message that has to fit on a line.
-pub fn shown(bytes: &[u8]) -> String {
+pub fn abbreviated(bytes: &[u8]) -> String {
     let start = bytes.get(..4 * MAX_SHOWN).unwrap_or(bytes);
     let text = escaped(start);
     match text.char_indices().nth(MAX_SHOWN) {

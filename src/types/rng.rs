@@ -8,14 +8,14 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The streams of one seed.
 #[derive(Clone, Copy, Debug)]
-pub struct Streams {
+pub struct RngStreams {
     seed: u64,
 }
 
-impl Streams {
+impl RngStreams {
     /// The streams of `seed`.
-    pub fn new(seed: u64) -> Streams {
-        Streams { seed }
+    pub fn new(seed: u64) -> RngStreams {
+        RngStreams { seed }
     }
 
     /// The generator of one purpose, from its start.

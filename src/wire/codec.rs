@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// What a frame can hold.
-pub(super) trait Content: Serialize + DeserializeOwned {
+pub(super) trait FrameContent: Serialize + DeserializeOwned {
     /// What the frame calls it.
     const KIND: u8;
     /// The longest it can be.
@@ -17,27 +17,27 @@ pub(super) trait Content: Serialize + DeserializeOwned {
 }
 
 /// Appends `content` to `into`, and says how long it is. `None`, with a part of it appended, where it is too long.
-pub(super) fn write<C: Content>(content: &C, into: &mut Vec<u8>) -> Option<usize> {
+pub(super) fn write<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Option<usize> {
     let start = into.len();
     let most = start + C::MAX_BYTES;
-    postcard::serialize_with_flavor(content, Appending { into, most }).ok()?;
+    postcard::serialize_with_flavor(content, AppendTo { into, most }).ok()?;
     Some(into.len() - start)
 }
 
 /// The content that `bytes` are the encoding of.
-pub(super) fn read<C: Content>(bytes: &[u8]) -> Option<C> {
+pub(super) fn read<C: FrameContent>(bytes: &[u8]) -> Option<C> {
     let content: C = postcard::from_bytes(bytes).ok()?;
-    postcard::serialize_with_flavor(&content, Comparing { rest: bytes }).ok()?;
+    postcard::serialize_with_flavor(&content, CompareWith { rest: bytes }).ok()?;
     content.is_sound().then_some(content)
 }
 
 /// To the end of a vector, up to a length.
-struct Appending<'a> {
+struct AppendTo<'a> {
     into: &'a mut Vec<u8>,
     most: usize,
 }
 
-impl Flavor for Appending<'_> {
+impl Flavor for AppendTo<'_> {
     type Output = ();
 
     fn try_push(&mut self, byte: u8) -> Result<(), Error> {
@@ -58,11 +58,11 @@ impl Flavor for Appending<'_> {
 }
 
 /// With bytes that are there already: an error where they differ, or where they are longer.
-struct Comparing<'a> {
+struct CompareWith<'a> {
     rest: &'a [u8],
 }
 
-impl Flavor for Comparing<'_> {
+impl Flavor for CompareWith<'_> {
     type Output = ();
 
     fn try_push(&mut self, byte: u8) -> Result<(), Error> {

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::codec::Content;
-use super::frame::{self, Flaw};
+use super::codec::FrameContent;
+use super::frame::{self, FrameError};
 use crate::protocol::agent;
 use crate::protocol::election;
 use crate::protocol::envelope::{Body, Envelope};
@@ -13,14 +13,14 @@ use crate::types::{MAX_NODES, NodeId, RangeFloor, Time, TokenRange, check_label}
 
 /// Where nodes are reached. From whoever knows to whoever has to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Book(
+pub struct PeerList(
     /// At most [`MAX_NODES`], ascending by node.
-    pub Vec<Listing>,
+    pub Vec<PeerAddr>,
 );
 
-/// One node in a [`Book`].
+/// One node in a [`PeerList`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Listing {
+pub struct PeerAddr {
     /// Its number.
     pub node: NodeId,
     /// Its name: see [`check_label`].
@@ -54,19 +54,19 @@ impl Envelope {
     /// assert!(matches!(Frames::new(&bytes).next(), Some(Err(Flaw::Damaged))));
     /// # Ok::<(), Flaw>(())
     /// ```
-    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), Flaw> {
+    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
         frame::append(self, into)
     }
 }
 
-impl Book {
+impl PeerList {
     /// Appends its frame to `into`; where there is a flaw, nothing.
-    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), Flaw> {
+    pub fn encode(&self, into: &mut Vec<u8>) -> Result<(), FrameError> {
         frame::append(self, into)
     }
 }
 
-impl Content for Envelope {
+impl FrameContent for Envelope {
     const KIND: u8 = 1;
     const MAX_BYTES: usize = frame::MAX_CONTENT_BYTES;
 
@@ -74,7 +74,7 @@ impl Content for Envelope {
         match &self.body {
             Body::Request(request) => is_sound_request(request),
             Body::Answer(Ok(Reply::Page { floors, .. })) => are_sound_floors(floors),
-            Body::Agent(agent::Message::Election(election::Message::Propose { former, .. })) => {
+            Body::Agent(agent::AgentMessage::Election(election::ElectionMessage::Propose { former, .. })) => {
                 former.len() <= MAX_VOTERS
             }
             Body::Answer(_) | Body::Agent(_) => true,
@@ -82,13 +82,13 @@ impl Content for Envelope {
     }
 }
 
-impl Content for Book {
+impl FrameContent for PeerList {
     const KIND: u8 = 2;
     /// Every number and every length at its longest, all labels and addresses.
     const MAX_BYTES: usize = 2 + MAX_NODES * (5 + 1 + 63 + 2 + MAX_ADDRESS_BYTES + 10);
 
     fn is_sound(&self) -> bool {
-        let is_sound = |listing: &Listing| {
+        let is_sound = |listing: &PeerAddr| {
             check_label(&listing.label).is_ok() && (1..=MAX_ADDRESS_BYTES).contains(&listing.address.len())
         };
         self.0.len() <= MAX_NODES

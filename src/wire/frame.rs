@@ -2,8 +2,8 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::codec::{self, Content};
-use super::content::Book;
+use super::codec::{self, FrameContent};
+use super::content::PeerList;
 use crate::protocol::envelope::Envelope;
 use crate::types::MAX_VALUE_CAP;
 
@@ -19,13 +19,13 @@ pub enum Frame {
     /// A message.
     Envelope(Envelope),
     /// Addresses.
-    Book(Book),
+    Peers(PeerList),
 }
 
 /// Why bytes are no frame, or why something cannot become one. The frames before it are not affected. But for
-/// [`Flaw::Incomplete`] the same again would fail in the same way.
+/// [`FrameError::Incomplete`] the same again would fail in the same way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Flaw {
+pub enum FrameError {
     /// The bytes end in the middle of it. With those that follow it may be one; where none follow, they were cut.
     #[error("the bytes end in the middle of a frame, which has {missing} more at least")]
     Incomplete {
@@ -67,7 +67,7 @@ impl<'a> Frames<'a> {
         Frames { rest: bytes, is_over: false }
     }
 
-    /// The bytes from the first frame on that was not read: after [`Flaw::Incomplete`] the ones to keep until there are
+    /// The bytes from the first frame on that was not read: after [`FrameError::Incomplete`] the ones to keep until there are
     /// more.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
@@ -75,9 +75,9 @@ impl<'a> Frames<'a> {
 }
 
 impl Iterator for Frames<'_> {
-    type Item = Result<Frame, Flaw>;
+    type Item = Result<Frame, FrameError>;
 
-    fn next(&mut self) -> Option<Result<Frame, Flaw>> {
+    fn next(&mut self) -> Option<Result<Frame, FrameError>> {
         if self.is_over || self.rest.is_empty() {
             return None;
         }
@@ -96,9 +96,9 @@ impl Iterator for Frames<'_> {
 }
 
 /// Appends the frame of `content` to `into`; where there is a flaw, nothing.
-pub(super) fn append<C: Content>(content: &C, into: &mut Vec<u8>) -> Result<(), Flaw> {
+pub(super) fn append<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Result<(), FrameError> {
     if !content.is_sound() {
-        return Err(Flaw::Unsound);
+        return Err(FrameError::Unsound);
     }
     let start = into.len();
     into.extend_from_slice(&MAGIC);
@@ -107,7 +107,7 @@ pub(super) fn append<C: Content>(content: &C, into: &mut Vec<u8>) -> Result<(), 
     into.extend_from_slice(&[0; LENGTH_BYTES]);
     let Some(length) = codec::write(content, into) else {
         into.truncate(start);
-        return Err(Flaw::TooLong);
+        return Err(FrameError::TooLong);
     };
     // At most MAX_CONTENT_BYTES.
     into[length_at..length_at + LENGTH_BYTES].copy_from_slice(&(length as u32).to_le_bytes());
@@ -117,42 +117,42 @@ pub(super) fn append<C: Content>(content: &C, into: &mut Vec<u8>) -> Result<(), 
 }
 
 /// The first frame in `bytes`, undamaged: its kind, its content, and what follows it.
-fn cut(bytes: &[u8]) -> Result<(u8, &[u8], &[u8]), Flaw> {
+fn cut(bytes: &[u8]) -> Result<(u8, &[u8], &[u8]), FrameError> {
     if !MAGIC.starts_with(&bytes[..bytes.len().min(MAGIC.len())]) {
-        return Err(Flaw::Foreign);
+        return Err(FrameError::Foreign);
     }
     if let Some(found) = bytes.get(MAGIC.len()).copied().filter(|found| *found != VERSION) {
-        return Err(Flaw::Version { found });
+        return Err(FrameError::Version { found });
     }
-    let incomplete = |needed: usize| Flaw::Incomplete { missing: needed.saturating_sub(bytes.len()) };
+    let incomplete = |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
     let (header, behind) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
     let [.., kind, a, b, c, d] = *header;
     let length = u32::from_le_bytes([a, b, c, d]) as usize;
     if length > MAX_CONTENT_BYTES {
-        return Err(Flaw::TooLong);
+        return Err(FrameError::TooLong);
     }
     let end = HEADER_BYTES + length;
     let (frame, rest) = bytes.split_at_checked(end + CHECKSUM_BYTES).ok_or(incomplete(end + CHECKSUM_BYTES))?;
     let (sealed, checksum) = frame.split_at(end);
     if checksum != xxh3_64(sealed).to_le_bytes() {
-        return Err(Flaw::Damaged);
+        return Err(FrameError::Damaged);
     }
     Ok((kind, &behind[..length], rest))
 }
 
-fn understood(kind: u8, content: &[u8]) -> Result<Frame, Flaw> {
+fn understood(kind: u8, content: &[u8]) -> Result<Frame, FrameError> {
     match kind {
         Envelope::KIND => read(content).map(Frame::Envelope),
-        Book::KIND => read(content).map(Frame::Book),
-        _ => Err(Flaw::Unsound),
+        PeerList::KIND => read(content).map(Frame::Peers),
+        _ => Err(FrameError::Unsound),
     }
 }
 
-fn read<C: Content>(content: &[u8]) -> Result<C, Flaw> {
+fn read<C: FrameContent>(content: &[u8]) -> Result<C, FrameError> {
     if content.len() > C::MAX_BYTES {
-        return Err(Flaw::TooLong);
+        return Err(FrameError::TooLong);
     }
-    codec::read(content).ok_or(Flaw::Unsound)
+    codec::read(content).ok_or(FrameError::Unsound)
 }
 
 const MAGIC: [u8; 3] = *b"KVW";

@@ -1,7 +1,7 @@
 //! What nodes that are processes of their own say to each other, as bytes.
 //!
 //! # Promise
-//! What [`Envelope::encode`] and [`Book::encode`] take, [`Frames`] reads as it was. Of any other bytes it says what is
+//! What [`Envelope::encode`] and [`PeerList::encode`] take, [`Frames`] reads as it was. Of any other bytes it says what is
 //! wrong with them: no bit can change and no end be missing without being noticed, and nothing that is read is kept
 //! before its checksum has been compared. Each content has one encoding: padded numbers and trailing bytes are refused.
 //!
@@ -23,7 +23,7 @@
 //! # Caveats
 //! - A checksum is no signature. Nodes are believed, but for what would break whoever reads it: keys, labels, topologies
 //!   and lists of ranges are within their limits and in order.
-//! - A length that was damaged may say that a frame is [`Flaw::Incomplete`]. Whoever waits for the rest needs a deadline.
+//! - A length that was damaged may say that a frame is [`FrameError::Incomplete`]. Whoever waits for the rest needs a deadline.
 //! - What is read takes less than a hundred times the memory of its frame; short keys and ranges come near that. A topology
 //!   takes what its rings do, and the time to compute them, each time that it is read.
 
@@ -36,7 +36,7 @@ mod frame;
 #[cfg(test)]
 mod tests;
 
-pub use content::{Book, Listing, MAX_ADDRESS_BYTES};
+pub use content::{MAX_ADDRESS_BYTES, PeerAddr, PeerList};
 
 pub use crate::protocol::envelope::Envelope;
-pub use frame::{Flaw, Frame, Frames, MAX_CONTENT_BYTES, VERSION};
+pub use frame::{Frame, FrameError, Frames, MAX_CONTENT_BYTES, VERSION};

@@ -7,11 +7,11 @@ use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::codec::Content;
+use super::codec::FrameContent;
 use super::*;
 use crate::protocol::agent;
 use crate::protocol::election;
-use crate::protocol::envelope::{About, Body, RunId};
+use crate::protocol::envelope::{Body, RequestId, RunId};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::types::{Entry, Key, LimitError, MAX_NODES, MAX_VALUE_CAP, NodeId};
 use samples::{book, entry, envelopes, key};
@@ -37,11 +37,11 @@ fn sealed(kind: u8, content: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn first(bytes: &[u8]) -> Result<Frame, Flaw> {
+fn first(bytes: &[u8]) -> Result<Frame, FrameError> {
     Frames::new(bytes).next().expect("bytes")
 }
 
-fn flaw(bytes: &[u8]) -> Option<Flaw> {
+fn flaw(bytes: &[u8]) -> Option<FrameError> {
     first(bytes).err()
 }
 
@@ -51,8 +51,8 @@ fn judge(kind: u8, content: &[u8]) {
     let mut again = Vec::new();
     match first(&bytes) {
         Ok(Frame::Envelope(envelope)) => envelope.encode(&mut again).unwrap(),
-        Ok(Frame::Book(book)) => book.encode(&mut again).unwrap(),
-        Err(flaw) => return assert!(matches!(flaw, Flaw::Unsound | Flaw::TooLong), "{flaw}"),
+        Ok(Frame::Peers(book)) => book.encode(&mut again).unwrap(),
+        Err(flaw) => return assert!(matches!(flaw, FrameError::Unsound | FrameError::TooLong), "{flaw}"),
     }
     assert_eq!(again, bytes);
 }
@@ -71,18 +71,18 @@ fn everything_is_read_as_it_was_written() {
         let Ok(Frame::Envelope(read)) = first(&encoded(&envelope)) else { panic!("{envelope:?}") };
         assert_eq!(format!("{read:?}"), format!("{envelope:?}"));
     }
-    for book in [book(), Book(Vec::new())] {
+    for book in [book(), PeerList(Vec::new())] {
         let mut bytes = Vec::new();
         book.encode(&mut bytes).unwrap();
-        assert!(matches!(first(&bytes), Ok(Frame::Book(read)) if read == book));
+        assert!(matches!(first(&bytes), Ok(Frame::Peers(read)) if read == book));
     }
 }
 
 /// A change here is a change of the format: raise `VERSION`.
 #[test]
 fn the_bytes_are_pinned() {
-    let fetch = Body::Agent(agent::Message::Fetch);
-    let short = encoded(&Envelope { from: NodeId(1), to: NodeId(300), about: About::Agent, body: fetch });
+    let fetch = Body::Agent(agent::AgentMessage::Fetch);
+    let short = encoded(&Envelope { from: NodeId(1), to: NodeId(300), request_id: RequestId::Agent, body: fetch });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
     insta::assert_snapshot!(shown.concat(), @"4b565703010600000001ac020302020d1490f1e1781340");
     insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"a5d307c3835150a7");
@@ -92,26 +92,26 @@ fn the_bytes_are_pinned() {
 fn every_variant_has_a_sample() {
     let mut said = vec![Vec::new(); 6];
     for envelope in envelopes() {
-        said[0].push(postcard::to_stdvec(&envelope.about).unwrap());
+        said[0].push(postcard::to_stdvec(&envelope.request_id).unwrap());
         match &envelope.body {
             Body::Request(request) => said[1].push(postcard::to_stdvec(request).unwrap()),
             Body::Answer(Ok(reply)) => said[2].push(postcard::to_stdvec(reply).unwrap()),
             Body::Answer(Err(refusal)) => said[3].push(postcard::to_stdvec(refusal).unwrap()),
             Body::Agent(message) => {
                 said[4].push(postcard::to_stdvec(message).unwrap());
-                if let agent::Message::Election(message) = message {
+                if let agent::AgentMessage::Election(message) = message {
                     said[5].push(postcard::to_stdvec(message).unwrap());
                 }
             }
         }
     }
     let variants = [
-        variants::<About>(),
+        variants::<RequestId>(),
         variants::<Request>(),
         variants::<Reply>(),
         variants::<Refusal>(),
-        variants::<agent::Message>(),
-        variants::<election::Message>(),
+        variants::<agent::AgentMessage>(),
+        variants::<election::ElectionMessage>(),
     ];
     for (said, variants) in said.iter().zip(variants) {
         let mut tags: Vec<u8> = said.iter().map(|bytes| bytes[0]).collect();
@@ -149,7 +149,7 @@ fn after_a_flaw_there_is_nothing_more() {
     bytes[one.len() + HEADER] ^= 1;
     let mut frames = Frames::new(&bytes);
     assert!(frames.next().is_some_and(|read| read.is_ok()));
-    assert!(matches!(frames.next(), Some(Err(Flaw::Damaged))));
+    assert!(matches!(frames.next(), Some(Err(FrameError::Damaged))));
     assert!(frames.next().is_none());
     assert_eq!(frames.rest(), &bytes[one.len()..]);
 }
@@ -162,17 +162,19 @@ fn every_cut_and_every_flipped_bit_is_noticed() {
                 ..HEADER => HEADER - length,
                 _ => frame.len() - length,
             };
-            assert_eq!(flaw(&frame[..length]), Some(Flaw::Incomplete { missing }));
+            assert_eq!(flaw(&frame[..length]), Some(FrameError::Incomplete { missing }));
         }
         for bit in 0..frame.len() * 8 {
             let mut flipped = frame.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
             let found = flaw(&flipped);
             let is_right = match bit / 8 {
-                0..3 => found == Some(Flaw::Foreign),
-                3 => found == Some(Flaw::Version { found: flipped[3] }),
-                5..HEADER => matches!(found, Some(Flaw::Damaged | Flaw::TooLong | Flaw::Incomplete { .. })),
-                _ => found == Some(Flaw::Damaged),
+                0..3 => found == Some(FrameError::Foreign),
+                3 => found == Some(FrameError::Version { found: flipped[3] }),
+                5..HEADER => {
+                    matches!(found, Some(FrameError::Damaged | FrameError::TooLong | FrameError::Incomplete { .. }))
+                }
+                _ => found == Some(FrameError::Damaged),
             };
             assert!(is_right, "bit {bit}: {found:?}");
         }
@@ -183,10 +185,10 @@ fn every_cut_and_every_flipped_bit_is_noticed() {
 fn a_length_is_checked_before_there_is_anything_behind_it() {
     let claims = |length: u32| [b"KVW".as_slice(), &[VERSION, 1], &length.to_le_bytes()].concat();
     let most = MAX_CONTENT_BYTES as u32;
-    assert_eq!(flaw(&claims(most + 1)), Some(Flaw::TooLong));
-    assert_eq!(flaw(&claims(u32::MAX)), Some(Flaw::TooLong));
-    assert_eq!(flaw(&claims(most)), Some(Flaw::Incomplete { missing: MAX_CONTENT_BYTES + CHECKSUM }));
-    assert_eq!(flaw(&sealed(Book::KIND, &vec![0; Book::MAX_BYTES + 1])), Some(Flaw::TooLong));
+    assert_eq!(flaw(&claims(most + 1)), Some(FrameError::TooLong));
+    assert_eq!(flaw(&claims(u32::MAX)), Some(FrameError::TooLong));
+    assert_eq!(flaw(&claims(most)), Some(FrameError::Incomplete { missing: MAX_CONTENT_BYTES + CHECKSUM }));
+    assert_eq!(flaw(&sealed(PeerList::KIND, &vec![0; PeerList::MAX_BYTES + 1])), Some(FrameError::TooLong));
 }
 
 #[test]
@@ -197,12 +199,12 @@ fn a_page_fits_and_what_does_not_is_refused_whole() {
             floors: Vec::new(),
             entries: vec![(key(1_024), Entry { value: Some(vec![7; bytes].into()), ..entry(0) })],
         });
-        Envelope { from: NodeId(1), to: NodeId(2), about: About::Hint { run: RunId(1), id: 1 }, body }
+        Envelope { from: NodeId(1), to: NodeId(2), request_id: RequestId::Hint { run: RunId(1), id: 1 }, body }
     };
     let mut bytes = encoded(&put(crate::types::Limits::DEFAULT.page_bytes + MAX_VALUE_CAP));
     assert!(first(&bytes).is_ok());
     let before = bytes.clone();
-    assert_eq!(put(MAX_CONTENT_BYTES).encode(&mut bytes), Err(Flaw::TooLong));
+    assert_eq!(put(MAX_CONTENT_BYTES).encode(&mut bytes), Err(FrameError::TooLong));
     assert_eq!(bytes, before);
 }
 
@@ -219,8 +221,8 @@ fn no_claim_of_any_part_is_believed() {
             let padded = [&content[..at], &[content[at] | 0x80, 0], &content[at + 1..]].concat();
             judge(kind, &padded);
         }
-        assert_eq!(flaw(&sealed(kind, &[content, &[0]].concat())), Some(Flaw::Unsound));
-        assert_eq!(flaw(&sealed(3, content)), Some(Flaw::Unsound));
+        assert_eq!(flaw(&sealed(kind, &[content, &[0]].concat())), Some(FrameError::Unsound));
+        assert_eq!(flaw(&sealed(3, content)), Some(FrameError::Unsound));
     }
     // A list reserves room for as many elements as it claims, where so many bytes follow. This is the largest one.
     assert!(size_of::<(Key, Entry)>() <= 80);
@@ -247,27 +249,32 @@ fn a_key_and_a_topology_keep_their_limits() {
 fn what_would_break_its_reader_is_neither_sent_nor_read() {
     let mut bytes = Vec::new();
     for body in samples::unsound() {
-        let envelope = Envelope { from: NodeId(1), to: NodeId(2), about: About::Hint { run: RunId(1), id: 1 }, body };
-        assert_eq!(envelope.encode(&mut bytes), Err(Flaw::Unsound), "{envelope:?}");
+        let envelope =
+            Envelope { from: NodeId(1), to: NodeId(2), request_id: RequestId::Hint { run: RunId(1), id: 1 }, body };
+        assert_eq!(envelope.encode(&mut bytes), Err(FrameError::Unsound), "{envelope:?}");
         let content = postcard::to_stdvec(&envelope).unwrap();
-        assert_eq!(flaw(&sealed(Envelope::KIND, &content)), Some(Flaw::Unsound), "{envelope:?}");
+        assert_eq!(flaw(&sealed(Envelope::KIND, &content)), Some(FrameError::Unsound), "{envelope:?}");
     }
-    let listing = |node: usize| Listing { node: NodeId(node as u32), ..book().0.remove(0) };
+    let listing = |node: usize| PeerAddr { node: NodeId(node as u32), ..book().0.remove(0) };
     let long = "x".repeat(MAX_ADDRESS_BYTES + 1);
     let books = [
         vec![listing(2), listing(1)],
         vec![listing(1), listing(1)],
-        vec![Listing { label: "-".to_owned(), ..listing(1) }],
-        vec![Listing { address: String::new(), ..listing(1) }],
-        vec![Listing { address: long, ..listing(1) }],
+        vec![PeerAddr { label: "-".to_owned(), ..listing(1) }],
+        vec![PeerAddr { address: String::new(), ..listing(1) }],
+        vec![PeerAddr { address: long, ..listing(1) }],
         (0..=MAX_NODES).map(listing).collect(),
     ];
-    for book in books.map(Book) {
-        assert_eq!(book.encode(&mut bytes), Err(Flaw::Unsound), "{book:?}");
-        assert_eq!(flaw(&sealed(Book::KIND, &postcard::to_stdvec(&book).unwrap())), Some(Flaw::Unsound), "{book:?}");
+    for book in books.map(PeerList) {
+        assert_eq!(book.encode(&mut bytes), Err(FrameError::Unsound), "{book:?}");
+        assert_eq!(
+            flaw(&sealed(PeerList::KIND, &postcard::to_stdvec(&book).unwrap())),
+            Some(FrameError::Unsound),
+            "{book:?}"
+        );
     }
     assert!(bytes.is_empty());
-    Book((0..MAX_NODES).map(listing).collect()).encode(&mut bytes).unwrap();
+    PeerList((0..MAX_NODES).map(listing).collect()).encode(&mut bytes).unwrap();
     assert!(first(&bytes).is_ok());
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kvsim::cluster::{Cluster, EVENT_KINDS, MembersReport, Vitality};
+use kvsim::cluster::{Cluster, EVENT_KINDS, MembersReport, NodeStatus};
 use kvsim::protocol::election::ELECTION_BOUND;
 use kvsim::protocol::membership::MembershipOptions;
 use kvsim::types::Time;
@@ -83,7 +83,7 @@ fn each_side_of_a_partition_believes_the_other_dead() {
     let mut cluster = settled(3);
     cut(&mut cluster);
     cluster.advance(death_bound());
-    let beliefs = cluster.beliefs(None).unwrap();
+    let beliefs = cluster.member_views(None).unwrap();
     for (one, other) in [("node1", "node4"), ("node5", "node2")] {
         assert_eq!((state(&beliefs, one, other), state(&beliefs, other, one)), ("down", "down"));
     }
@@ -92,11 +92,11 @@ fn each_side_of_a_partition_believes_the_other_dead() {
     assert!(cluster.leader().known_to.len() == 3, "the majority's: {:?}", cluster.leader());
     let seen = cluster.status_seen_by("node1").unwrap();
     let told: Vec<_> = seen.iter().map(|node| (node.vitality, node.load_bytes.is_some())).collect();
-    let (up, down) = (Vitality::Up, Vitality::Down);
+    let (up, down) = (NodeStatus::Up, NodeStatus::Down);
     assert_eq!(told, [(up, true), (up, false), (down, false), (down, false), (down, false)]);
     cluster.heal(kvsim::cluster::HealScope::All);
     cluster.advance(MembershipOptions::default().healing_bound(5).plus(ELECTION_BOUND));
-    let beliefs = cluster.beliefs(None).unwrap();
+    let beliefs = cluster.member_views(None).unwrap();
     assert!(beliefs.members.iter().all(|row| row.state == "up"), "{beliefs:?}");
     assert_eq!(beliefs.members.len(), 25, "a row for each observer and member");
 }
@@ -107,17 +107,17 @@ fn one_node_is_asked_alone_and_one_that_is_silent_not_at_all() {
     cluster.kill("node2").unwrap();
     cluster.pause("node3").unwrap();
     cluster.advance(death_bound());
-    let alone = cluster.beliefs(Some("node4")).unwrap();
+    let alone = cluster.member_views(Some("node4")).unwrap();
     let ids: Vec<&str> = alone.members.iter().map(|row| &*row.id).collect();
     assert_eq!(ids, ["node1", "node2", "node3", "node4", "node5"]);
     assert!(alone.members.iter().all(|row| row.as_seen_by == "node4") && alone.notes.is_empty());
     assert_eq!(state(&alone, "node2", "node4"), "down");
-    let all = cluster.beliefs(None).unwrap();
+    let all = cluster.member_views(None).unwrap();
     let observers: BTreeSet<&str> = all.members.iter().map(|row| &*row.as_seen_by).collect();
     assert_eq!(observers.into_iter().collect::<Vec<_>>(), ["node1", "node4", "node5"]);
     assert_eq!(all.notes, ["node2 is down: it is not asked", "node3 is paused: it is not asked"]);
     for (node, code) in [("node2", "KV-E136"), ("node3", "KV-E136"), ("node9", "KV-E133")] {
-        assert_eq!(cluster.beliefs(Some(node)).unwrap_err().code(), code);
+        assert_eq!(cluster.member_views(Some(node)).unwrap_err().code(), code);
         assert_eq!(cluster.status_seen_by(node).unwrap_err().code(), code);
     }
 }
@@ -126,12 +126,13 @@ fn one_node_is_asked_alone_and_one_that_is_silent_not_at_all() {
 fn a_suspect_is_neither_up_nor_down_to_an_observer() {
     let mut cluster = settled(5);
     cluster.kill("node5").unwrap();
-    let suspected = |cluster: &Cluster| state(&cluster.beliefs(Some("node1")).unwrap(), "node5", "node1") == "suspect";
+    let suspected =
+        |cluster: &Cluster| state(&cluster.member_views(Some("node1")).unwrap(), "node5", "node1") == "suspect";
     while !suspected(&cluster) {
         cluster.advance(Time(50_000));
     }
-    assert_eq!(cluster.status_seen_by("node1").unwrap()[4].vitality, Vitality::Unknown);
-    assert_eq!(cluster.status()[4].vitality, Vitality::Down, "as it is");
+    assert_eq!(cluster.status_seen_by("node1").unwrap()[4].vitality, NodeStatus::Unknown);
+    assert_eq!(cluster.status()[4].vitality, NodeStatus::Down, "as it is");
 }
 
 /// Ownership is what a node's own topology says, which may be older than the one in force.
@@ -159,7 +160,7 @@ fn asking_changes_nothing() {
     cluster.advance(Time::SECOND);
     let before = (cluster.event_hash(), cluster.now());
     cluster.leader();
-    cluster.beliefs(None).unwrap();
+    cluster.member_views(None).unwrap();
     cluster.status_seen_by("node1").unwrap();
     assert_eq!((cluster.event_hash(), cluster.now()), before);
 }
@@ -203,7 +204,7 @@ fn who_leads_no_longer_is_not_said_to() {
     let with = vec![leader.clone(), others[0].clone()];
     cluster.partition(&[with.clone(), others[1..].to_vec()], false).unwrap();
     cluster.advance(death_bound());
-    let believed = cluster.beliefs(None).unwrap().leaders;
+    let believed = cluster.member_views(None).unwrap().leaders;
     for belief in believed.iter().filter(|belief| with.contains(&belief.node)) {
         assert_eq!(belief.leader, None, "{} has no majority near it", belief.node);
     }

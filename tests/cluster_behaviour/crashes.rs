@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Damage, Opened, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskCorruption, OpenReport, RequestOptions};
 use kvsim::storage::directory::LockedDir;
 use kvsim::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 use kvsim::types::{Level, Time};
@@ -17,7 +17,7 @@ fn on(disk: &MemoryDisk) -> Backing {
     Backing::Disk(Arc::new(disk.clone()))
 }
 
-fn reopen(config: &ClusterConfig, disk: &MemoryDisk) -> (Cluster, Opened) {
+fn reopen(config: &ClusterConfig, disk: &MemoryDisk) -> (Cluster, OpenReport) {
     Cluster::open(config.clone(), on(disk)).unwrap()
 }
 
@@ -319,7 +319,7 @@ fn who_lost_its_promises_votes_no_more() {
     assert_eq!(voters(&cluster), ["node1", "node2", "node3"]);
     fill(&mut cluster, 30);
     let lose = |cluster: &mut Cluster, node: &str| {
-        cluster.damage_disk(node, Damage::Wiped).unwrap();
+        cluster.damage_disk(node, DiskCorruption::Wiped).unwrap();
         let report = cluster.restart(node).unwrap();
         assert!(report.notes.iter().any(|note| note.contains("It votes no more")), "{:?}", report.notes);
         cluster.advance(Time(20_000_000));
@@ -355,7 +355,7 @@ fn where_most_voters_lost_their_promises_an_operator_appoints_others() {
     let mut cluster = cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
     for node in ["node1", "node2"] {
-        cluster.damage_disk(node, Damage::Wiped).unwrap();
+        cluster.damage_disk(node, DiskCorruption::Wiped).unwrap();
     }
     for node in ["node1", "node2"] {
         cluster.restart(node).unwrap();
@@ -382,7 +382,7 @@ fn a_sole_node_that_lost_its_promises_elects_itself() {
         let mut cluster = cluster_on(1, config.clone(), on(&disk));
         fill(&mut cluster, 30);
         cluster.advance(Time::SECOND);
-        cluster.damage_disk("node1", Damage::Rot).unwrap();
+        cluster.damage_disk("node1", DiskCorruption::Rot).unwrap();
         if close {
             cluster.close().unwrap();
             cluster = Cluster::open(config, on(&disk)).unwrap().0;
@@ -404,7 +404,7 @@ fn a_sole_voter_that_lost_its_promises_is_taken_out() {
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
     assert_eq!(voters(&cluster), ["node1"]);
-    cluster.damage_disk("node1", Damage::Wiped).unwrap();
+    cluster.damage_disk("node1", DiskCorruption::Wiped).unwrap();
     cluster.restart("node1").unwrap();
     assert_eq!(cluster.add_node("node3", 1.0).unwrap_err().code(), "KV-E204");
     cluster.kill("node1").unwrap();
@@ -421,7 +421,7 @@ fn who_is_left_without_promises_votes_once_it_is_started_alone() {
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
     cluster.start_remove_node("node1", false).unwrap();
-    cluster.damage_disk("node2", Damage::Wiped).unwrap();
+    cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Time(20_000_000));
     let error = cluster.add_node("node3", 1.0).unwrap_err();

@@ -1,6 +1,6 @@
 //! Nodes that are killed, stay away, return, or are given up.
 
-use kvsim::cluster::{Answer, Cluster, ClusterConfig, HealScope, RequestOptions};
+use kvsim::cluster::{Cluster, ClusterConfig, HealScope, OpReport, RequestOptions};
 use kvsim::error::Error;
 use kvsim::types::rng::Rng;
 use kvsim::types::{Level, Time};
@@ -250,7 +250,7 @@ fn a_forced_removal_of_an_heir_takes_nothing_from_who_waits_for_it() {
     assert!(report.notes.iter().any(keeps), "one heir of three is no majority: {report:?}");
     assert_eq!(holds(&cluster), 20);
     let error = cluster.remove_node("node2", true).unwrap_err();
-    assert!(matches!(&error, Error::HeirDown { label, .. } if label == "node4"), "{error}");
+    assert!(matches!(&error, Error::ReceiverDown { label, .. } if label == "node4"), "{error}");
     assert_eq!(holds(&cluster), 20, "what nobody else has");
     assert_sound(&mut cluster);
     assert_eq!(cluster.restart("node4").unwrap().notes, Vec::<String>::new());
@@ -420,8 +420,8 @@ fn an_answer_is_of_the_kind_that_was_asked_for() {
     let mut cluster = cluster_of(1, small(1));
     let (put, get) = (cluster.start_put(b"k", b"v", &PLAIN).unwrap(), cluster.start_get(b"k", &PLAIN).unwrap());
     cluster.advance(Time(3_000_000));
-    assert!(matches!(cluster.take_answer(put), Some(Ok(Answer::Written(_)))));
-    assert!(matches!(cluster.take_answer(get), Some(Ok(Answer::Read(_)))));
+    assert!(matches!(cluster.take_answer(put), Some(Ok(OpReport::Written(_)))));
+    assert!(matches!(cluster.take_answer(get), Some(Ok(OpReport::Read(_)))));
 }
 
 /// A stricter detector waits longer before it suspects: in proportion, by the exponential model.

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskFault, Opened, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskFault, OpenReport, RequestOptions};
 use kvsim::error::Error;
 use kvsim::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
 use kvsim::types::{Level, Time};
@@ -159,7 +159,7 @@ fn who_cannot_log_a_topology_knows_it_all_the_same() {
 }
 
 /// `image` on a disk with so much room, and what an opening gives.
-fn open_with_room(image: &MemoryDisk, room: u64) -> (Cluster, Opened) {
+fn open_with_room(image: &MemoryDisk, room: u64) -> (Cluster, OpenReport) {
     let disk = FaultyDisk::new(Arc::new(image.clone()));
     disk.set_room(Some(room));
     let (mut cluster, opened) = Cluster::open(small(1), Backing::Disk(Arc::new(disk))).unwrap();
@@ -201,7 +201,7 @@ fn a_full_disk_opens_for_reading() {
             }
         }
         cluster.advance(Time(20 * Time::SECOND.0));
-        let members = cluster.beliefs(None).unwrap().members;
+        let members = cluster.member_views(None).unwrap().members;
         assert!(members.iter().all(|member| member.state == "up"), "with room for {room} bytes: {members:?}");
         assert_filled(&mut cluster, 10);
         // The observer would blame the nodes for a fault that it has not seen.

@@ -2,7 +2,7 @@
 
 use kvsim::cluster::{Cluster, ClusterConfig, RequestOptions};
 use kvsim::error::Error;
-use kvsim::protocol::hints::{HintCounts, HintEnd, HintOptions};
+use kvsim::protocol::hints::{HintCounts, HintOptions, HintOutcome};
 use kvsim::types::{Level, Time};
 
 use super::{at, cluster_of, small};
@@ -42,7 +42,7 @@ fn hints_are_delivered_when_their_node_is_back() {
     assert_holds(&mut cluster);
     cluster.restart("node2").unwrap();
     cluster.advance(Time::SECOND);
-    assert_eq!((hints(&cluster).ended(HintEnd::Delivered), hints(&cluster).pending), (5, 0));
+    assert_eq!((hints(&cluster).ended(HintOutcome::Delivered), hints(&cluster).pending), (5, 0));
     assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 5);
     assert_eq!(cluster.repair().unwrap().pairs.len(), 0, "nothing is left to repair");
     assert_holds(&mut cluster);
@@ -58,7 +58,7 @@ fn who_was_silent_gets_a_hint_at_the_deadline() {
     assert_eq!(hints(&cluster).created, 1);
     cluster.restart("node2").unwrap();
     cluster.advance(Time(2_000_000));
-    assert_eq!(hints(&cluster).ended(HintEnd::Delivered), 1);
+    assert_eq!(hints(&cluster).ended(HintOutcome::Delivered), 1);
     assert_holds(&mut cluster);
 }
 
@@ -80,11 +80,11 @@ fn a_hint_is_no_acknowledgement() {
 fn hints_go_with_the_process_that_keeps_them() {
     let mut cluster = missed(small(4));
     cluster.kill("node1").unwrap();
-    assert_eq!((hints(&cluster).ended(HintEnd::Lost), hints(&cluster).pending), (5, 0));
+    assert_eq!((hints(&cluster).ended(HintOutcome::Lost), hints(&cluster).pending), (5, 0));
     cluster.restart("node1").unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Time::SECOND);
-    assert_eq!(hints(&cluster).ended(HintEnd::Delivered), 0);
+    assert_eq!(hints(&cluster).ended(HintOutcome::Delivered), 0);
     assert_holds(&mut cluster);
 }
 
@@ -101,8 +101,8 @@ fn hints_for_a_node_that_left_go_to_the_current_replicas() {
     cluster.remove_node("node2", true).unwrap();
     cluster.advance(Time(3_000_000));
     let counts = hints(&cluster);
-    assert_eq!((counts.ended(HintEnd::Redirected), counts.pending), (kept, 0), "{counts:?}");
-    assert_eq!(counts.ended(HintEnd::Delivered), 3 * kept);
+    assert_eq!((counts.ended(HintOutcome::Redirected), counts.pending), (kept, 0), "{counts:?}");
+    assert_eq!(counts.ended(HintOutcome::Delivered), 3 * kept);
     assert_holds(&mut cluster);
     // A node that goes of its own will takes its accounts along, not out of the sum.
     cluster.remove_node("node1", false).unwrap();
@@ -111,13 +111,13 @@ fn hints_for_a_node_that_left_go_to_the_current_replicas() {
 
 #[test]
 fn hints_are_bounded_and_expire() {
-    let options = HintOptions { most: 3, keep_for: Time(20 * Time::SECOND.0) };
+    let options = HintOptions { capacity: 3, ttl: Time(20 * Time::SECOND.0) };
     let mut cluster = missed(ClusterConfig { hints: options, ..small(6) });
-    assert_eq!((hints(&cluster).ended(HintEnd::NoRoom), hints(&cluster).pending), (2, 3));
+    assert_eq!((hints(&cluster).ended(HintOutcome::NoRoom), hints(&cluster).pending), (2, 3));
     cluster.put(b"key0", b"newer", &via("node1")).unwrap();
-    assert_eq!((hints(&cluster).ended(HintEnd::Superseded), hints(&cluster).pending), (1, 3));
+    assert_eq!((hints(&cluster).ended(HintOutcome::Superseded), hints(&cluster).pending), (1, 3));
     cluster.advance(Time(22 * Time::SECOND.0));
-    assert_eq!((hints(&cluster).ended(HintEnd::Expired), hints(&cluster).pending), (3, 0));
+    assert_eq!((hints(&cluster).ended(HintOutcome::Expired), hints(&cluster).pending), (3, 0));
     assert_holds(&mut cluster);
 }
 
@@ -127,7 +127,7 @@ fn a_clearing_makes_hints_too_old() {
     cluster.clear_data().unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Time(3_000_000));
-    assert_eq!(hints(&cluster).ended(HintEnd::TooOld), 5);
+    assert_eq!(hints(&cluster).ended(HintOutcome::TooOld), 5);
     assert_eq!(cluster.get(b"key1", &RequestOptions::default()).unwrap().value, None);
     assert_holds(&mut cluster);
 }
@@ -148,7 +148,7 @@ fn a_partition_that_heals_has_its_hints_delivered_by_both_sides() {
     cluster.heal(kvsim::cluster::HealScope::All);
     cluster.advance(NOTICED);
     let counts = hints(&cluster);
-    assert_eq!((counts.pending, counts.ended(HintEnd::Delivered)), (0, counts.created), "{counts:?}");
+    assert_eq!((counts.pending, counts.ended(HintOutcome::Delivered)), (0, counts.created), "{counts:?}");
     assert_eq!(cluster.repair().unwrap().pairs.len(), 0);
     assert_holds(&mut cluster);
 }

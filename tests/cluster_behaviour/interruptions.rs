@@ -22,7 +22,7 @@ fn a_ring_change_goes_on_by_itself() {
     fill(&mut cluster, 50);
     let flag = stopped(&mut cluster);
     let error = cluster.add_node("node4", 1.0).unwrap_err();
-    assert!(matches!(error, Error::ChangeGoesOn { .. }), "{error}");
+    assert!(matches!(error, Error::ChangeUnfinished { .. }), "{error}");
     assert_eq!(error.code(), "KV-E301");
     assert!(cluster.ring_change().is_some());
     assert_eq!(cluster.remove_node("node1", false).unwrap_err().code(), "KV-E301");
@@ -31,7 +31,7 @@ fn a_ring_change_goes_on_by_itself() {
     assert!(cluster.ring_change().is_none(), "it has ended while time moved");
     assert_eq!(cluster.members(), ["node1", "node2", "node3", "node4"]);
     flag.store(true, Ordering::Relaxed);
-    assert!(matches!(cluster.remove_node("node4", false), Err(Error::ChangeGoesOn { .. })));
+    assert!(matches!(cluster.remove_node("node4", false), Err(Error::ChangeUnfinished { .. })));
     flag.store(false, Ordering::Relaxed);
     // The next change has its own report, not that of the one before.
     cluster.advance(Time::SECOND);
@@ -71,7 +71,7 @@ fn a_restart_that_is_stopped_serves_in_the_end() {
     cluster.kill("node3").unwrap();
     cluster.add_node("node4", 1.0).unwrap();
     let flag = stopped(&mut cluster);
-    assert!(matches!(cluster.restart("node3"), Err(Error::ChangeGoesOn { .. })));
+    assert!(matches!(cluster.restart("node3"), Err(Error::ChangeUnfinished { .. })));
     flag.store(false, Ordering::Relaxed);
     cluster.advance(Time(10 * Time::SECOND.0));
     assert!(cluster.ring_change().is_none());

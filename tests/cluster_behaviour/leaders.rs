@@ -2,7 +2,7 @@
 //! the change is completed or comes to nothing whole (MOVE-4), and no client fails but those whose coordinator the
 //! leader was.
 
-use kvsim::cluster::{Cluster, DoomedAt, HealScope};
+use kvsim::cluster::{Cluster, HealScope, KillStage};
 use kvsim::error::Error;
 use kvsim::protocol::election::ELECTION_BOUND;
 use kvsim::types::{Level, Time};
@@ -392,8 +392,8 @@ fn what_is_owed_is_handed_over_after_the_healing() {
 fn a_change_without_a_leader_says_so() {
     let mut cluster = cluster_of(3, small(1));
     fill(&mut cluster, KEYS);
-    cluster.kill_at("node1", DoomedAt::Copying, false).unwrap();
-    cluster.kill_at("node2", DoomedAt::Copying, true).unwrap();
+    cluster.kill_at("node1", KillStage::Copying, false).unwrap();
+    cluster.kill_at("node2", KillStage::Copying, true).unwrap();
     let error = cluster.add_node("node4", 1.0).unwrap_err();
     assert_eq!(error.code(), "KV-E301", "{error}");
     assert!(error.to_string().contains("restart node1"), "{error}");
@@ -409,14 +409,14 @@ fn a_change_without_a_leader_says_so() {
 #[test]
 fn a_doomed_node_dies_once_and_lives_on_after_a_healing() {
     let mut cluster = cluster_of(3, small(1));
-    assert_eq!(cluster.kill_at("nobody", DoomedAt::Settled, false).unwrap_err().code(), "KV-E133");
-    cluster.kill_at("node2", DoomedAt::Settled, false).unwrap();
+    assert_eq!(cluster.kill_at("nobody", KillStage::Settled, false).unwrap_err().code(), "KV-E133");
+    cluster.kill_at("node2", KillStage::Settled, false).unwrap();
     cluster.heal(HealScope::All);
     cluster.add_node("node4", 1.0).unwrap();
     assert!(cluster.nodes().iter().all(|node| node.state == "up"));
-    cluster.kill_at("node2", DoomedAt::Reading, false).unwrap();
+    cluster.kill_at("node2", KillStage::Reading, false).unwrap();
     cluster.add_node("node5", 1.0).unwrap();
-    assert_eq!(cluster.kill_at("node2", DoomedAt::Reading, false).unwrap_err().code(), "KV-E136");
+    assert_eq!(cluster.kill_at("node2", KillStage::Reading, false).unwrap_err().code(), "KV-E136");
     cluster.restart("node2").unwrap();
     cluster.remove_node("node5", false).unwrap();
     assert!(cluster.nodes().iter().all(|node| node.state == "up"), "once");

@@ -1,6 +1,6 @@
 //! Looking at a cluster: plans, shares, figures and stories. None of it changes anything.
 
-use kvsim::cluster::{Answer, Cluster, Explanation, Message, MessageEnd, RequestOptions, Vitality};
+use kvsim::cluster::{Cluster, Explanation, MessageEnd, NodeStatus, OpReport, RequestOptions, TracedMessage};
 use kvsim::command::{Response, execute, parse, split};
 use kvsim::types::{Level, Time};
 
@@ -121,7 +121,9 @@ fn ownership_adds_up_to_the_copies() {
     let status = cluster.status();
     let owned: f64 = status.iter().map(|node| node.owns).sum();
     assert!((owned - 3.0).abs() < 1e-9, "{owned}");
-    assert!(status.iter().all(|node| node.vitality == Vitality::Up && node.phase == 'N' && node.load_bytes.is_some()));
+    assert!(
+        status.iter().all(|node| node.vitality == NodeStatus::Up && node.phase == 'N' && node.load_bytes.is_some())
+    );
     let ring = cluster.ring();
     let (primary, effective) =
         ring.owners.iter().fold((0.0, 0.0), |sum, owner| (sum.0 + owner.primary, sum.1 + owner.effective));
@@ -133,7 +135,9 @@ fn ownership_adds_up_to_the_copies() {
     assert_eq!(token.replicas, placement.replicas);
     cluster.kill("node3").unwrap();
     let status = cluster.status();
-    assert!(status[2].vitality == Vitality::Down && (status[2].owns - cluster.ring().owners[2].effective).abs() < 1e-9);
+    assert!(
+        status[2].vitality == NodeStatus::Down && (status[2].owns - cluster.ring().owners[2].effective).abs() < 1e-9
+    );
 }
 
 #[test]
@@ -203,7 +207,7 @@ fn explain(cluster: &mut Cluster, line: &str) -> Explanation {
 fn a_story_has_every_message_of_its_operation() {
     let mut cluster = cluster_of(3, small(1));
     let story = explain(&mut cluster, "explain put apple 1");
-    let Ok(Answer::Written(report)) = &story.answer else { panic!("{:?}", story.answer) };
+    let Ok(OpReport::Written(report)) = &story.answer else { panic!("{:?}", story.answer) };
     assert_eq!(story.coordinator, report.replicas[0]);
     assert_eq!((story.took, &story.placement.replicas), (report.took, &report.replicas));
     let asked: Vec<&str> =
@@ -215,12 +219,12 @@ fn a_story_has_every_message_of_its_operation() {
     assert!(
         story.messages.iter().filter(|message| message.what == "put").all(|put| put.version == Some(report.version))
     );
-    let answered = |message: &&kvsim::cluster::Message| {
+    let answered = |message: &&kvsim::cluster::TracedMessage| {
         message.what == "stored"
             && matches!(message.end, MessageEnd::Arrived(at) if at <= story.started.plus(story.took))
     };
     assert_eq!(story.messages.iter().filter(answered).count(), report.acks.len());
-    assert!(Message::in_order(&story.messages).is_sorted_by_key(|(at, _)| *at));
+    assert!(TracedMessage::in_order(&story.messages).is_sorted_by_key(|(at, _)| *at));
 }
 
 #[test]
@@ -231,7 +235,7 @@ fn a_story_tells_what_was_lost_and_what_is_still_on_its_way() {
     let dead = cluster.locate(b"apple").unwrap().replicas[1].clone();
     cluster.kill(&dead).unwrap();
     let story = explain(&mut cluster, "explain get apple");
-    assert!(matches!(&story.answer, Ok(Answer::Read(report)) if report.value.as_deref() == Some(b"1")));
+    assert!(matches!(&story.answer, Ok(OpReport::Read(report)) if report.value.as_deref() == Some(b"1")));
     assert!(
         story
             .messages

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::cluster::{Answer, Backing, Cluster, ClusterConfig, Damage, OperationId, RequestOptions, StopAt};
+use kvsim::cluster::{
+    Backing, Cluster, ClusterConfig, DiskCorruption, OpReport, OperationId, ReplayPoint, RequestOptions,
+};
 use kvsim::error::Error;
 use kvsim::storage::directory::LockedDir;
 use kvsim::storage::disk::MemoryDisk;
@@ -37,7 +39,7 @@ fn who_waits_for_a_disk_that_is_gone_goes_on_once_its_node_is_removed() {
     fill(&mut cluster, 40);
     cluster.advance(Time::SECOND);
     cluster.power_loss("node5").unwrap();
-    cluster.damage_disk("node2", Damage::Wiped).unwrap();
+    cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node5").unwrap();
     assert_eq!(cluster.restart("node2").unwrap_err().code(), "KV-E102");
     assert_eq!(state(&cluster, "node5"), "recovering");
@@ -57,8 +59,8 @@ fn a_log_that_rots_is_refused_or_given_up_as_far_as_it_is_bad() {
         let mut cluster = cluster_of(4, ClusterConfig { recover_prefix, segment_bytes: 4_096, ..small(seed) });
         fill(&mut cluster, 60);
         cluster.advance(Time::SECOND);
-        cluster.damage_disk("node3", Damage::Rot).unwrap();
-        assert_eq!(cluster.damage_disk("node3", Damage::Rot).unwrap_err().code(), "KV-E136");
+        cluster.damage_disk("node3", DiskCorruption::Rot).unwrap();
+        assert_eq!(cluster.damage_disk("node3", DiskCorruption::Rot).unwrap_err().code(), "KV-E136");
         let outcome = cluster.restart("node3").map_or_else(|error| error.code(), |_| "ok");
         *codes.entry(outcome).or_default() += 1;
         if outcome != "ok" {
@@ -124,7 +126,7 @@ impl Written {
 
     fn collect(&mut self, cluster: &mut Cluster) {
         self.open.retain(|(id, key, value)| match cluster.take_answer(*id) {
-            Some(Ok(Answer::Written(_))) => {
+            Some(Ok(OpReport::Written(_))) => {
                 self.acknowledged.insert(key.clone(), *value);
                 false
             }
@@ -349,7 +351,7 @@ fn a_node_that_loses_power_at_any_moment_of_its_restore_gets_every_key() {
         cluster.advance(Time::SECOND);
         fill(&mut cluster, 60);
         cluster.power_loss("node2").unwrap();
-        cluster.begin_command(Some(StopAt::Look(moment)));
+        cluster.begin_command(Some(ReplayPoint::Poll(moment)));
         drop(cluster.restart("node2"));
         cluster.begin_command(None);
         if state(&cluster, "node2") == "up" {

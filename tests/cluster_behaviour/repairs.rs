@@ -84,7 +84,7 @@ fn a_tombstone_goes_when_every_replica_has_it_and_not_before() {
 #[test]
 fn a_leader_repairs_once_a_minute() {
     // Without hints nobody else brings node3 what it misses.
-    let hints = HintOptions { most: 0, ..HintOptions::default() };
+    let hints = HintOptions { capacity: 0, ..HintOptions::default() };
     let mut cluster = cluster_of(3, ClusterConfig { hints, ..small(1) });
     fill(&mut cluster, 50);
     cluster.kill("node3").unwrap();

@@ -1,6 +1,6 @@
 //! Faults that hit one moment: a chosen message, a rare branch, a clock that is set back before a sync.
 
-use kvsim::cluster::{ClusterConfig, DoomedAt, Probe, Trap, TrapEffect};
+use kvsim::cluster::{ClusterConfig, KillStage, Probe, Trap, TrapEffect};
 use kvsim::types::{Level, Time};
 
 use super::workload::assert_sound;
@@ -49,7 +49,7 @@ fn the_last_write_is_synced_whatever_the_wall_clock_does() {
 fn a_commit_that_no_running_node_knows_promises_no_leader() {
     let mut cluster = cluster_of(3, small(1));
     for node in ["node1", "node3"] {
-        cluster.kill_at(node, DoomedAt::Settled, true).unwrap();
+        cluster.kill_at(node, KillStage::Settled, true).unwrap();
     }
     cluster.kill("node2").unwrap();
     cluster.start_remove_node("node2", true).unwrap();

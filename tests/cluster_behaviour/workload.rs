@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use kvsim::cluster::{Answer, Cluster, OperationId, RequestOptions};
+use kvsim::cluster::{Cluster, OpReport, OperationId, RequestOptions};
 use kvsim::error::Error;
-use kvsim::sim::checkers::history::{self, Action, Observation};
+use kvsim::sim::checkers::history::{self, HistoryAction, Observation};
 use kvsim::types::Level;
 use kvsim::types::rng::Rng;
 
@@ -144,18 +144,18 @@ impl Workload {
         }
     }
 
-    fn note(&mut self, asked: Asked, answer: Result<Answer, Error>, now: u64) {
+    fn note(&mut self, asked: Asked, answer: Result<OpReport, Error>, now: u64) {
         let Asked { key, level, start, written, .. } = asked;
         let (action, finish) = match (written, answer) {
-            (Some(value), Ok(Answer::Written(_))) => (Action::Write(value), Some(now)),
-            (None, Ok(Answer::Read(report))) => {
+            (Some(value), Ok(OpReport::Written(_))) => (HistoryAction::Write(value), Some(now)),
+            (None, Ok(OpReport::Read(report))) => {
                 let value = report.value.map(|value| std::str::from_utf8(&value).unwrap().parse().unwrap());
-                (Action::Read(value), Some(now))
+                (HistoryAction::Read(value), Some(now))
             }
             (written, Err(error)) => {
                 self.note_error(&error, level);
                 match (written, error) {
-                    (Some(value), Error::WriteTimeout { .. }) => (Action::Write(value), None),
+                    (Some(value), Error::WriteTimeout { .. }) => (HistoryAction::Write(value), None),
                     _ => return,
                 }
             }

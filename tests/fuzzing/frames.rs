@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use kvsim::protocol::agent;
-use kvsim::protocol::envelope::{About, Body, OperationId, RunId, TaskId};
+use kvsim::protocol::envelope::{Body, OperationId, RequestId, RunId, TaskId};
 use kvsim::protocol::message::{Origin, Refusal, Reply, Request};
 use kvsim::topology::Topology;
 use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
-use kvsim::wire::{Book, Envelope, Flaw, Frame, Frames, Listing, VERSION};
+use kvsim::wire::{Envelope, Frame, FrameError, Frames, PeerAddr, PeerList, VERSION};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::messages::record;
@@ -41,10 +41,10 @@ fn read(bytes: &[u8]) -> Vec<Vec<u8>> {
         match frames.next() {
             None => return again,
             Some(Ok(Frame::Envelope(envelope))) => envelope.encode(&mut frame).expect("it was read"),
-            Some(Ok(Frame::Book(book))) => book.encode(&mut frame).expect("it was read"),
+            Some(Ok(Frame::Peers(book))) => book.encode(&mut frame).expect("it was read"),
             Some(Err(flaw)) => {
                 assert!(frames.next().is_none() && frames.rest() == before);
-                assert!(!matches!(flaw, Flaw::Incomplete { missing: 0 }));
+                assert!(!matches!(flaw, FrameError::Incomplete { missing: 0 }));
                 return again;
             }
         }
@@ -62,26 +62,27 @@ fn sealed(kind: u8, content: &[u8]) -> Vec<u8> {
 fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     if supply.byte() > 200 {
-        let listing = |node| Listing {
+        let listing = |node| PeerAddr {
             node: NodeId(node),
             label: format!("n{node}"),
             address: "[::1]:7001".to_owned(),
             since: Time(5),
         };
-        Book((0..supply.byte().into()).map(listing).collect()).encode(&mut bytes).expect("a sound book");
+        PeerList((0..supply.byte().into()).map(listing).collect()).encode(&mut bytes).expect("a sound book");
         return bytes;
     }
     let about = match supply.below(3) {
-        0 => About::Task {
+        0 => RequestId::Task {
             run: RunId(supply.number()),
             task: TaskId(supply.number()),
             operation: OperationId(supply.number()),
-            stamping: 0,
+            attempt: 0,
         },
-        1 => About::Hint { run: RunId(supply.number()), id: supply.number() },
-        _ => About::Agent,
+        1 => RequestId::Hint { run: RunId(supply.number()), id: supply.number() },
+        _ => RequestId::Agent,
     };
-    let envelope = Envelope { from: NodeId(supply.byte().into()), to: NodeId(1), about, body: body(supply) };
+    let envelope =
+        Envelope { from: NodeId(supply.byte().into()), to: NodeId(1), request_id: about, body: body(supply) };
     envelope.encode(&mut bytes).expect("a sound envelope");
     bytes
 }
@@ -98,7 +99,7 @@ fn body(supply: &mut Supply<'_>) -> Body {
             more: supply.flag(),
             floors: Vec::new(),
         })),
-        4 => Body::Agent(agent::Message::Gossip { bytes: supply.chunk().into(), leader: None }),
+        4 => Body::Agent(agent::AgentMessage::Gossip { bytes: supply.chunk().into(), leader: None }),
         _ => Body::Answer(Err(match topology(supply) {
             Some(topology) => Refusal::Stale { topology: Arc::new(topology) },
             None => Refusal::Behind { epoch },

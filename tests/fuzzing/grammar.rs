@@ -2,7 +2,7 @@
 
 use std::str;
 
-use kvsim::command::{Parsed, UsageError, escape, latency, parse, split, units};
+use kvsim::command::{ParsedCommand, UsageError, escape, latency, parse, split, units};
 use kvsim::sim::latency::{Latency, MAX_LATENCY};
 use kvsim::types::rng::Rng;
 
@@ -35,9 +35,9 @@ fn line(bytes: &[u8]) {
 }
 
 /// A command, or what is wrong; whether a comment followed is forgotten.
-fn shown(read: Result<Parsed, UsageError>) -> String {
+fn shown(read: Result<ParsedCommand, UsageError>) -> String {
     match read {
-        Ok(Parsed { spec, command, .. }) => format!("{} {command:?}", spec.name),
+        Ok(ParsedCommand { spec, command, .. }) => format!("{} {command:?}", spec.name),
         Err(error) => {
             is_usage(&error);
             "refused".to_owned()

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use kvsim::SyncPolicy;
 use kvsim::storage::StorageError;
 use kvsim::storage::disk::MemoryDisk;
-use kvsim::storage::log::{Log, LogIdentity, LogOptions, Recovered};
+use kvsim::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use kvsim::storage::record::{self, Body, FRAME_BYTES, HEADER_BYTES, Record, SegmentHeader};
-use kvsim::storage::store::{Applied, Store, StoreOptions};
+use kvsim::storage::store::{PutResult, Store, StoreOptions};
 use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -139,15 +139,15 @@ fn write(store: &Store, supply: &mut Supply<'_>) {
             1 => store.raise_floor(epoch, &[range(supply)], Stamp { time: Time(time / 2), ..stamp }),
             2 => store.promise(epoch, &[range(supply)], Stamp { time: Time(time / 2), ..stamp }),
             3 => store.raise_epoch(Epoch(epoch.0 + 1), supply.chunk(), &[], Stamp::ZERO),
-            4 => store.note_ballot(supply.chunk()),
-            5 => store.note_incarnation(time),
-            6 => store.note_clock(Time(time)),
+            4 => store.log_ballot(supply.chunk()),
+            5 => store.log_incarnation(time),
+            6 => store.log_clock(Time(time)),
             kind => {
                 let key = Key::new(vec![b'a' + (supply.byte() & 7)]).expect("one byte");
                 let value = (kind > 7).then(|| supply.chunk().into());
                 let entry = Entry { value, stamp, expires: supply.flag().then_some(Time(time + 5)) };
                 match store.put(epoch, &key, &entry) {
-                    Ok(Applied::Yes { position, .. }) => Ok(position),
+                    Ok(PutResult::Applied { position, .. }) => Ok(position),
                     _ => continue,
                 }
             }
@@ -200,7 +200,7 @@ fn options(recover_prefix: bool) -> LogOptions {
     LogOptions { sync: SyncPolicy::Never, segment_bytes: 600, recover_prefix }
 }
 
-fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(Recovered, Vec<Record>), StorageError> {
+fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(LogRecovery, Vec<Record>), StorageError> {
     let mut records = Vec::new();
     let replay = &mut |_, record| records.push(record);
     let (_, recovered) = Log::open(Arc::new(disk.clone()), identity(), options(recover_prefix), replay)?;

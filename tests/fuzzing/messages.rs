@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kvsim::Level;
-use kvsim::protocol::election::{Accepted, Ballot};
+use kvsim::protocol::election::{AcceptedTopology, HardState};
 use kvsim::protocol::membership::{MAX_MESSAGE_BYTES, Membership, MembershipOptions, MembershipOutbox};
 use kvsim::ring::Member;
 use kvsim::topology::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
@@ -40,9 +40,9 @@ pub fn judge_one(bytes: &[u8]) {
             assert!(read.is_none_or(|read| postcard::to_stdvec(&read).is_ok_and(|again| again == changed)));
         }
         2 => {
-            let ballot = Ballot { term: supply.number(), vote: Some(NodeId(supply.byte().into())), accepted: None };
+            let ballot = HardState { term: supply.number(), vote: Some(NodeId(supply.byte().into())), accepted: None };
             let changed = damaged(&ballot.encode(), &mut supply);
-            assert!(Ballot::decode(&changed).is_none_or(|read| read.encode() == changed));
+            assert!(HardState::decode(&changed).is_none_or(|read| read.encode() == changed));
         }
         _ => frames::judge(&mut supply),
     }
@@ -238,15 +238,16 @@ fn members(supply: &mut Supply<'_>) -> Vec<Member> {
 fn made_ballot(supply: &mut Supply<'_>) {
     let made = postcard::to_stdvec(&record(supply)).expect("numbers, text and lists");
     let topology = Topology::decode(&made).map(Arc::new);
-    let accepted = topology.map(|topology| Accepted { term: supply.number(), topology, former: nodes(supply) });
-    let ballot = Ballot { term: supply.number(), vote: supply.flag().then(|| NodeId(supply.byte().into())), accepted };
+    let accepted = topology.map(|topology| AcceptedTopology { term: supply.number(), topology, former: nodes(supply) });
+    let ballot =
+        HardState { term: supply.number(), vote: supply.flag().then(|| NodeId(supply.byte().into())), accepted };
     let bytes = ballot.encode();
-    let can_be = |accepted: &Accepted| accepted.term <= ballot.term && accepted.former.len() <= MAX_VOTERS;
-    let read = Ballot::decode(&bytes);
+    let can_be = |accepted: &AcceptedTopology| accepted.term <= ballot.term && accepted.former.len() <= MAX_VOTERS;
+    let read = HardState::decode(&bytes);
     assert_eq!(read.is_some(), ballot.accepted.as_ref().is_none_or(can_be));
     assert!(read.is_none_or(|read| read.encode() == bytes));
     let other = damaged(&bytes, supply);
-    assert!(Ballot::decode(&other).is_none_or(|read| read.encode() == other));
+    assert!(HardState::decode(&other).is_none_or(|read| read.encode() == other));
 }
 
 /// Tokens of rings that are worth their time here.

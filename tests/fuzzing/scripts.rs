@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use kvsim::SyncPolicy;
 use kvsim::cluster::ClusterConfig;
-use kvsim::shell::{self, Ending, Format, Input, Options, Output};
+use kvsim::shell::{self, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus};
 use kvsim::types::MAX_COPIES;
 use serde_json::Value;
 
@@ -19,10 +19,10 @@ pub fn judge(bytes: &[u8]) {
     let config = config(&mut supply);
     let nodes = supply.one_of(&[3, 1, 5, 0]);
     let script = script(&mut supply);
-    let format = if supply.flag() { Format::Text } else { Format::Json };
+    let format = if supply.flag() { OutputFormat::Text } else { OutputFormat::Json };
     runs(
         &script,
-        &Options {
+        &SessionOptions {
             config,
             copies: None,
             vnodes: None,
@@ -31,16 +31,16 @@ pub fn judge(bytes: &[u8]) {
             format,
             bail: false,
             save: None,
-            input: Input::Text(String::new()),
+            input: LineSource::Text(String::new()),
         },
     );
 }
 
 /// The commands of `script`, for whoever wants to read them.
-fn runs(script: &str, options: &Options) {
-    let checked = Options {
-        format: Format::Json,
-        input: Input::Text(format!("{script}check\nheal\nadvance 5s\ncheck\n")),
+fn runs(script: &str, options: &SessionOptions) {
+    let checked = SessionOptions {
+        format: OutputFormat::Json,
+        input: LineSource::Text(format!("{script}check\nheal\nadvance 5s\ncheck\n")),
         ..options.clone()
     };
     let (results, asides) = ran(&checked);
@@ -53,8 +53,8 @@ fn runs(script: &str, options: &Options) {
     for found in checks {
         assert_eq!(found, &Value::Array(Vec::new()), "{options:?}\n{script}");
     }
-    if options.format == Format::Text {
-        let again = Options { format: Format::Text, ..checked.clone() };
+    if options.format == OutputFormat::Text {
+        let again = SessionOptions { format: OutputFormat::Text, ..checked.clone() };
         assert_eq!(ran(&again), ran(&again), "{script}");
     } else {
         assert_eq!(ran(&checked), (results, asides), "{script}");
@@ -62,11 +62,11 @@ fn runs(script: &str, options: &Options) {
 }
 
 /// What is written to both streams.
-fn ran(options: &Options) -> (String, String) {
+fn ran(options: &SessionOptions) -> (String, String) {
     let (results, asides) = (Written::default(), Written::default());
-    let output = Output::to(options.format, Box::new(results.clone()), Box::new(asides.clone()));
+    let output = Printer::to(options.format, Box::new(results.clone()), Box::new(asides.clone()));
     match shell::run_into(options, output) {
-        Ok(ending) => assert_ne!(ending, Ending::Interrupted),
+        Ok(ending) => assert_ne!(ending, SessionStatus::Interrupted),
         // A disk that the script has filled or broken cannot be synced at the end.
         Err(error) => {
             assert!(["KV-E120 ", "KV-E121 "].iter().any(|code| error.to_string().starts_with(code)), "{error}")

@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use kvsim::sim::checkers::history::{self, Action, Observation, Violation};
-use kvsim::types::rng::{Rng, Streams};
+use kvsim::sim::checkers::history::{self, Anomaly, HistoryAction, Observation};
+use kvsim::types::rng::{Rng, RngStreams};
 
 use super::load::Over;
 use super::world::{self, Client, Links, Node, SmallDisk, World};
@@ -29,7 +29,7 @@ fn one_order_explains_what_clients_saw_through_faults() {
     let seed = number("KVSIM_SEED").unwrap_or_else(|| RandomState::new().hash_one(0));
     let time = Duration::from_secs(number("KVSIM_SECONDS").unwrap_or(120));
     println!("KVSIM_SEED={seed}");
-    let streams = Streams::new(seed);
+    let streams = RngStreams::new(seed);
     let mut world = World::new();
     let links = Links::new();
     if links.is_none() {
@@ -79,12 +79,12 @@ fn one_order_explains_what_clients_saw_through_faults() {
     assert!(violations.is_empty(), "{violations:?}");
 }
 
-fn key_of(violation: &Violation<u64>) -> u64 {
+fn key_of(violation: &Anomaly<u64>) -> u64 {
     match violation {
-        Violation::Unwritten { key, .. }
-        | Violation::WrittenTwice { key, .. }
-        | Violation::FromTheFuture { key, .. }
-        | Violation::Contradiction { key, .. } => *key,
+        Anomaly::Unwritten { key, .. }
+        | Anomaly::WrittenTwice { key, .. }
+        | Anomaly::FromTheFuture { key, .. }
+        | Anomaly::Contradiction { key, .. } => *key,
     }
 }
 
@@ -94,7 +94,7 @@ struct Call {
     key: u64,
     start: u64,
     finish: u64,
-    action: Action,
+    action: HistoryAction,
     ending: Ending,
 }
 
@@ -111,7 +111,7 @@ impl Call {
     fn observation(&self) -> Option<Observation<u64>> {
         let finish = match (&self.ending, self.action) {
             (Ending::Answered, _) => Some(self.finish),
-            (Ending::Unknown(_), Action::Write(_)) => None,
+            (Ending::Unknown(_), HistoryAction::Write(_)) => None,
             _ => return None,
         };
         Some(Observation { key: self.key, start: self.start, finish, action: self.action })
@@ -173,11 +173,13 @@ impl Clients {
     }
 
     fn write(&self, client: &Client, through: Node, key: u64, value: u64) -> Call {
-        self.call(client, through, key, "PUT", &value.to_string(), |_| Action::Write(value))
+        self.call(client, through, key, "PUT", &value.to_string(), |_| HistoryAction::Write(value))
     }
 
     fn read(&self, client: &Client, through: Node, key: u64) -> Call {
-        self.call(client, through, key, "GET", "", |value| Action::Read(value.map(|value| value.parse().unwrap())))
+        self.call(client, through, key, "GET", "", |value| {
+            HistoryAction::Read(value.map(|value| value.parse().unwrap()))
+        })
     }
 
     fn call(
@@ -187,7 +189,7 @@ impl Clients {
         key: u64,
         method: &str,
         body: &str,
-        action: impl Fn(Option<&str>) -> Action,
+        action: impl Fn(Option<&str>) -> HistoryAction,
     ) -> Call {
         let now = || self.started.elapsed().as_micros() as u64;
         let start = now();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use clap::{Arg, ArgAction};
 use kvsim::arguments;
 use kvsim::cluster::EVENT_KINDS;
-use kvsim::command::grammar::{Group, SPECS};
+use kvsim::command::grammar::{HelpGroup, SPECS};
 use kvsim::command::render::fold;
 use kvsim::protocol::election::ELECTION_BOUND;
 use kvsim::protocol::membership::MembershipOptions;
@@ -31,7 +31,7 @@ pub(crate) fn named(name: &str) -> Option<String> {
 
 /// Every command of the prompt, in the groups of `help`.
 fn commands() -> String {
-    let group = |group: Group| {
+    let group = |group: HelpGroup| {
         let specs = SPECS.iter().filter(|spec| spec.group == group);
         let items = specs.map(|spec| {
             let aliases: Vec<String> = spec.aliases.iter().map(|alias| format!("`{alias}`")).collect();
@@ -40,7 +40,7 @@ fn commands() -> String {
         });
         format!("**{}**\n\n{}", group.name(), items.collect::<String>())
     };
-    Group::ALL.map(group).join("\n")
+    HelpGroup::ALL.map(group).join("\n")
 }
 
 /// Every flag of those commands, with the commands that take it.

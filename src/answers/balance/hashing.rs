@@ -7,7 +7,7 @@ use std::hint::black_box;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::answers::layout::{NodeLayout, normalized, width};
-use crate::drive::clock::SteadyClock;
+use crate::drive::clock::MonotonicClock;
 use crate::ring::Ring;
 use crate::types::rng::Rng;
 use crate::types::{Replicas, Time, Token};
@@ -120,7 +120,7 @@ impl KeyLocator {
     pub(super) fn lookup_time(&self) -> f64 {
         let mut rng = Rng::from_seed(0);
         let round = |_| {
-            let (clock, mut lookups) = (SteadyClock::start(), 0.0);
+            let (clock, mut lookups) = (MonotonicClock::start(), 0.0);
             let start = clock.now();
             while clock.now().since(start) < Time::MILLISECOND {
                 black_box((0..500).map(|_| self.node(rng.next_u64())).sum::<usize>());

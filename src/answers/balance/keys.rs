@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::hashing::KeyLocator;
 use crate::answers::layout::normalized;
-use crate::answers::{Inquiry, Pool};
+use crate::answers::{Pool, QueryContext};
 use crate::command::{CommandError, escape, units};
 use crate::types::{Key, MAX_VALUE_CAP};
 
@@ -28,7 +28,7 @@ type WeightedHash = (u64, u64);
 
 impl KeySource {
     /// Returns `None` if no keys were asked for.
-    pub(super) fn read(inquiry: &Inquiry<'_>) -> Result<Option<KeySource>, CommandError> {
+    pub(super) fn read(inquiry: &QueryContext<'_>) -> Result<Option<KeySource>, CommandError> {
         let query = inquiry.query;
         let zipf =
             query.value("--zipf", "a number from 0 to 5", |text| units::decimal(text).filter(|zipf| *zipf <= 5.0))?;
@@ -62,7 +62,7 @@ impl KeySource {
     /// Returns the number of keys, and the shares of the nodes for each locator, which comes with its number of nodes.
     pub(super) fn count(
         &self,
-        inquiry: &Inquiry<'_>,
+        inquiry: &QueryContext<'_>,
         locators: &[(&KeyLocator, usize)],
     ) -> Result<(u64, Vec<Vec<f64>>), CommandError> {
         let totals: Vec<_> = locators.iter().map(|(_, nodes)| Mutex::new(vec![0_u128; *nodes])).collect();
@@ -115,7 +115,7 @@ fn numbered(numbers: Range<u64>, zipf: Option<f64>) -> Vec<WeightedHash> {
 /// Hands the hashes of a file's keys to `add`, a million at a time, and returns their number.
 fn read_file(path: &str, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, CommandError>) -> Result<u64, CommandError> {
     let failure = |problem, remedy| CommandError::File {
-        path: escape::shown(path.as_bytes()),
+        path: escape::abbreviated(path.as_bytes()),
         problem,
         changed: "nothing was counted".to_owned(),
         remedy,

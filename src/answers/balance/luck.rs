@@ -3,10 +3,10 @@
 //! The gaps between random tokens are in proportion to independent exponential numbers. A node's share is therefore in
 //! proportion to a sum of these, which has a gamma distribution. So a ring costs one draw a node, and no tokens.
 
-use crate::answers::Inquiry;
+use crate::answers::QueryContext;
 use crate::answers::layout::{NodeLayout, normalized};
 use crate::command::CommandError;
-use crate::types::rng::{Rng, Streams};
+use crate::types::rng::{Rng, RngStreams};
 
 /// Loads in many random rings, sorted.
 pub(in crate::answers) struct RandomRings {
@@ -18,12 +18,12 @@ pub(in crate::answers) struct RandomRings {
 
 impl RandomRings {
     pub(in crate::answers) fn draw(
-        inquiry: &Inquiry<'_>,
+        inquiry: &QueryContext<'_>,
         layout: &NodeLayout,
         vnodes: u64,
         rings: usize,
     ) -> Result<RandomRings, CommandError> {
-        let (fair, seed) = (layout.fair_shares(), Streams::new(inquiry.seed).number("rings"));
+        let (fair, seed) = (layout.fair_shares(), RngStreams::new(inquiry.seed).number("rings"));
         let rings = inquiry.pool.map("random rings", rings, |ring| {
             let mut rng = Rng::from_seed(seed.wrapping_add(ring as u64));
             let sizes: Vec<f64> = layout.tokens(vnodes).map(|tokens| gamma(tokens as f64, &mut rng)).collect();

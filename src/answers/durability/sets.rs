@@ -4,11 +4,11 @@
 //! is sampled. Plain trials would never see a rare loss. So those trials begin with one set dead and measure only how
 //! often sets die together (Karp and Luby, "Monte-Carlo Algorithms for Enumeration and Reliability Problems", 1983).
 
-use crate::answers::Inquiry;
+use crate::answers::QueryContext;
 use crate::command::CommandError;
 use crate::ring::{Member, Ring};
 use crate::types::MAX_COPIES;
-use crate::types::rng::{Rng, Streams};
+use crate::types::rng::{Rng, RngStreams};
 
 /// The distinct replica sets of a placement.
 pub(in crate::answers) struct ReplicaSets {
@@ -41,7 +41,7 @@ impl ReplicaSets {
     /// Returns copysets (Cidon et al. 2013): the nodes are shuffled and cut into sets, once for every `copies - 1` of
     /// the scatter width. A last set that is too small is filled from the first.
     pub(in crate::answers) fn copysets(nodes: usize, copies: usize, scatter_width: usize, seed: u64) -> ReplicaSets {
-        let mut rng = Streams::new(seed).stream("copysets");
+        let mut rng = RngStreams::new(seed).stream("copysets");
         let mut order: Vec<u16> = (0..nodes as u16).collect();
         let mut sets = Vec::new();
         for _ in 0..scatter_width.div_ceil((copies - 1).max(1)) {
@@ -62,7 +62,7 @@ impl ReplicaSets {
     }
 
     /// Returns the exact curve if possible, else one from at least `trials` trials.
-    pub(in crate::answers) fn curve(&self, inquiry: &Inquiry<'_>, trials: u64) -> Result<LossCurve, CommandError> {
+    pub(in crate::answers) fn curve(&self, inquiry: &QueryContext<'_>, trials: u64) -> Result<LossCurve, CommandError> {
         let chances = if let Some(chances) = (0..=self.nodes).map(|dead| self.obvious(dead)).collect() {
             chances
         } else if self.is_circle || self.max_degree == 1 {
@@ -127,12 +127,12 @@ impl ReplicaSets {
     }
 
     /// Needs two copies or more.
-    pub(super) fn by_sampling(&self, inquiry: &Inquiry<'_>, trials: u64) -> Result<LossCurve, CommandError> {
+    pub(super) fn by_sampling(&self, inquiry: &QueryContext<'_>, trials: u64) -> Result<LossCurve, CommandError> {
         let mut partners = vec![Vec::new(); self.nodes];
         for set in self.sets.iter().map(|set| &set[..self.copies]) {
             set.iter().for_each(|node| partners[usize::from(*node)].extend(set.iter().filter(|other| *other != node)));
         }
-        let (pool, streams) = (&inquiry.pool, Streams::new(inquiry.seed));
+        let (pool, streams) = (&inquiry.pool, RngStreams::new(inquiry.seed));
         let batches = pool.map("failures", BATCHES, |batch| {
             let rng = streams.stream(&format!("failures {batch}"));
             self.sample(&partners, rng, trials.div_ceil(BATCHES as u64), || pool.check().is_ok())

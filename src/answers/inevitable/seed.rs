@@ -2,10 +2,10 @@
 
 use std::panic;
 
-use super::{Study, choose, name, trials};
-use crate::answers::Inquiry;
+use super::{CauseSearch, choose, name, trials};
+use crate::answers::QueryContext;
 use crate::campaign::episode::{Violation, play_branch};
-use crate::campaign::plan::{Plan, Step};
+use crate::campaign::plan::{PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;
 use crate::campaign::{DEFAULT_OPS, MAX_OPS};
 use crate::cluster::{Branch, Cluster, MishapKind, RequestName};
@@ -13,8 +13,8 @@ use crate::command::CommandError;
 use crate::command::findings::Findings;
 use crate::types::MAX_NODES;
 
-pub(in crate::answers) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, CommandError> {
-    let Inquiry { query, seed, ref pool, .. } = *inquiry;
+pub(in crate::answers) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
+    let QueryContext { query, seed, ref pool, .. } = *inquiry;
     if !query.has("--seed") {
         let problem =
             "there is no run to explain; name a script or a --seed, or type it at the prompt after a bad ending";
@@ -27,7 +27,7 @@ pub(in crate::answers) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, Comm
     let ops = query.count("--ops", 1..=MAX_OPS as u64)?.unwrap_or(DEFAULT_OPS.into());
     let trials = trials(query)?.unwrap_or(100);
 
-    let plan = Plan::draw(seed, profile, nodes, ops);
+    let plan = SeedPlan::draw(seed, profile, nodes, ops);
     let played = play_branch(&plan, Branch::default(), &|_| pool.check().is_err())?;
     pool.check()?;
     let violation = played.1.clone();
@@ -35,7 +35,7 @@ pub(in crate::answers) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, Comm
     let original = &with_violation(played, invariant);
     // The first ending has the shortest replays.
     let mishap = choose(query, original, |kind, moment| (kind, moment), "try another --seed or --profile")?;
-    let mut requests = plan.steps.iter().filter(|step| matches!(step, Step::Ask(_)));
+    let mut requests = plan.steps.iter().filter(|step| matches!(step, PlanStep::Request(_)));
     let request = mishap.request.command.and_then(|nth| requests.nth(nth)).map(|step| format!("'{step}'"));
     let name = name(mishap.kind, request.as_deref().or(invariant).unwrap_or_default());
 
@@ -48,7 +48,7 @@ pub(in crate::answers) fn answer(inquiry: &Inquiry<'_>) -> Result<Findings, Comm
     };
     // A panic was printed once, and would be for every replay.
     let hook = (invariant == Some("PANIC")).then(panic::take_hook).inspect(|_| panic::set_hook(Box::new(|_| {})));
-    let studied = Study { pool, seed, trials, original, mishap, name }.run(&replay);
+    let studied = CauseSearch { pool, seed, trials, original, mishap, name }.run(&replay);
     hook.into_iter().for_each(panic::set_hook);
     let (mut findings, _) = studied?;
     findings.remarks.extend(violation.as_ref().map(|violation| format!("The violation: {}", violation.what)));

@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use super::{HitRate, Study, choose, name, quoted, trials};
+use super::{CauseSearch, HitRate, choose, name, quoted, trials};
 use crate::answers::Pool;
-use crate::cluster::{Backing, Branch, Cluster, ClusterConfig, RequestName, StopAt};
+use crate::cluster::{Backing, Branch, Cluster, ClusterConfig, ReplayPoint, RequestName};
 use crate::command::findings::{Figure, FigureTable, Findings, Plot};
 use crate::command::{Command, CommandError, Query, escape, repeat};
 use crate::storage::disk::MemoryDisk;
@@ -35,7 +35,7 @@ pub struct PastCommand<'a> {
     /// The command.
     pub command: &'a Command,
     /// The place where it was stopped.
-    pub stop: Option<StopAt>,
+    pub stop: Option<ReplayPoint>,
 }
 
 /// Answers `inevitable` about a session. Errors are those of [`answer`](crate::answers::answer).
@@ -55,7 +55,7 @@ pub fn answer_session(
     let hint = "cause one first: kill two nodes, then get a key";
     let mishap = choose(query, original, |kind, moment| (Reverse(moment), kind), hint)?;
     let name = name(mishap.kind, &history.describe(&mishap.request));
-    let study = Study { pool, seed: history.config.seed, trials, original, mishap, name };
+    let study = CauseSearch { pool, seed: history.config.seed, trials, original, mishap, name };
     let (mut findings, start) =
         study.run(&|branch, is_done| Ok(history.replay(pool, branch, &|_| false, is_done)?.into_branch()))?;
     if start.share() >= LIKELY {
@@ -83,7 +83,7 @@ impl SessionHistory<'_> {
             });
             cluster.begin_command(match past.stop {
                 // This replay may be past that time, and time must not go back.
-                Some(StopAt::Time(time)) => Some(StopAt::Time(time.max(cluster.now()))),
+                Some(ReplayPoint::Time(time)) => Some(ReplayPoint::Time(time.max(cluster.now()))),
                 stop => stop,
             });
             repeat(&mut cluster, past.command.clone(), &mut |_| Ok(()));
@@ -95,7 +95,7 @@ impl SessionHistory<'_> {
     }
 
     fn describe(&self, request: &RequestName) -> String {
-        let key = request.key.as_ref().map(|key| escape::shown(key.bytes()));
+        let key = request.key.as_ref().map(|key| escape::abbreviated(key.bytes()));
         match (request.command.and_then(|nth| self.commands.get(nth)), key) {
             (None, key) => format!("key {}", key.unwrap_or_default()),
             (Some(past), None) => format!("a request of {}", quoted(past.text)),
@@ -107,7 +107,7 @@ impl SessionHistory<'_> {
     /// Adds the chance without each command to the findings. `start` is the chance with all of them.
     fn leave_out_commands(
         &self,
-        study: &Study<'_>,
+        study: &CauseSearch<'_>,
         start: HitRate,
         findings: &mut Findings,
     ) -> Result<(), CommandError> {
@@ -123,7 +123,7 @@ impl SessionHistory<'_> {
         let suspects = self.suspects(study, &mut findings.remarks);
         let (mut rows, mut bars, mut needed) = (Vec::new(), Vec::new(), Vec::new());
         for (nth, past) in &suspects {
-            let (rate, text) = (without(*nth, *nth)?, escape::shown(past.text.as_bytes()));
+            let (rate, text) = (without(*nth, *nth)?, escape::abbreviated(past.text.as_bytes()));
             let chance = Figure::new("chance", "chance", rate.share(), rate.to_string());
             rows.push(vec![Figure::words("command", "without", &text), chance]);
             bars.push((text, rate.share(), rate.to_string()));
@@ -157,7 +157,7 @@ impl SessionHistory<'_> {
     }
 
     /// Returns the commands to leave out: those up to the ending, but not the request itself.
-    fn suspects(&self, study: &Study<'_>, remarks: &mut Vec<String>) -> Vec<(usize, &PastCommand<'_>)> {
+    fn suspects(&self, study: &CauseSearch<'_>, remarks: &mut Vec<String>) -> Vec<(usize, &PastCommand<'_>)> {
         let (RequestName { command, key }, (end, _)) = (&study.mishap.request, study.original.mishaps[study.mishap]);
         let begun = self.commands.iter().enumerate().take(study.original.steps.partition_point(|first| *first < end));
         // Without the node that it names, the request could not be typed.

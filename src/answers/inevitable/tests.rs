@@ -1,7 +1,7 @@
 use super::*;
 use crate::answers::testing::ask;
 use crate::campaign::episode::{play, play_branch};
-use crate::campaign::plan::{Plan, Step};
+use crate::campaign::plan::{PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;
 use crate::types::rng::Rng;
 
@@ -34,9 +34,10 @@ fn an_interval_holds_the_true_chance_19_times_in_20() {
 
 #[test]
 fn other_faults_keep_the_past_and_the_requests() {
-    let plan = Plan::draw(4, Profile::BeyondBudget, None, 200);
-    let requests = |plan: &Plan| -> Vec<_> {
-        let request = |step: &Step| if let Step::Ask(ask) = step { Some((ask.key.clone(), ask.wish)) } else { None };
+    let plan = SeedPlan::draw(4, Profile::BeyondBudget, None, 200);
+    let requests = |plan: &SeedPlan| -> Vec<_> {
+        let request =
+            |step: &PlanStep| if let PlanStep::Request(ask) = step { Some((ask.key.clone(), ask.op)) } else { None };
         plan.steps.iter().filter_map(request).collect()
     };
     let other = |kept| plan.with_other_faults(Profile::BeyondBudget, None, kept, Rng::from_seed(kept as u64));
@@ -53,7 +54,7 @@ fn other_faults_keep_the_past_and_the_requests() {
 
 #[test]
 fn a_replay_of_a_seed_is_the_run_of_simulate() {
-    let plan = Plan::draw(3, Profile::BeyondBudget, None, 30);
+    let plan = SeedPlan::draw(3, Profile::BeyondBudget, None, 30);
     let (branch, violation) = play_branch(&plan, Branch::default(), &|_| false).unwrap();
     let errors: u64 = play(&plan).answers.iter().filter(|(code, _)| **code != "ok").map(|(_, count)| count).sum();
     assert_eq!((count(&branch), violation), (format!("1 lost, {errors} refused"), None));

@@ -4,7 +4,7 @@
 //! `pbailis/pbs-vldb-historical-paper-material`.
 
 use super::{Claim, Method};
-use crate::answers::Inquiry;
+use crate::answers::QueryContext;
 use crate::answers::distribution::Distribution;
 use crate::answers::measure::Experiment;
 use crate::answers::staleness::StalenessModel;
@@ -43,7 +43,7 @@ const YMMR_WRITE: &str = "mix:93.9%pareto:3,3.5+6.1%exp:0.0028";
 const MISPRINT: &str = "The paper prints Pareto(3, 3.35) for the writes of YMMR, as the preset has it. The authors' program has 3.5, and so have all YMMR figures here.";
 const BIAS: &str = "t is the time until 99.9 % of reads are fresh. The printed t is too low: the authors raised t in steps, and stopped at the first step where a new sample of 50,000 trials was 99.9 % fresh. Ours is the mean result of that search; the true t stands beside it.";
 
-pub(super) fn staleness(inquiry: &Inquiry<'_>) -> Result<Vec<Claim>, CommandError> {
+pub(super) fn staleness(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     let (mut claims, mut fresh_claims) = (Vec::new(), Vec::new());
     for (name, source, step, rows) in TABLE {
         let Some(mut delays) = Delays::preset(name) else { unreachable!("{name} is a preset") };

@@ -1,7 +1,7 @@
 //! Published figures on the balance of rings and on the loss of data.
 
 use super::{Claim, Method};
-use crate::answers::Inquiry;
+use crate::answers::QueryContext;
 use crate::answers::balance::luck::{INTERVAL, RandomRings, quantile, spread};
 use crate::answers::durability::binomial;
 use crate::answers::durability::sets::{ReplicaSets, all_dead};
@@ -10,7 +10,7 @@ use crate::command::CommandError;
 use crate::command::render::counted;
 
 /// Figure 2 of "A Fast, Minimal Memory, Consistent Hash Algorithm".
-pub(super) fn jump_hash(inquiry: &Inquiry<'_>) -> Result<Vec<Claim>, CommandError> {
+pub(super) fn jump_hash(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     /// The largest power of ten whose sampling error explains all twelve figures.
     const SAMPLE: f64 = 10_000.0;
     let table = [
@@ -45,7 +45,7 @@ pub(super) fn jump_hash(inquiry: &Inquiry<'_>) -> Result<Vec<Claim>, CommandErro
 }
 
 /// The abstract of "Copysets: Reducing the Frequency of Data Loss in Cloud Storage": 50 of 5,000 nodes die.
-pub(super) fn copysets(inquiry: &Inquiry<'_>) -> Result<Vec<Claim>, CommandError> {
+pub(super) fn copysets(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     let source = "Copysets (Cidon et al. 2013)";
     let loss = |width| {
         ReplicaSets::copysets(5_000, 3, width, inquiry.seed).curve(inquiry, 3_000).map(|curve| curve.chances[50])

@@ -9,14 +9,14 @@ use std::io;
 use std::sync::Arc;
 
 use super::healing::{BETWEEN_LOOKS, TIMEOUT};
-use super::{Episode, Sound};
+use super::{RunResult, SeedRun};
 use crate::cluster::{Backing, Cluster, ClusterConfig, Probe, RequestOptions};
 use crate::error::Error;
 use crate::storage::disk::Disk;
 use crate::types::Level;
 
-impl Episode<'_> {
-    pub(super) fn damage_all_logs(&mut self) -> Sound {
+impl SeedRun<'_> {
+    pub(super) fn damage_all_logs(&mut self) -> RunResult {
         let keys = self.clients.keys().clone();
         let everywhere = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
         self.say("put every key --consistency all".to_owned());

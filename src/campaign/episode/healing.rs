@@ -4,20 +4,20 @@
 
 use std::collections::BTreeSet;
 
-use super::{Episode, Sound, Violation};
-use crate::campaign::plan::{Disturbance, Outage};
-use crate::cluster::{Answer, Cluster, Fault, HealScope, NodeReport, OperationId, Probe, RequestOptions};
+use super::{RunResult, SeedRun, Violation};
+use crate::campaign::plan::{NemesisOp, Outage};
+use crate::cluster::{Cluster, Fault, HealScope, NodeReport, OpReport, OperationId, Probe, RequestOptions};
 use crate::command::render::counted;
 use crate::error::Error;
 use crate::sim::recording::RecordedEvent;
 use crate::types::{Level, Time};
 
-impl Episode<'_> {
-    pub(super) fn heal(&mut self) -> Sound {
+impl SeedRun<'_> {
+    pub(super) fn heal(&mut self) -> RunResult {
         let text = "Now the faults end, and the cluster has to become whole.";
         self.cluster.narrate(|| RecordedEvent::Say { text: text.to_owned(), conclusion: false });
         self.cluster.end_campaign_faults();
-        drop(self.operate(&Disturbance::Heal(HealScope::All)));
+        drop(self.operate(&NemesisOp::Heal(HealScope::All)));
         self.wait_until(Time::SECOND, |episode| !episode.cluster.is_trap_pending())?;
         let mut absent = self.choose_absent();
         let mut damaged = self.restart_all_but(&absent);
@@ -48,7 +48,7 @@ impl Episode<'_> {
         self.healing.push((self.cluster.now(), text));
     }
 
-    fn operate(&mut self, disturbance: &Disturbance) -> Result<(), Error> {
+    fn operate(&mut self, disturbance: &NemesisOp) -> Result<(), Error> {
         self.say(disturbance.to_string());
         self.disturb(disturbance)
     }
@@ -69,7 +69,7 @@ impl Episode<'_> {
         let mut damaged = Vec::new();
         for node in self.cluster.nodes() {
             if matches!(node.state, "down" | "stopped" | "read-only") && !absent.contains(&node.id) {
-                let started = self.operate(&Disturbance::Restart(node.id.clone()));
+                let started = self.operate(&NemesisOp::Restart(node.id.clone()));
                 damaged.extend(matches!(started, Err(Error::Storage(error)) if error.is_damage()).then_some(node.id));
             }
         }
@@ -77,10 +77,10 @@ impl Episode<'_> {
     }
 
     /// The quorum has to recover and serve while the `absent` nodes stay out. Then it has to remove them.
-    fn go_on_without(&mut self, absent: &[String], outage: Outage) -> Sound {
+    fn go_on_without(&mut self, absent: &[String], outage: Outage) -> RunResult {
         let others: Vec<String> = self.labels().filter(|label| !absent.contains(label)).collect();
         self.say(format!("from here on the others must do without {}", absent.join(" and ")));
-        let one_way = |from, to| Disturbance::Fault(Fault::Partition { sides: vec![from, to], is_one_way: true });
+        let one_way = |from, to| NemesisOp::Fault(Fault::Partition { sides: vec![from, to], is_one_way: true });
         match outage {
             Outage::Dead => self.kill_all(absent),
             Outage::Deaf => drop(self.operate(&one_way(others, absent.to_vec()))),
@@ -88,7 +88,7 @@ impl Episode<'_> {
         }
         self.await_background_work(absent)?;
         self.kill_all(absent);
-        drop(self.operate(&Disturbance::Heal(HealScope::Network)));
+        drop(self.operate(&NemesisOp::Heal(HealScope::Network)));
         self.check()?;
         // A node that has lost data needs more than a quorum to get it back, and answers no reads until then.
         let can_read = self.cluster.nodes().iter().all(|node| node.state != "recovering");
@@ -105,12 +105,12 @@ impl Episode<'_> {
 
     fn kill_all(&mut self, labels: &[String]) {
         for node in self.cluster.nodes().into_iter().filter(|node| labels.contains(&node.id) && node.state != "down") {
-            drop(self.operate(&Disturbance::Kill { node: node.id, power_loss: false }));
+            drop(self.operate(&NemesisOp::Kill { node: node.id, power_loss: false }));
         }
     }
 
     /// Where nodes that lost their votes leave no majority of voters, the operator removes them.
-    fn remove_voters_without_votes(&mut self) -> Sound {
+    fn remove_voters_without_votes(&mut self) -> RunResult {
         if self.cluster.leader().forgetful.is_empty() {
             return Ok(());
         }
@@ -123,7 +123,7 @@ impl Episode<'_> {
         if self.cluster.nodes().len() == 1 {
             // A node that is alone votes again once it is started.
             for node in report.forgetful {
-                drop(self.operate(&Disturbance::Restart(node)));
+                drop(self.operate(&NemesisOp::Restart(node)));
             }
         } else {
             // Outside the contract: only all nodes that start together would have a leader again.
@@ -132,7 +132,7 @@ impl Episode<'_> {
         Ok(())
     }
 
-    fn remove_or_fail(&mut self, dead: &[String]) -> Sound {
+    fn remove_or_fail(&mut self, dead: &[String]) -> RunResult {
         let removed = self.remove_for_good(dead)?;
         removed
             .or_else(|error| self.violated(&format!("MOVE-4 {} cannot be removed by force: {error}", dead.join(" "))))
@@ -155,7 +155,7 @@ impl Episode<'_> {
     }
 
     /// AV-2: nobody touches anything, and the nodes do all that is left to do.
-    fn await_background_work(&mut self, absent: &[String]) -> Sound {
+    fn await_background_work(&mut self, absent: &[String]) -> RunResult {
         self.say("wait for a leader, equal replicas, no hints and merged logs".to_owned());
         // One repair may have begun just too early.
         let timeout = TIMEOUT.plus(self.plan.repair_every).plus(self.plan.repair_every);
@@ -167,8 +167,8 @@ impl Episode<'_> {
     }
 
     /// REP-2: a repair of equal replicas finds nothing.
-    fn repair_in_vain(&mut self) -> Sound {
-        self.say(Disturbance::Repair.to_string());
+    fn repair_in_vain(&mut self) -> RunResult {
+        self.say(NemesisOp::Repair.to_string());
         let wrong = match self.cluster.repair() {
             Ok(report) if !report.left_out.is_empty() => format!("{} did not answer", report.left_out.join(" ")),
             Ok(report) if report.pairs.is_empty() && report.compared.dropped == 0 => return Ok(()),
@@ -178,7 +178,7 @@ impl Episode<'_> {
         self.violated(&format!("REP-2 a repair should have had nothing to do: {wrong}"))
     }
 
-    fn join_one_more(&mut self) -> Sound {
+    fn join_one_more(&mut self) -> RunResult {
         self.say("addnode last".to_owned());
         if let Err(error) = self.cluster.add_node("last", 1.0) {
             return self.violated(&format!("MOVE-4 no node can join after the healing: {error}"));
@@ -198,7 +198,7 @@ impl Episode<'_> {
     }
 
     /// AV-1: each key is written, read and deleted at each of the levels; only written unless the cluster `can_read`.
-    fn use_keys(&mut self, keys: &BTreeSet<String>, levels: &[Level], can_read: bool) -> Sound {
+    fn use_keys(&mut self, keys: &BTreeSet<String>, levels: &[Level], can_read: bool) -> RunResult {
         // Clocks that were ahead have left stamps, which would hide these writes.
         let ahead = self.cluster.newest_version().time.since(self.cluster.now());
         self.wait_until(ahead, |_| false)?;
@@ -227,12 +227,12 @@ impl Episode<'_> {
         keys: &BTreeSet<String>,
         options: &RequestOptions,
         is_right: &dyn Fn(Option<&[u8]>) -> bool,
-    ) -> Sound {
+    ) -> RunResult {
         let reads = self.on_every_key(keys, &|cluster, key| cluster.start_get(key, options))?;
         let wrong = keys
             .iter()
             .zip(reads)
-            .find(|(_, answer)| !matches!(answer, Answer::Read(read) if is_right(read.value.as_deref())));
+            .find(|(_, answer)| !matches!(answer, OpReport::Read(read) if is_right(read.value.as_deref())));
         wrong.map_or(Ok(()), |(key, _)| self.violated(&format!("KV-3 a read of {key} misses the write just before it")))
     }
 
@@ -241,7 +241,7 @@ impl Episode<'_> {
         &mut self,
         keys: &BTreeSet<String>,
         start: StartOperation<'_>,
-    ) -> Result<Vec<Answer>, Violation> {
+    ) -> Result<Vec<OpReport>, Violation> {
         let started: Vec<_> = keys.iter().map(|key| start(&mut self.cluster, key.as_bytes())).collect();
         let mut answers = Vec::new();
         for (key, started) in keys.iter().zip(started) {
@@ -254,7 +254,7 @@ impl Episode<'_> {
     }
 
     /// Lets time pass until the run `is_ready`, at most for the `timeout`.
-    pub(super) fn wait_until(&mut self, timeout: Time, is_ready: impl Fn(&Self) -> bool) -> Sound {
+    pub(super) fn wait_until(&mut self, timeout: Time, is_ready: impl Fn(&Self) -> bool) -> RunResult {
         let give_up = self.cluster.now().plus(timeout);
         while self.cluster.now() < give_up && !is_ready(self) {
             self.cluster.advance_part(self.cluster.now().plus(BETWEEN_LOOKS));

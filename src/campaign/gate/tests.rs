@@ -1,14 +1,14 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::campaign::episode::Outcome;
+use crate::campaign::episode::SeedOutcome;
 
 fn totals(ops: u64, faults: u64, probes: &[Probe]) -> Totals {
-    let outcome = Outcome {
+    let outcome = SeedOutcome {
         answers: BTreeMap::from([("ok", ops)]),
         faults: BTreeMap::from([("kill", faults)]),
         probes: probes.iter().map(|probe| (*probe, 1)).collect(),
-        ..Outcome::default()
+        ..SeedOutcome::default()
     };
     let mut totals = Totals::default();
     totals.add(&outcome);
@@ -17,13 +17,13 @@ fn totals(ops: u64, faults: u64, probes: &[Probe]) -> Totals {
 
 #[test]
 fn a_campaign_that_did_enough_lacks_nothing() {
-    assert_eq!(Gate::Ci.lacks(&totals(2_000_000, 300_000, &Probe::ALL[..25])), [""; 0]);
-    assert_eq!(Gate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL)), [""; 0]);
+    assert_eq!(CoverageGate::Ci.lacks(&totals(2_000_000, 300_000, &Probe::ALL[..25])), [""; 0]);
+    assert_eq!(CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL)), [""; 0]);
 }
 
 #[test]
 fn each_floor_is_named() {
-    let lacks = Gate::Ci.lacks(&totals(1_999_999, 299_999, &Probe::ALL[..24]));
+    let lacks = CoverageGate::Ci.lacks(&totals(1_999_999, 299_999, &Probe::ALL[..24]));
     assert_eq!(
         lacks,
         [
@@ -33,7 +33,7 @@ fn each_floor_is_named() {
              chosen message lost, quorum recovered alone, all logs damaged"
         ]
     );
-    let lacks = Gate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL[1..]));
+    let lacks = CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL[1..]));
     assert_eq!(lacks, ["probes: 30 of 31; never: torn tail recovered"]);
 }
 
@@ -41,5 +41,5 @@ fn each_floor_is_named() {
 fn at_most_one_seed_in_a_hundred_ends_without_a_leader() {
     let mut totals = totals(2_000_000, 300_000, &Probe::ALL);
     (totals.seeds, totals.stranded) = (2_000, 21);
-    assert_eq!(Gate::Ci.lacks(&totals), ["seeds that healed: 1979 of 1980"]);
+    assert_eq!(CoverageGate::Ci.lacks(&totals), ["seeds that healed: 1979 of 1980"]);
 }

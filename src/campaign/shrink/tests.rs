@@ -1,27 +1,27 @@
 use super::*;
-use crate::campaign::plan::{Ask, Disturbance, Wish};
+use crate::campaign::plan::{NemesisOp, PlanOp, PlanRequest};
 use crate::campaign::profile::Profile;
 use crate::types::Time;
 
 /// Fails where `is_it` holds of the plan.
-fn fails(is_it: impl Fn(&Plan) -> bool) -> impl Fn(&Plan) -> Outcome {
+fn fails(is_it: impl Fn(&SeedPlan) -> bool) -> impl Fn(&SeedPlan) -> SeedOutcome {
     move |plan| {
         let violation = Violation { what: "KV-1 it is gone".to_owned(), at: Time(0), steps: plan.steps.len() };
-        Outcome { violation: Some(violation).filter(|_| is_it(plan)), ..Outcome::default() }
+        SeedOutcome { violation: Some(violation).filter(|_| is_it(plan)), ..SeedOutcome::default() }
     }
 }
 
-fn has_kill(plan: &Plan) -> bool {
-    plan.steps.iter().any(|step| matches!(step, Step::Disturb(Disturbance::Kill { .. })))
+fn has_kill(plan: &SeedPlan) -> bool {
+    plan.steps.iter().any(|step| matches!(step, PlanStep::Nemesis(NemesisOp::Kill { .. })))
 }
 
-fn writes(plan: &Plan) -> usize {
-    plan.steps.iter().filter(|step| matches!(step, Step::Ask(Ask { wish: Wish::Put(..), .. }))).count()
+fn writes(plan: &SeedPlan) -> usize {
+    plan.steps.iter().filter(|step| matches!(step, PlanStep::Request(PlanRequest { op: PlanOp::Put(..), .. }))).count()
 }
 
 /// A plan with what the tests look for.
-fn plan() -> Plan {
-    let plans = (1..).map(|seed| Plan::draw(seed, Profile::Default, Some(6), 200));
+fn plan() -> SeedPlan {
+    let plans = (1..).map(|seed| SeedPlan::draw(seed, Profile::Default, Some(6), 200));
     plans.into_iter().find(|plan| has_kill(plan) && writes(plan) > 20).unwrap()
 }
 
@@ -38,10 +38,10 @@ fn what_has_nothing_to_do_with_it_is_left_out() {
 
 #[test]
 fn another_violation_is_not_taken_for_it() {
-    let play = |plan: &Plan| {
+    let play = |plan: &SeedPlan| {
         let what = if writes(plan) > 10 { "KV-1 it is gone" } else { "KV-2 it is not durable" };
         let violation = Violation { what: what.to_owned(), at: Time(0), steps: plan.steps.len() };
-        Outcome { violation: Some(violation), ..Outcome::default() }
+        SeedOutcome { violation: Some(violation), ..SeedOutcome::default() }
     };
     let plan = plan();
     let small = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false);
@@ -58,10 +58,10 @@ fn whoever_wants_it_to_end_is_heard() {
 
 #[test]
 fn it_goes_on_until_no_single_step_can_go() {
-    let passes = |times: &[u64]| times.iter().map(|time| Step::Pass(Time(*time))).collect::<Vec<_>>();
+    let passes = |times: &[u64]| times.iter().map(|time| PlanStep::Advance(Time(*time))).collect::<Vec<_>>();
     let (all, even): (Vec<u64>, Vec<u64>) = ((0..1_000).collect(), (0..1_000).step_by(2).collect());
-    let is_even = |step: &&Step| matches!(step, Step::Pass(time) if time.0 % 2 == 0);
+    let is_even = |step: &&PlanStep| matches!(step, PlanStep::Advance(time) if time.0 % 2 == 0);
     let play = fails(|plan| plan.steps.iter().filter(is_even).count() == even.len());
-    let plan = Plan { steps: passes(&all), ..plan() };
+    let plan = SeedPlan { steps: passes(&all), ..plan() };
     assert_eq!(shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false).steps, passes(&even));
 }

@@ -31,7 +31,7 @@ fn absorb(keys: &[Key], value: Option<&[u8]>) -> Request {
 fn a_joiner_gets_what_it_gains_and_nothing_else_has_a_reason() {
     let (old, new) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "c", "d", "e"]));
     let keys = keys(500);
-    let mut account = Account::new(&old, &new, 3, &keys);
+    let mut account = ExpectedMoves::new(&old, &new, 3, &keys);
     let ring = NaiveRing::new(&new, 3);
     let (gained, rest): (Vec<Key>, Vec<Key>) =
         keys.into_iter().partition(|key| ring.owners(key.token()).contains(id("e")));
@@ -54,7 +54,7 @@ fn a_joiner_gets_what_it_gains_and_nothing_else_has_a_reason() {
 fn heirs_get_what_the_leaver_had() {
     let (old, new) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "c"]));
     let keys = keys(500);
-    let mut account = Account::new(&old, &new, 2, &keys);
+    let mut account = ExpectedMoves::new(&old, &new, 2, &keys);
     let (before, after) = (NaiveRing::new(&old, 2), NaiveRing::new(&new, 2));
     let heir_of = |key: &Key| {
         let gained = after.owners(key.token()).without(&before.owners(key.token()));
@@ -88,17 +88,17 @@ fn new_primaries_are_those_of_a_plain_count() {
             on_ring: keys.iter().filter(is_moved).count() as u64,
             by_modulo: keys.iter().filter(would_move).count() as u64,
         };
-        assert_eq!(Account::new(&members(old), &members(new), 3, &keys).new_primaries, Some(expected));
+        assert_eq!(ExpectedMoves::new(&members(old), &members(new), 3, &keys).new_primaries, Some(expected));
     }
     // As in every textbook: of 4 to 5 nodes four keys of five, where a ring moves one.
-    let grown = Account::new(&members(&five[..4]), &members(&five), 3, &keys).new_primaries.unwrap();
+    let grown = ExpectedMoves::new(&members(&five[..4]), &members(&five), 3, &keys).new_primaries.unwrap();
     assert!((3_900..4_100).contains(&grown.by_modulo) && grown.on_ring < 1_500, "{grown:?}");
 }
 
 #[test]
 fn primaries_are_not_compared_where_it_says_nothing() {
     let compared = |old: &[&str], new: &[&str], copies, count| {
-        Account::new(&members(old), &members(new), copies, &keys(count)).new_primaries.is_some()
+        ExpectedMoves::new(&members(old), &members(new), copies, &keys(count)).new_primaries.is_some()
     };
     assert!(compared(&["a", "b"], &["a", "b", "c"], 2, 100));
     assert!(!compared(&["a", "b"], &["a", "b", "c"], 3, 100), "each has every key");
@@ -109,12 +109,12 @@ fn primaries_are_not_compared_where_it_says_nothing() {
 
 #[test]
 fn modulo_placement_takes_the_next_nodes_by_label() {
-    let modulo = Modulo::new(&members(&["c", "a", "b"]), 2);
+    let modulo = ModuloPlacement::new(&members(&["c", "a", "b"]), 2);
     for key in keys(20) {
         let first = (key.token().0 % 3) as usize;
         let expected: Replicas = [["a", "b"], ["b", "c"], ["c", "a"]][first].map(id).into_iter().collect();
         assert_eq!(modulo.owners(&key), expected);
     }
-    assert!(Modulo::new(&[], 2).owners(&keys(1)[0]).is_empty());
-    assert_eq!(Modulo::new(&members(&["a"]), 3).owners(&keys(1)[0]).len(), 1);
+    assert!(ModuloPlacement::new(&[], 2).owners(&keys(1)[0]).is_empty());
+    assert_eq!(ModuloPlacement::new(&members(&["a"]), 3).owners(&keys(1)[0]).len(), 1);
 }

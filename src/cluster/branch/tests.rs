@@ -12,7 +12,7 @@ fn busy_cluster(branch: Option<Branch>) -> Cluster {
 
 #[test]
 fn a_fork_changes_nothing_before_its_moment() {
-    let fork = |moment| Some(Branch::at(Fork { moment, streams: Streams::new(9) }));
+    let fork = |moment| Some(Branch::at(Fork { moment, streams: RngStreams::new(9) }));
     let (end, hash) = (busy_cluster(Some(Branch::default())).into_branch().moments, busy_cluster(None).event_hash());
     assert_eq!(busy_cluster(fork(end)).event_hash(), hash);
     assert_ne!(busy_cluster(fork(end / 2)).event_hash(), hash);
@@ -28,7 +28,7 @@ fn a_fork_replaces_every_generator() {
     };
     let mut cluster = busy_cluster(None);
     let before = generators(&cluster);
-    cluster.reseed(Streams::new(9));
+    cluster.reseed(RngStreams::new(9));
     assert!(before.len() >= 12, "{before:?}");
     assert!(generators(&cluster).iter().all(|state| !before.contains(state)));
 }

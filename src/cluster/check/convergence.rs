@@ -38,10 +38,10 @@ impl Simulation {
             2 * absent.len() < copies && can_elect(&record.voters) && record.dead.is_empty()
         };
         let known = self.agents().map(|(_, agent)| agent.election().committed().epoch()).min().unwrap_or_default();
-        let accepted = self.agents().filter_map(|(_, agent)| agent.election().ballot().accepted.as_ref());
+        let accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
         let mut open = accepted.filter(|accepted| accepted.topology.epoch() >= known);
         has_quorum(self.topology.record())
-            && self.agents().all(|(_, agent)| !agent.election().is_forgetful())
+            && self.agents().all(|(_, agent)| !agent.election().has_lost_vote())
             && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
     }
 
@@ -58,7 +58,7 @@ impl Simulation {
             (replica.topology_epoch() != self.topology.epoch(), "does not know the ring"),
             (present.iter().any(|other| !self.is_believed_alive(node, *other)), "takes a live node for dead"),
             (replica.is_recovering() && are_all_present, "has not got back what it lost"),
-            (replica.is_owing(), "has not handed over the keys of others"),
+            (replica.has_foreign_data(), "has not handed over the keys of others"),
             (process.node.tasks().len() > 0, "does not end an operation"),
             (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "still keeps hints"),
             (self.nodes.get(&node).is_some_and(|host| host.slow_until > self.now), "does not end a commit"),

@@ -13,7 +13,7 @@ impl Cluster {
     pub(super) fn check_copies(&self, findings: &mut CheckResults) {
         let mut held: BTreeMap<Key, Holders> = BTreeMap::new();
         let unreadable: BTreeSet<NodeId> = self.unreadable().collect();
-        let (reads, unwritten_reads) = self.checkers.ledger.reads();
+        let (reads, unwritten_reads) = self.checkers.acks.reads();
         let (mut values, mut unwritten) = (reads, unwritten_reads.to_vec());
         let mut failed = Vec::new();
         for (id, node) in self.simulation.nodes.iter().filter(|(id, _)| !unreadable.contains(id)) {
@@ -59,7 +59,7 @@ impl Checkers {
         findings: &mut CheckResults,
     ) {
         let is_judged = self.equal_since.is_some_and(|(since, epoch)| {
-            self.last_put < since && sim.faults.upheaval <= since && epoch == sim.topology.epoch()
+            self.last_put < since && sim.faults.last_disruption <= since && epoch == sim.topology.epoch()
         });
         let mut violations = Vec::new();
         for (key, holders) in held.iter().filter(|_| is_judged) {
@@ -84,15 +84,15 @@ impl Checkers {
     ) {
         let mut violations = Vec::new();
         let mut keys = 0;
-        for (key, account) in self.ledger.keys() {
-            let Some(acknowledged) = &account.acknowledged else { continue };
+        for (key, account) in self.acks.keys() {
+            let Some(acknowledged) = &account.acked else { continue };
             if account.may_be_gone(sim.latest_clock()) {
                 continue;
             }
             keys += 1;
             let replicas = sim.topology.replicas(key.token());
             let silent = replicas.as_slice().iter().filter(|id| unreadable.contains(id)).count();
-            let keeps = |node| !self.ledger.has_lost(node, key, acknowledged.stamp);
+            let keeps = |node| !self.acks.has_lost(node, key, acknowledged.stamp);
             let due = acknowledged.copies_due(replicas, keeps).saturating_sub(silent);
             let holds = |id: &NodeId, stamp: &Stamp| replicas.contains(*id) && *stamp >= acknowledged.stamp;
             let copies =
@@ -114,8 +114,8 @@ impl Checkers {
     ) {
         let mut violations = Vec::new();
         let (mut keys, mut unseen, mut destroyed) = (0, 0_u64, 0_u64);
-        for (key, account) in self.ledger.keys() {
-            let Some(acknowledged) = &account.acknowledged else { continue };
+        for (key, account) in self.acks.keys() {
+            let Some(acknowledged) = &account.acked else { continue };
             keys += 1;
             let newest = newest(held.get(key));
             if newest.is_some_and(|newest| newest >= acknowledged.stamp) {
@@ -132,7 +132,7 @@ impl Checkers {
                 unseen += 1;
                 continue;
             }
-            if self.ledger.is_destroyed(key, acknowledged) {
+            if self.acks.is_destroyed(key, acknowledged) {
                 destroyed += 1;
                 continue;
             }
@@ -167,10 +167,10 @@ impl Checkers {
     ) {
         let mut violations = Vec::new();
         let mut keys = 0;
-        for (key, account) in self.ledger.keys() {
-            let Some(deleted) = account.acknowledged.as_ref().filter(|told| told.is_tombstone) else { continue };
-            let is_quorum = deleted.promised.is_some_and(|(_, level)| matches!(level, Level::Quorum | Level::All));
-            let has_lost = |node: &NodeId| self.ledger.has_lost(*node, key, deleted.stamp);
+        for (key, account) in self.acks.keys() {
+            let Some(deleted) = account.acked.as_ref().filter(|told| told.is_tombstone) else { continue };
+            let is_quorum = deleted.guarantee.is_some_and(|(_, level)| matches!(level, Level::Quorum | Level::All));
+            let has_lost = |node: &NodeId| self.acks.has_lost(*node, key, deleted.stamp);
             if !is_quorum || deleted.confirmed.as_slice().iter().any(has_lost) {
                 continue;
             }
@@ -196,7 +196,7 @@ impl Checkers {
 
     /// KV-4: every value held was written by a client.
     fn unwritten(&self, label: &str, key: &Key, entry: &Entry) -> Option<String> {
-        let is_written = self.ledger.is_written(key, entry);
+        let is_written = self.acks.is_written(key, entry);
         (!is_written).then(|| {
             format!(
                 "KV-4 {label} holds version {} of {} with a value or expiry that nobody wrote",
@@ -237,7 +237,7 @@ impl Simulation {
     /// Whether a node was out of reach when a ring change ended, and has yet to hear of it or to hand over.
     fn is_behind(&self, id: NodeId) -> bool {
         let Some(process) = self.nodes.get(&id).and_then(|node| node.process.as_ref()) else { return false };
-        process.replica().is_owing() || process.replica().topology().epoch() < self.topology.epoch()
+        process.replica().has_foreign_data() || process.replica().topology().epoch() < self.topology.epoch()
     }
 
     /// Whether a node holds a value of `key` that can be read.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::copies::Holders;
 use super::{CheckResults, Checkers, NodeId, Simulation};
-use crate::cluster::ledger::Acknowledged;
+use crate::cluster::ledger::AckedWrite;
 use crate::ring::Ring;
 use crate::sim::checkers::moves::needed;
 use crate::sim::checkers::shown;
@@ -26,20 +26,20 @@ impl Checkers {
         let Some((stage, members)) = record.change.as_ref().filter(|_| record.dead.is_empty()) else { return };
         let next = Ring::new(members, record.copies);
         let (mut keys, mut violations) = (0, Vec::new());
-        for (key, account) in self.ledger.keys() {
-            let Some(told) = &account.acknowledged else { continue };
-            if account.may_be_gone(sim.latest_clock()) || self.ledger.is_destroyed(key, told) {
+        for (key, account) in self.acks.keys() {
+            let Some(told) = &account.acked else { continue };
+            if account.may_be_gone(sim.latest_clock()) || self.acks.is_destroyed(key, told) {
                 continue;
             }
             keys += 1;
             let holders = held.get(key).map_or(&[][..], Vec::as_slice);
             let has = |node: NodeId| {
                 let holds = holders.iter().any(|(holder, stamp)| *holder == node && *stamp >= told.stamp);
-                holds || unreadable.contains(&node) || self.ledger.has_lost(node, key, told.stamp)
+                holds || unreadable.contains(&node) || self.acks.has_lost(node, key, told.stamp)
             };
             let (old, new) = (sim.topology.ring().owners(key.token()), next.owners(key.token()));
             let wrong = sim.is_short_of_both(told, old, new);
-            let in_change = told.promised.is_some_and(|(epoch, _)| epoch >= sim.topology.first_epoch());
+            let in_change = told.guarantee.is_some_and(|(epoch, _)| epoch >= sim.topology.first_epoch());
             let wrong = wrong.or_else(|| is_misplaced(*stage, told, in_change, old, new, has));
             violations.extend(wrong.map(|(invariant, why)| format!("{invariant} {}: {why}", shown(key))));
         }
@@ -49,8 +49,8 @@ impl Checkers {
 
 impl Simulation {
     /// MOVE-1: what was acknowledged in this change, while both rings were written to, enough of both confirmed.
-    fn is_short_of_both(&self, told: &Acknowledged, old: &Replicas, new: &Replicas) -> Option<(&'static str, String)> {
-        let (epoch, level) = told.promised?;
+    fn is_short_of_both(&self, told: &AckedWrite, old: &Replicas, new: &Replicas) -> Option<(&'static str, String)> {
+        let (epoch, level) = told.guarantee?;
         let is_of_both = epoch >= self.topology.first_epoch() && epoch.0 < self.topology.first_epoch().0 + 3;
         let is_short = |owners: &Replicas| confirmed(told, owners) < needed(level, owners);
         let is_wrong = is_of_both && (is_short(old) || is_short(new));
@@ -62,13 +62,13 @@ impl Simulation {
 /// `in_change` as many of the new owners have it as its level asked for.
 fn is_misplaced(
     stage: Stage,
-    told: &Acknowledged,
+    told: &AckedWrite,
     in_change: bool,
     old: &Replicas,
     new: &Replicas,
     has: impl Fn(NodeId) -> bool,
 ) -> Option<(&'static str, String)> {
-    let (_, level) = told.promised?;
+    let (_, level) = told.guarantee?;
     if needed(level, old) < needed(Level::Quorum, old) || confirmed(told, old) < needed(Level::Quorum, old) {
         return None;
     }
@@ -83,6 +83,6 @@ fn is_misplaced(
         .then(|| ("MOVE-3", format!("{} of the old owners, who are still asked, hold {}", having(old), told.stamp)))
 }
 
-fn confirmed(told: &Acknowledged, owners: &Replicas) -> usize {
+fn confirmed(told: &AckedWrite, owners: &Replicas) -> usize {
     owners.as_slice().iter().filter(|node| told.confirmed.contains(**node)).count()
 }

@@ -8,8 +8,8 @@ use super::super::watch::{believed, is_removed, promised, promises};
 use super::{CheckResults, Checkers, Cluster, NodeId, Simulation};
 use crate::protocol::agent::Agent;
 use crate::sim::checkers::Finding;
-use crate::sim::checkers::election::{self, Promised};
-use crate::sim::checkers::membership::{Facts, Memberships};
+use crate::sim::checkers::election::{self, VoterPromises};
+use crate::sim::checkers::membership::{GroundTruth, MembershipChecker};
 use crate::sim::checkers::moves::wrong_step;
 use crate::topology::TopologyRecord;
 use crate::types::Epoch;
@@ -27,18 +27,18 @@ impl Cluster {
 
     /// MEM-1 to MEM-5: what each node believes.
     fn check_views(&self, findings: &mut CheckResults) {
-        let mut judge = Memberships::default();
+        let mut judge = MembershipChecker::default();
         for (id, node) in self.simulation.nodes.iter() {
             // A node that is down is not judged: its log may know of an incarnation that nobody has read.
             let noted = match node.full_disk() {
                 Some(_) => self.incarnation_on_disk(*id),
-                None => node.process.as_ref().map(|process| process.replica().store().noted_incarnation()),
+                None => node.process.as_ref().map(|process| process.replica().store().incarnation()),
             };
             let had = self.simulation.had_incarnations.get(id).copied().unwrap_or_default();
             judge.on_disk(*id, noted.unwrap_or(u64::MAX).max(had));
         }
         let (mut found, mut damaged, mut processes) = (Vec::new(), Vec::new(), 0);
-        let is_calm = self.simulation.faults.upheaval.plus(self.belief_bound()) <= self.simulation.now
+        let is_calm = self.simulation.faults.last_disruption.plus(self.belief_bound()) <= self.simulation.now
             && self.ring_change().is_none();
         let mut calm = Vec::new();
         for (id, agent) in self.agents() {
@@ -49,8 +49,11 @@ impl Cluster {
                 self.simulation.nodes.contains_key(&believed.node) || is_removed(adopted, believed.node)
             });
             let is_removed = |node| is_removed(adopted, node);
-            let facts =
-                Facts { is_removed, is_well: |node| self.is_well(id, node), is_gone: |node| self.is_gone(id, node) };
+            let facts = GroundTruth {
+                is_removed,
+                is_well: |node| self.is_well(id, node),
+                is_gone: |node| self.is_gone(id, node),
+            };
             found.extend(judge.on_view(id, &view, &facts));
             if is_calm && self.is_well(id, id) {
                 calm.push((id, view));
@@ -76,7 +79,7 @@ impl Cluster {
 impl Checkers {
     /// What an observer has judged since it was turned on.
     fn tell_watched(&self, findings: &mut CheckResults) {
-        let Some(watch) = &self.watch else { return };
+        let Some(watch) = &self.observer else { return };
         findings.add("watched", watch.memberships.beliefs, Vec::new());
         findings.add("watched ELECT-1", watch.elections.promises, Vec::new());
         findings.add("watched ELECT-2", watch.elections.stale, Vec::new());
@@ -94,15 +97,15 @@ impl Simulation {
     /// ELECT-1 and ELECT-2: leaders, and what the logs of the voters say.
     fn check_elections(&self, findings: &mut CheckResults) {
         let voters = &self.topology.record().voters;
-        let mut on_disks: BTreeMap<NodeId, Promised> = BTreeMap::new();
-        let mut both: BTreeMap<NodeId, (Promised, Promised)> = BTreeMap::new();
+        let mut on_disks: BTreeMap<NodeId, VoterPromises> = BTreeMap::new();
+        let mut both: BTreeMap<NodeId, (VoterPromises, VoterPromises)> = BTreeMap::new();
         let mut leaders = Vec::new();
         for (id, agent) in self.agents() {
             if agent.election().is_leader() {
-                leaders.push((id, agent.election().ballot().term));
+                leaders.push((id, agent.election().hard_state().term));
             }
             if let Some(on_disk) = self.written_ballot(id) {
-                both.insert(id, (promised(agent.election().ballot()), on_disk));
+                both.insert(id, (promised(agent.election().hard_state()), on_disk));
                 // One that has lost its votes unnoticed is not to blame.
                 if voters.contains(&id) && !self.nodes.get(&id).is_some_and(|host| host.has_lost_unnoticed) {
                     on_disks.insert(id, on_disk);
@@ -118,7 +121,7 @@ impl Simulation {
     }
 
     /// What the log of a node that is up says it promised; none where that is not written yet, or cannot be read.
-    fn written_ballot(&self, node: NodeId) -> Option<Promised> {
+    fn written_ballot(&self, node: NodeId) -> Option<VoterPromises> {
         let process = self.nodes.get(&node)?.process.as_ref()?;
         let encoded = process.replica().store().written_ballot().ok()??;
         promises(&encoded)
@@ -144,6 +147,6 @@ impl Simulation {
     }
 
     fn sentences(&self, found: Vec<Finding>) -> Vec<String> {
-        found.into_iter().map(|finding| finding.told(|node| self.label(node))).collect()
+        found.into_iter().map(|finding| finding.describe(|node| self.label(node))).collect()
     }
 }

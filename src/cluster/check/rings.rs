@@ -11,11 +11,11 @@ use crate::types::{Token, TokenRange};
 impl Cluster {
     /// A topology never changes, so what was found of it is kept until there is another.
     pub(super) fn check_rings(&mut self, findings: &mut CheckResults) {
-        if self.checkers.judged_ring.as_ref().is_none_or(|(judged, _)| !Arc::ptr_eq(judged, &self.simulation.topology))
+        if self.checkers.checked_ring.as_ref().is_none_or(|(judged, _)| !Arc::ptr_eq(judged, &self.simulation.topology))
         {
-            self.checkers.judged_ring = Some((Arc::clone(&self.simulation.topology), self.judge_ring()));
+            self.checkers.checked_ring = Some((Arc::clone(&self.simulation.topology), self.judge_ring()));
         }
-        if let Some((_, found)) = &self.checkers.judged_ring {
+        if let Some((_, found)) = &self.checkers.checked_ring {
             findings.checked.extend(&found.checked);
             findings.violations.extend(found.violations.iter().cloned());
         }

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::*;
-use crate::cluster::ledger::Acknowledged;
-use crate::cluster::metrics::{Ending, OperationKind};
+use crate::cluster::ledger::AckedWrite;
+use crate::cluster::metrics::{OpStatus, OperationKind};
 use crate::cluster::{Backing, ClusterConfig, HealScope, RequestOptions};
-use crate::protocol::election::Ballot;
+use crate::protocol::election::HardState;
 use crate::protocol::message::Request;
 use crate::protocol::operation::NodeList;
 use crate::ring::Ring;
@@ -84,7 +84,7 @@ fn found(cluster: &mut Cluster) -> Vec<String> {
 fn a_copy_where_it_does_not_belong() {
     let mut cluster = cluster();
     let (at, entry) = (stranger(&cluster), entry(&cluster, "value"));
-    cluster.checkers.ledger.wrote(&key(), &entry);
+    cluster.checkers.acks.on_write(&key(), &entry);
     store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["MOVE-6"]);
 }
@@ -132,7 +132,7 @@ fn a_deleted_key_that_is_back() {
     }
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a tombstone may go when nothing older is left");
     let entry = Entry { stamp: old, ..entry(&cluster, "value") };
-    cluster.checkers.ledger.wrote(&key(), &entry);
+    cluster.checkers.acks.on_write(&key(), &entry);
     let at = owners(&cluster)[0];
     store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
     assert_eq!(found(&mut cluster), ["KV-1", "KV-7"]);
@@ -171,7 +171,7 @@ fn accounts_that_do_not_add_up() {
     cluster.simulation.nodes.get_mut(&NodeId(1)).unwrap().process.as_mut().unwrap().values_read += 1;
     assert_eq!(found(&mut cluster), ["STAT-1"], "a read that no store has seen");
     let mut cluster = self::cluster();
-    cluster.clients.metrics.ended(Some(NodeId(1)), OperationKind::Get, Ending::Ok, Time(1));
+    cluster.clients.metrics.ended(Some(NodeId(1)), OperationKind::Get, OpStatus::Ok, Time(1));
     assert_eq!(found(&mut cluster), ["STAT-1"], "an operation of one node and not of the cluster");
 }
 
@@ -264,15 +264,15 @@ fn replace(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 #[test]
 fn a_promise_that_the_machine_has_forgotten() {
     let mut cluster = cluster();
-    let ballot = Ballot { term: 99, ..Ballot::default() };
+    let ballot = HardState { term: 99, ..HardState::default() };
     for id in [NodeId(1), NodeId(2), NodeId(3)] {
-        store(&cluster, id).note_ballot(&ballot.encode()).unwrap();
+        store(&cluster, id).log_ballot(&ballot.encode()).unwrap();
         store(&cluster, id).sync().unwrap();
     }
     assert_eq!(found(&mut cluster), ["ELECT-2"]);
-    let ballot = Ballot::default();
+    let ballot = HardState::default();
     for id in [NodeId(1), NodeId(2), NodeId(3)] {
-        store(&cluster, id).note_ballot(&ballot.encode()).unwrap();
+        store(&cluster, id).log_ballot(&ballot.encode()).unwrap();
         store(&cluster, id).sync().unwrap();
     }
     assert_eq!(found(&mut cluster), ["ELECT-1"], "nobody's disk knows of the leader's term");
@@ -340,16 +340,16 @@ fn a_write_that_only_the_old_ring_confirmed() {
     let (mut cluster, key, old, _) = joining(Stage::Fencing);
     let entry = entry(&cluster, "value");
     let old: NodeList = old.into_iter().collect();
-    cluster.checkers.ledger.wrote(&key, &entry);
+    cluster.checkers.acks.on_write(&key, &entry);
     for node in old.as_slice() {
         store(&cluster, *node).put(store(&cluster, *node).epoch(), &key, &entry).unwrap();
     }
-    let mut told = Acknowledged::new(&entry, old, old);
-    cluster.checkers.ledger.acknowledged(&key, told.clone());
+    let mut told = AckedWrite::new(&entry, old, old);
+    cluster.checkers.acks.acknowledged(&key, told.clone());
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "of what recovery found nothing is known");
-    told.promised = Some((cluster.topology.epoch(), Level::Quorum));
+    told.guarantee = Some((cluster.topology.epoch(), Level::Quorum));
     told.stamp.counter += 1;
-    cluster.checkers.ledger.acknowledged(&key, told);
+    cluster.checkers.acks.acknowledged(&key, told);
     assert!(found(&mut cluster).contains(&"MOVE-1".to_owned()));
 }
 
@@ -370,7 +370,7 @@ fn old_owners_that_dropped_too_early() {
 /// A write of `value` to one replica alone, which the account knows of but no client was told.
 fn write_behind(cluster: &mut Cluster, value: &str) -> Entry {
     let (entry, node) = (entry(cluster, value), owners(cluster)[0]);
-    cluster.checkers.ledger.wrote(&key(), &entry);
+    cluster.checkers.acks.on_write(&key(), &entry);
     store(cluster, node).absorb(cluster.topology.epoch(), &key(), &entry).unwrap();
     entry
 }
@@ -408,7 +408,7 @@ fn a_write_below_an_older_one_though_no_clock_was_wrong() {
     for label in &others {
         cluster.put(b"7", b"late", &via(label)).unwrap();
     }
-    assert!(cluster.checkers.ledger.lost_to_skew.count > 0);
+    assert!(cluster.checkers.acks.lost_to_skew.count > 0);
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a clock was");
     cluster.simulation.faults.were_clocks_wrong = false;
     assert_eq!(found(&mut cluster), ["KV-10"]);

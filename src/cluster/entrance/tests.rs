@@ -11,7 +11,7 @@ impl Cluster {
 
     /// Accounts of keys, hashes of values in them, and what judges remember.
     pub(crate) fn remembered(&self) -> (usize, usize, usize) {
-        let (accounts, values) = self.checkers.ledger.size();
+        let (accounts, values) = self.checkers.acks.size();
         (accounts, values, self.checkers.values.size())
     }
 }

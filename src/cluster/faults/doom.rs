@@ -3,16 +3,16 @@
 //! A node dies in the moment at which the leader learns that the stage is agreed on. What the leader has sent by then
 //! arrives. A node dies once; then it can be doomed again.
 
-use super::super::event::Event;
-use super::super::report::{DoomedAt, Fault, FaultReport};
+use super::super::event::SimEvent;
+use super::super::report::{Fault, FaultReport, KillStage};
 use super::super::{Cluster, NodeId};
 use crate::error::Error;
 use crate::topology::Stage;
 
 /// When a node is to die, and how.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Doom {
-    pub(super) at: DoomedAt,
+pub(super) struct ScheduledKill {
+    pub(super) at: KillStage,
     pub(super) power_loss: bool,
 }
 
@@ -21,12 +21,12 @@ impl Cluster {
     /// off.
     ///
     /// E133 for an unknown node; E136 for one that is down.
-    pub fn kill_at(&mut self, label: &str, at: DoomedAt, power_loss: bool) -> Result<FaultReport, Error> {
+    pub fn kill_at(&mut self, label: &str, at: KillStage, power_loss: bool) -> Result<FaultReport, Error> {
         let id = self.find(label)?;
         self.check_process(id, true)?;
-        self.simulation.faults.doomed.insert(id, Doom { at, power_loss });
-        self.note_fault(Some(id), at.told(), 0, true);
-        Ok(self.fault_report(Fault::Doom { node: label.to_owned(), at, power_loss }, true))
+        self.simulation.faults.doomed.insert(id, ScheduledKill { at, power_loss });
+        self.note_fault(Some(id), at.description(), 0, true);
+        Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
     }
 
     /// The ring change has gone from one stage to another.
@@ -37,7 +37,7 @@ impl Cluster {
         let due = self.simulation.faults.doomed.iter().filter(|(_, doom)| doom.at.stage() == to);
         let due: Vec<NodeId> = due.map(|(id, _)| *id).collect();
         for node in due {
-            self.queue.schedule(self.simulation.now, Event::Doomed { node });
+            self.queue.schedule(self.simulation.now, SimEvent::ScheduledKill { node });
         }
     }
 

@@ -7,7 +7,7 @@
 
 use std::mem;
 
-use super::super::event::Event;
+use super::super::event::SimEvent;
 use super::super::report::{Fault, FaultReport};
 use super::super::{Cluster, NodeId, Simulation};
 use super::Faults;
@@ -15,8 +15,8 @@ use crate::error::Error;
 
 /// What waits for a paused process.
 #[derive(Debug, Default)]
-pub(super) struct Waiting {
-    events: Vec<Event>,
+pub(super) struct PausedInbox {
+    events: Vec<SimEvent>,
     messages: usize,
 }
 
@@ -26,7 +26,7 @@ impl Faults {
     }
 
     /// All that waits anywhere.
-    pub(in crate::cluster) fn waiting(&self) -> impl Iterator<Item = &Event> {
+    pub(in crate::cluster) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
         self.paused.values().flat_map(|waiting| &waiting.events)
     }
 }
@@ -41,7 +41,7 @@ impl Cluster {
         if self.simulation.faults.is_paused(id) {
             return Err(Error::NodePaused { label: label.to_owned() });
         }
-        self.simulation.faults.paused.insert(id, Waiting::default());
+        self.simulation.faults.paused.insert(id, PausedInbox::default());
         self.note_fault(Some(id), "pause", 0, true);
         self.orphan_clients_of(id);
         Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
@@ -69,7 +69,7 @@ impl Cluster {
     }
 
     /// Puts an event aside that is for a paused process.
-    pub(in crate::cluster) fn keep_waiting(&mut self, event: Event) {
+    pub(in crate::cluster) fn keep_waiting(&mut self, event: SimEvent) {
         let Some(waiting) = event.node().and_then(|node| self.simulation.faults.paused.get_mut(&node)) else { return };
         if !event.is_in_flight() {
             waiting.events.push(event);
@@ -87,20 +87,20 @@ impl Cluster {
         waiting.unwrap_or_default().into_iter().for_each(|event| self.lose(event));
     }
 
-    fn lose(&mut self, event: Event) {
-        if let Event::Arrive { envelope, number, .. } = event
+    fn lose(&mut self, event: SimEvent) {
+        if let SimEvent::Arrive { envelope, number, .. } = event
             && envelope.travels()
         {
             self.simulation.network.arrived(false);
             self.record(|recorder, simulation| recorder.on_arrive(simulation, &envelope, number, "drop"));
-            self.note(self.told(envelope.to, envelope.from, "drop", &envelope));
+            self.note(self.message_event(envelope.to, envelope.from, "drop", &envelope));
         }
     }
 }
 
 impl Simulation {
     /// Whether an event is for a paused process.
-    pub(in crate::cluster) fn has_to_wait(&self, event: &Event) -> bool {
+    pub(in crate::cluster) fn has_to_wait(&self, event: &SimEvent) -> bool {
         !self.faults.paused.is_empty() && event.node().is_some_and(|node| self.faults.paused.contains_key(&node))
     }
 }

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::super::event::Event;
+use super::super::event::SimEvent;
 use super::super::{Cluster, NodeId, Probe};
 use crate::error::Error;
 use crate::protocol::envelope::Envelope;
@@ -76,13 +76,13 @@ impl Cluster {
         self.note_fault(Some(node), "trap", 0, true);
         match trap.effect {
             TrapEffect::Lose => {
-                self.checkers.met(Probe::ChosenMessageLost, 1);
+                self.checkers.hit(Probe::ChosenMessageLost, 1);
                 None
             }
             TrapEffect::Delay(more) => Some(delay.plus(more)),
             TrapEffect::Kill { power_loss, down_for } => {
                 let at = self.now.plus(if node == envelope.to { delay.plus(Time(1)) } else { Time(0) });
-                self.queue.schedule(at, Event::Crash { node, power_loss, down_for });
+                self.queue.schedule(at, SimEvent::Crash { node, power_loss, down_for });
                 Some(delay)
             }
         }
@@ -92,8 +92,8 @@ impl Cluster {
         let label = self.label(node);
         let killed = if power_loss { self.power_loss(&label).map(drop) } else { self.kill(&label) };
         if killed.is_ok() {
-            self.checkers.met(Probe::CrashAtMessage, 1);
-            self.queue.schedule(self.now.plus(down_for), Event::Reboot { node });
+            self.checkers.hit(Probe::CrashAtMessage, 1);
+            self.queue.schedule(self.now.plus(down_for), SimEvent::Reboot { node });
         }
     }
 
@@ -104,7 +104,7 @@ impl Cluster {
 
     /// Returns whether a trap has struck and has yet to kill or start its node.
     pub fn is_trap_pending(&self) -> bool {
-        self.queue.iter().any(|event| matches!(event, Event::Crash { .. } | Event::Reboot { .. }))
+        self.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
     }
 }
 

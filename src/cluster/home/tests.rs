@@ -14,7 +14,7 @@ fn open(disk: Arc<dyn Disk>) -> Result<Cluster, Error> {
 /// FORMAT says what there is.
 fn assert_noted(cluster: &mut Cluster, when: &str) {
     assert_eq!(cluster.check().violations, Vec::<String>::new(), "{when}");
-    let noted = cluster.home.directory.expect_none().is_err();
+    let noted = cluster.dir.directory.expect_no_nodes().is_err();
     assert_eq!(noted, !cluster.nodes.is_empty(), "{when}");
 }
 

@@ -19,13 +19,13 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Acknowledged, Ledger};
+use super::{AckHistory, AckedWrite};
 use crate::protocol::operation::NodeList;
 use crate::types::{Entry, Key, NodeId, Stamp, Time};
 
 /// A version as its story tells it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cluster) struct Told {
+pub(in crate::cluster) struct TimedWrite {
     pub(in crate::cluster) stamp: Stamp,
     /// Of a value: its hash, and itself unless it is long.
     hash: Option<u64>,
@@ -38,39 +38,39 @@ pub(in crate::cluster) struct Told {
 
 /// What a write found when it began.
 #[derive(Clone, Debug)]
-pub(in crate::cluster) struct Beginning {
+pub(in crate::cluster) struct WriteStart {
     at: Time,
     /// The newest acknowledged version, and which of the write's replicas held that or a newer one.
-    newest: Option<(Told, NodeList)>,
+    newest: Option<(TimedWrite, NodeList)>,
     /// The newest version in doubt.
-    doubtful: Option<Told>,
+    doubtful: Option<TimedWrite>,
 }
 
 /// A write that is lost, and what hides it.
 #[derive(Clone, Debug)]
-pub(in crate::cluster) struct Hidden {
+pub(in crate::cluster) struct HiddenWrite {
     pub(in crate::cluster) key: Key,
-    pub(in crate::cluster) lost: Told,
-    pub(in crate::cluster) winner: Told,
+    pub(in crate::cluster) lost: TimedWrite,
+    pub(in crate::cluster) winner: TimedWrite,
     /// Whether the user has been told.
-    is_told: bool,
+    is_reported: bool,
 }
 
 /// The losses of one kind.
 #[derive(Debug, Default)]
-pub(in crate::cluster) struct Losses {
+pub(in crate::cluster) struct HiddenWrites {
     pub(in crate::cluster) count: u64,
     /// The last of them, oldest first.
-    pub(in crate::cluster) newest: VecDeque<Hidden>,
+    pub(in crate::cluster) newest: VecDeque<HiddenWrite>,
 }
 
-impl Told {
-    pub(super) fn new(entry: &Entry) -> Told {
+impl TimedWrite {
+    pub(super) fn new(entry: &Entry) -> TimedWrite {
         let (stamp, value) = (entry.stamp, entry.value.as_ref());
-        Told {
+        TimedWrite {
             stamp,
             hash: value.map(|value| xxh3_64(value)),
-            value: value.filter(|value| value.len() <= TOLD_VALUE).cloned(),
+            value: value.filter(|value| value.len() <= MAX_VALUE_BYTES).cloned(),
             began: stamp.time,
             acknowledged: stamp.time,
         }
@@ -86,7 +86,7 @@ impl Told {
     }
 }
 
-impl Hidden {
+impl HiddenWrite {
     /// How long before the lost write began the winner had been acknowledged.
     pub(in crate::cluster) fn before(&self) -> Time {
         self.lost.began.since(self.winner.acknowledged)
@@ -98,17 +98,17 @@ impl Hidden {
     }
 }
 
-impl Losses {
-    fn push(&mut self, loss: Hidden) {
+impl HiddenWrites {
+    fn push(&mut self, loss: HiddenWrite) {
         self.count += 1;
-        if self.newest.len() == TOLD_LOSSES {
+        if self.newest.len() == MAX_LISTED {
             self.newest.pop_front();
         }
         self.newest.push_back(loss);
     }
 }
 
-impl Ledger {
+impl AckHistory {
     /// The newest write of a key, if a read that began `then` and found `version`, with a value or without, should have
     /// found it.
     pub(in crate::cluster) fn missed(
@@ -116,102 +116,102 @@ impl Ledger {
         key: &Key,
         (version, has_value): (Option<Stamp>, bool),
         then: Time,
-    ) -> Option<&Told> {
-        let newest = self.keys.get(key)?.acknowledged.as_ref()?;
-        if version >= Some(newest.stamp) || newest.told.acknowledged > then {
+    ) -> Option<&TimedWrite> {
+        let newest = self.keys.get(key)?.acked.as_ref()?;
+        if version >= Some(newest.stamp) || newest.summary.acknowledged > then {
             return None;
         }
         let is_gone = newest.is_tombstone || newest.is_expired(then);
-        ((has_value || !is_gone) && !self.is_destroyed(key, newest)).then_some(&newest.told)
+        ((has_value || !is_gone) && !self.is_destroyed(key, newest)).then_some(&newest.summary)
     }
 
     /// The writes lost to conflicts that the user has not been told of: all of them, or those of a key that a version
     /// `hides`. From now on they are told.
-    pub(in crate::cluster) fn tell_conflicts(&mut self, hides: Option<(&Key, Stamp)>) -> Vec<Hidden> {
-        let is_meant = |loss: &Hidden| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.stamp <= by);
-        let untold = self.lost_to_conflict.newest.iter_mut().filter(|loss| !loss.is_told && is_meant(loss));
+    pub(in crate::cluster) fn report_conflicts(&mut self, hides: Option<(&Key, Stamp)>) -> Vec<HiddenWrite> {
+        let is_meant = |loss: &HiddenWrite| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.stamp <= by);
+        let untold = self.lost_to_conflict.newest.iter_mut().filter(|loss| !loss.is_reported && is_meant(loss));
         untold
             .map(|loss| {
-                loss.is_told = true;
+                loss.is_reported = true;
                 loss.clone()
             })
             .collect()
     }
 
     /// A write of `key` begins, for `replicas`; `holds` says whether one of them has that version or a newer one.
-    pub(in crate::cluster) fn begins(
+    pub(in crate::cluster) fn start_write(
         &self,
         key: &Key,
         replicas: NodeList,
         now: Time,
         holds: impl Fn(NodeId, Stamp) -> bool,
-    ) -> Beginning {
+    ) -> WriteStart {
         let account = self.keys.get(key);
-        let newest = account.and_then(|account| account.acknowledged.as_ref()).map(|newest| {
-            let has_it = |node: &NodeId| newest.confirmed.contains(*node) || holds(*node, newest.told.stamp);
-            (newest.told.clone(), replicas.as_slice().iter().copied().filter(has_it).collect())
+        let newest = account.and_then(|account| account.acked.as_ref()).map(|newest| {
+            let has_it = |node: &NodeId| newest.confirmed.contains(*node) || holds(*node, newest.summary.stamp);
+            (newest.summary.clone(), replicas.as_slice().iter().copied().filter(has_it).collect())
         });
-        let doubtful = account.and_then(|account| account.doubtful.as_deref()).cloned();
-        Beginning { at: now, newest, doubtful }
+        let doubtful = account.and_then(|account| account.indeterminate.as_deref()).cloned();
+        WriteStart { at: now, newest, doubtful }
     }
 
     /// The client of a write that began so is told that it may or may not take effect.
-    pub(in crate::cluster) fn doubts(&mut self, key: &Key, entry: &Entry, beginning: &Beginning, now: Time) {
-        let told = Told { began: beginning.at, acknowledged: now, ..Told::new(entry) };
+    pub(in crate::cluster) fn on_indeterminate(&mut self, key: &Key, entry: &Entry, beginning: &WriteStart, now: Time) {
+        let told = TimedWrite { began: beginning.at, acknowledged: now, ..TimedWrite::new(entry) };
         let account = self.keys.entry(key.clone()).or_default();
         account.settle_deletion(entry.stamp);
-        if account.doubtful.as_ref().is_none_or(|known| known.stamp < told.stamp) {
-            account.doubtful = Some(Box::new(told));
+        if account.indeterminate.as_ref().is_none_or(|known| known.stamp < told.stamp) {
+            account.indeterminate = Some(Box::new(told));
         }
     }
 
     /// The client of a write that began so is told that it is stored. `newer` is a version above it that a replica has.
-    pub(in crate::cluster) fn completes(
+    pub(in crate::cluster) fn on_stored(
         &mut self,
         key: &Key,
-        mut acknowledged: Acknowledged,
-        beginning: Beginning,
+        mut acknowledged: AckedWrite,
+        beginning: WriteStart,
         newer: Option<Stamp>,
         now: Time,
     ) {
         self.writes += 1;
-        acknowledged.told.began = beginning.at;
-        acknowledged.told.acknowledged = now;
-        self.judge(key, &acknowledged, beginning, newer);
+        acknowledged.summary.began = beginning.at;
+        acknowledged.summary.acknowledged = now;
+        self.detect_loss(key, &acknowledged, beginning, newer);
         self.acknowledged(key, acknowledged);
         self.sweep(now);
     }
 
-    fn judge(&mut self, key: &Key, write: &Acknowledged, beginning: Beginning, newer: Option<Stamp>) {
-        let (mine, key) = (&write.told, key.clone());
+    fn detect_loss(&mut self, key: &Key, write: &AckedWrite, beginning: WriteStart, newer: Option<Stamp>) {
+        let (mine, key) = (&write.summary, key.clone());
         let known_before = beginning.newest.as_ref().map(|(told, _)| told.stamp);
         if let Some((winner, _)) = beginning.newest.as_ref().filter(|(newest, _)| newest.stamp > mine.stamp) {
-            self.lost_to_skew.push(Hidden { key, lost: mine.clone(), winner: winner.clone(), is_told: false });
+            self.lost_to_skew.push(HiddenWrite { key, lost: mine.clone(), winner: winner.clone(), is_reported: false });
             return;
         }
-        let is_hiding = |told: &&Told| told.stamp > mine.stamp && newer >= Some(told.stamp);
+        let is_hiding = |told: &&TimedWrite| told.stamp > mine.stamp && newer >= Some(told.stamp);
         if let Some(winner) = beginning.doubtful.as_ref().filter(is_hiding) {
-            self.lost_to_skew.push(Hidden { key, lost: mine.clone(), winner: winner.clone(), is_told: false });
+            self.lost_to_skew.push(HiddenWrite { key, lost: mine.clone(), winner: winner.clone(), is_reported: false });
             return;
         }
-        let Some(other) = self.keys.get(&key).and_then(|account| account.acknowledged.as_ref()) else { return };
+        let Some(other) = self.keys.get(&key).and_then(|account| account.acked.as_ref()) else { return };
         let held = beginning.newest.filter(|_| known_before == Some(other.stamp)).map(|(_, held)| held);
         let has_other =
             |node: &NodeId| other.confirmed.contains(*node) || held.as_ref().is_some_and(|held| held.contains(*node));
         let is_seen = write.confirmed.as_slice().iter().any(has_other);
-        if is_seen || other.told.hash == mine.hash {
+        if is_seen || other.summary.hash == mine.hash {
             return;
         }
-        let (lost, winner) = if mine.stamp < other.stamp { (mine, &other.told) } else { (&other.told, mine) };
-        let loss = Hidden { key, lost: lost.clone(), winner: winner.clone(), is_told: false };
+        let (lost, winner) = if mine.stamp < other.stamp { (mine, &other.summary) } else { (&other.summary, mine) };
+        let loss = HiddenWrite { key, lost: lost.clone(), winner: winner.clone(), is_reported: false };
         self.lost_to_conflict.push(loss);
     }
 }
 
 /// Losses that are told one by one: more say nothing new.
-const TOLD_LOSSES: usize = 20;
+const MAX_LISTED: usize = 20;
 /// The longest value that is told, in bytes: the account keeps one a key.
-const TOLD_VALUE: usize = 40;
+const MAX_VALUE_BYTES: usize = 40;
 
 #[cfg(test)]
 mod tests;

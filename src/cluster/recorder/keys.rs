@@ -8,7 +8,7 @@ use super::{Recorder, operation_of, text};
 use crate::cluster::Simulation;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::Request;
-use crate::sim::recording::{RecordedEvent, ShortValue, Text, TimedEvent};
+use crate::sim::recording::{AsText, RecordedEvent, ShortValue, TimedEvent};
 use crate::types::{Entry, Key, NodeId, Stamp, Value};
 
 #[derive(Debug, Default)]
@@ -161,7 +161,7 @@ fn store_event(
     entry: Option<&Entry>,
     cause: &'static str,
 ) -> RecordedEvent {
-    let version = entry.map(|entry| Text(entry.stamp));
+    let version = entry.map(|entry| AsText(entry.stamp));
     let value = entry.and_then(|entry| entry.value.as_ref()).map(ShortValue::text);
     RecordedEvent::Store { node: simulation.shared_label(node), key: text(key), version, value, cause }
 }

@@ -9,7 +9,7 @@ use super::state::{RateLimit, json_len};
 use super::tape::Tape;
 use crate::cluster::Simulation;
 use crate::cluster::host::Host;
-use crate::protocol::election::Ballot;
+use crate::protocol::election::HardState;
 use crate::sim::recording::{Label, LogRecord, RecordedEvent, ShortKey, ShortValue};
 use crate::storage::log::{LogFollower, LogIdentity};
 use crate::storage::record::{Body, Record};
@@ -66,11 +66,12 @@ impl LogTail {
     /// Returns the event after which the recording has the last `wanted` records, unless it has them.
     fn update(&mut self, simulation: &Simulation, host: &Host, wanted: usize) -> Option<RecordedEvent> {
         let size = host.process.as_ref().map(|process| process.replica().store().stats().log_bytes);
-        let is_same_process = self.seen.is_some_and(|(life, old)| life == host.life && old.is_some() == size.is_some());
+        let is_same_process =
+            self.seen.is_some_and(|(life, old)| life == host.generation && old.is_some() == size.is_some());
         if self.node != host.label || !is_same_process {
             *self = LogTail { node: host.label.clone(), ..LogTail::default() };
         }
-        let has_changed = self.seen.replace((host.life, size)) != self.seen;
+        let has_changed = self.seen.replace((host.generation, size)) != self.seen;
         let added = if has_changed { self.read(simulation) } else { Some(0) };
         let wanted = wanted.min(self.records.len());
         let added = added.filter(|added| *added <= wanted && self.recorded + added >= wanted);
@@ -85,9 +86,9 @@ impl LogTail {
 
     /// Returns the number of new records; `None` if the log was read from its beginning.
     fn read(&mut self, simulation: &Simulation) -> Option<usize> {
-        let identity = LogIdentity { directory: self.node.to_string(), uid: simulation.home.uid(&self.node) };
+        let identity = LogIdentity { directory: self.node.to_string(), uid: simulation.dir.uid(&self.node) };
         let (mut last, mut count) = (VecDeque::new(), 0);
-        let continues = self.follower.read(&*simulation.home.disk(), &identity, &mut |record| {
+        let continues = self.follower.read(&*simulation.dir.disk(), &identity, &mut |record| {
             count += 1;
             last.push_back(record);
             if last.len() > MAX_RECORDS {
@@ -119,7 +120,7 @@ fn describe(simulation: &Simulation, Record { sequence, epoch, body, .. }: Recor
         Body::Recovering { recovering } => ("recovery", if recovering { "begins" } else { "ends" }.to_owned()),
         Body::Boot { boot } => ("boot", boot.map_or("all is synced".to_owned(), |boot| boot.to_string())),
         Body::Ballot { encoded } => {
-            let (term, vote, _) = Ballot::decode_positions(&encoded).unwrap_or_default();
+            let (term, vote, _) = HardState::decode_positions(&encoded).unwrap_or_default();
             let vote = vote.map(|node| format!(", vote for {}", simulation.label(node))).unwrap_or_default();
             ("ballot", format!("term {term}{vote}"))
         }

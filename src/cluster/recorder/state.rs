@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::tape::Tape;
 use crate::cluster::{Fault, Simulation};
 use crate::node::Node;
-use crate::protocol::membership::Standing;
+use crate::protocol::membership::MemberState;
 use crate::sim::recording::{Label, NodeView, RecordedEvent, Sides};
 use crate::types::{NodeId, Time};
 
@@ -164,10 +164,10 @@ pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEv
 pub fn view_of(node: &Node, now: Time, label: impl Fn(NodeId) -> Label) -> NodeView {
     let agent = node.agent();
     let those = |wanted| {
-        let standings = agent.membership().standings(now);
+        let standings = agent.membership().states(now);
         standings.filter(|(.., standing)| *standing == wanted).map(|(id, ..)| label(id)).collect()
     };
-    let (suspects, dead) = (those(Standing::Suspect), those(Standing::Down));
+    let (suspects, dead) = (those(MemberState::Suspect), those(MemberState::Down));
     NodeView { leader: agent.leader().map(&label), term: agent.election().term(), suspects, dead }
 }
 

@@ -22,9 +22,9 @@ pub struct LeaderReport {
     /// The nodes that know it, itself among them.
     pub known_to: Vec<String>,
     /// The nodes that can be asked and believe otherwise.
-    pub others: Vec<LeaderBelief>,
+    pub others: Vec<LeaderView>,
     /// While nobody leads: why.
-    pub absence: Option<Absence>,
+    pub absence: Option<NoLeaderReason>,
 }
 
 /// A node that votes.
@@ -38,7 +38,7 @@ pub struct VoterReport {
 
 /// Whom a node takes for the leader.
 #[derive(Clone, Debug)]
-pub struct LeaderBelief {
+pub struct LeaderView {
     /// The node that believes it.
     pub node: String,
     /// The leader; none if it knows of none.
@@ -49,7 +49,7 @@ pub struct LeaderBelief {
 
 /// Why nobody leads.
 #[derive(Clone, Debug)]
-pub struct Absence {
+pub struct NoLeaderReason {
     /// Who is missing, or does not agree.
     pub why: String,
     /// What to do about it.
@@ -60,9 +60,9 @@ pub struct Absence {
 #[derive(Clone, Debug)]
 pub struct MembersReport {
     /// One for each member and observer, the members in order.
-    pub members: Vec<BeliefReport>,
+    pub members: Vec<MemberViewReport>,
     /// Whom each observer takes for the leader.
-    pub leaders: Vec<LeaderBelief>,
+    pub leaders: Vec<LeaderView>,
     /// The one node that was asked; none if all were.
     pub seen_by: Option<String>,
     /// Who could not be asked: complete sentences.
@@ -71,7 +71,7 @@ pub struct MembersReport {
 
 /// What one node believes of one member.
 #[derive(Clone, PartialEq, Debug)]
-pub struct BeliefReport {
+pub struct MemberViewReport {
     /// The member's label.
     pub id: String,
     /// `up`, `suspect`, `down`, or `left`.
@@ -89,7 +89,7 @@ pub struct BeliefReport {
 named_enum! {
     /// Whether a node is up, in the first column of `nodetool status`.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum Vitality {
+    pub enum NodeStatus {
         /// `U`
         Up = "up",
         /// `D`

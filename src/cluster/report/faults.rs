@@ -49,11 +49,11 @@ pub enum Fault {
         node: String,
     },
     /// A node dies when a ring change reaches a stage.
-    Doom {
+    ScheduledKill {
         /// The node.
         node: String,
         /// When.
-        at: DoomedAt,
+        at: KillStage,
         /// Whether it loses its power.
         power_loss: bool,
     },
@@ -69,7 +69,7 @@ pub enum Fault {
 named_enum! {
     /// The stage of a ring change at which a node dies.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum DoomedAt {
+    pub enum KillStage {
         /// Both rings take writes; old coordinators are being shut out.
         Fencing = "fencing",
         /// The new owners copy.
@@ -99,7 +99,7 @@ named_enum! {
 named_enum! {
     /// What happens to a disk at rest.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum Damage {
+    pub enum DiskCorruption {
         /// A bit of a log flips.
         Rot = "bit rot",
         /// All files are gone.
@@ -159,7 +159,7 @@ impl Fault {
             }
             Fault::Skew { .. } => HealScope::Clock,
             Fault::Disk { .. } => HealScope::Disk,
-            Fault::Slow { .. } | Fault::Pause { .. } | Fault::Doom { .. } => HealScope::All,
+            Fault::Slow { .. } | Fault::Pause { .. } | Fault::ScheduledKill { .. } => HealScope::All,
         };
         scope == HealScope::All || scope == own
     }
@@ -170,7 +170,7 @@ impl Fault {
             Fault::Slow { factor, .. } => format!("slow {factor}x"),
             Fault::Skew { us, .. } => format!("clock {}", signed(*us)),
             Fault::Pause { .. } => "paused".to_owned(),
-            Fault::Doom { at, .. } => at.told().to_owned(),
+            Fault::ScheduledKill { at, .. } => at.description().to_owned(),
             Fault::Disk { fault, .. } => format!("disk {}", fault.map_or("ok", DiskFault::name)),
             network => network.to_string(),
         }
@@ -182,7 +182,7 @@ impl Fault {
             Fault::Slow { node, .. }
             | Fault::Skew { node, .. }
             | Fault::Pause { node }
-            | Fault::Doom { node, .. }
+            | Fault::ScheduledKill { node, .. }
             | Fault::Disk { node, .. } => Some(node),
             Fault::Partition { .. } | Fault::Drop { .. } | Fault::Duplicate { .. } | Fault::Latency(_) => None,
         }
@@ -202,7 +202,7 @@ impl fmt::Display for Fault {
             Fault::Slow { node, factor } => write!(f, "slow {node} {factor}x"),
             Fault::Skew { node, us } => write!(f, "skew {node} {}", signed(*us)),
             Fault::Pause { node } => write!(f, "pause {node}"),
-            Fault::Doom { node, at, power_loss } => {
+            Fault::ScheduledKill { node, at, power_loss } => {
                 write!(f, "kill {node} --at {}{}", at.name(), if *power_loss { " --power-loss" } else { "" })
             }
             Fault::Disk { node, fault } => write!(f, "disk {node} {}", fault.map_or("ok", DiskFault::name)),
@@ -210,14 +210,14 @@ impl fmt::Display for Fault {
     }
 }
 
-impl DoomedAt {
-    pub(in crate::cluster) fn told(self) -> &'static str {
+impl KillStage {
+    pub(in crate::cluster) fn description(self) -> &'static str {
         match self {
-            DoomedAt::Fencing => "dies at fencing",
-            DoomedAt::Copying => "dies at copying",
-            DoomedAt::Reading => "dies at reading",
-            DoomedAt::Retiring => "dies at retiring",
-            DoomedAt::Settled => "dies at settled",
+            KillStage::Fencing => "dies at fencing",
+            KillStage::Copying => "dies at copying",
+            KillStage::Reading => "dies at reading",
+            KillStage::Retiring => "dies at retiring",
+            KillStage::Settled => "dies at settled",
         }
     }
 

@@ -77,9 +77,9 @@ pub struct LostWrite {
     /// The key.
     pub key: Vec<u8>,
     /// The write that is lost.
-    pub lost: ToldWrite,
+    pub lost: WriteSummary,
     /// The write that hides it.
-    pub winner: ToldWrite,
+    pub winner: WriteSummary,
     /// How long before the lost write began the winner had been acknowledged; zero if it had not.
     pub before: Time,
     /// By how much the winner's clock was ahead of the lost write's, by their stamps; zero if it was not.
@@ -88,7 +88,7 @@ pub struct LostWrite {
 
 /// An acknowledged write, in the story of a loss.
 #[derive(Clone, Debug)]
-pub struct ToldWrite {
+pub struct WriteSummary {
     /// What it wrote; none for a deletion, or where it is longer than 40 bytes.
     pub value: Option<Vec<u8>>,
     /// Whether it deleted the key.

@@ -6,7 +6,7 @@ use crate::node;
 use crate::protocol::operation::Outcome;
 
 impl Cluster {
-    pub(super) fn write_report(&self, node: NodeId, answer: &node::Answer) -> Option<WriteReport> {
+    pub(super) fn write_report(&self, node: NodeId, answer: &node::ClientAnswer) -> Option<WriteReport> {
         let Ok(Outcome::Stored { stamp, acks, newer }) = &answer.outcome else { return None };
         let replicas = answer.planned.replicas;
         let missing = replicas.as_slice().iter().filter(|replica| !acks.contains(**replica));
@@ -29,23 +29,23 @@ impl Cluster {
         })
     }
 
-    pub(super) fn read_report(&mut self, node: NodeId, answer: &node::Answer) -> Option<ReadReport> {
+    pub(super) fn read_report(&mut self, node: NodeId, answer: &node::ClientAnswer) -> Option<ReadReport> {
         let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { return None };
         if let Some(entry) = entry {
-            self.checkers.ledger.read(&answer.key, entry);
+            self.checkers.acks.on_read(&answer.key, entry);
         }
         let version = entry.as_ref().map(|entry| entry.stamp);
-        self.checkers.watch_found(&self.simulation, answer.operation, node, &answer.key, version);
-        version.into_iter().for_each(|version| self.checkers.watch_returned(&self.simulation, node, answer, version));
+        self.checkers.on_found(&self.simulation, answer.operation, node, &answer.key, version);
+        version.into_iter().for_each(|version| self.checkers.on_returned(&self.simulation, node, answer, version));
         // Only where a person sees it: what was told is not told again.
         let is_seen = !self.simulation.is_served && !self.workload.waits_for(answer.operation);
-        let met_both = version.filter(|_| is_seen && answer.versions_met > 1);
-        let lost = met_both.map(|version| self.checkers.ledger.tell_conflicts(Some((&answer.key, version))));
+        let met_both = version.filter(|_| is_seen && answer.versions_seen > 1);
+        let lost = met_both.map(|version| self.checkers.acks.report_conflicts(Some((&answer.key, version))));
         let client = self.clients.open.get(&answer.operation)?;
         let value = entry.as_ref().and_then(|entry| entry.visible(self.clients_now_at(node))).cloned();
         let is_expired = value.is_none() && entry.as_ref().is_some_and(|entry| entry.value.is_some());
-        self.checkers.met(Probe::ExpiredValue, u64::from(is_expired));
-        let missed = self.checkers.ledger.missed(&answer.key, (version, value.is_some()), client.started);
+        self.checkers.hit(Probe::ExpiredValue, u64::from(is_expired));
+        let missed = self.checkers.acks.missed(&answer.key, (version, value.is_some()), client.started);
         Some(ReadReport {
             key: answer.key.bytes().to_vec(),
             value,
@@ -56,7 +56,7 @@ impl Cluster {
             expires: entry.as_ref().and_then(|entry| entry.expires),
             repaired: self.labels_of(repaired.as_slice()),
             missed: missed.map(|write| MissedWrite {
-                write: self.told_write(write),
+                write: self.write_summary(write),
                 before: client.started.since(write.acknowledged),
             }),
             lost: self.lost_writes(lost.iter().flatten()),

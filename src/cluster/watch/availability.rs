@@ -5,26 +5,26 @@
 //! then refuse its stamp, and it cannot take a new one because somebody may have read it.
 
 use super::super::{Checkers, NodeId, Probe, Simulation};
-use super::Watch;
-use super::troubles::Trouble;
-use crate::node::Answer;
+use super::Observer;
+use super::troubles::Impairment;
+use crate::node::ClientAnswer;
 use crate::protocol::operation::Outcome;
 use crate::sim::checkers::{Finding, shown};
 use crate::types::{Epoch, Replicas, Time};
 
 impl Checkers {
     /// A coordinator answers an operation that it got at the time `started`, when it knew the topology of `epoch`.
-    pub(in crate::cluster) fn watch_available(
+    pub(in crate::cluster) fn check_available(
         &mut self,
         sim: &Simulation,
         coordinator: NodeId,
-        answer: &Answer,
+        answer: &ClientAnswer,
         (started, epoch): (Time, Epoch),
     ) {
-        let Some(watch) = self.watch.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
+        let Some(watch) = self.observer.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
-                return self.met(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
+                return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
             }
             Ok(Outcome::Indeterminate(_))
                 if answer.written.as_ref().is_some_and(|entry| watch.overtaken.contains(&entry.stamp)) =>
@@ -35,7 +35,7 @@ impl Checkers {
             Ok(Outcome::Failed(_)) | Err(_) => "refuses",
         };
         let troubles = &watch.troubles;
-        if troubles.running_since(sim, coordinator).max(troubles.ended(&[Trouble::Network])) >= started {
+        if troubles.running_since(sim, coordinator).max(troubles.ended(&[Impairment::Network])) >= started {
             return;
         }
         let is_enough = |owners: Replicas| {
@@ -50,25 +50,26 @@ impl Checkers {
                 "{how} the {kind} of {key} at {level} that began at {} us, though it could reach enough replicas",
                 started.0
             );
-            self.convict(sim, [Finding::new("AV-1", &[coordinator], what)]);
+            self.report(sim, [Finding::new("AV-1", &[coordinator], what)]);
         }
     }
 }
 
-impl Watch {
+impl Observer {
     /// Returns since when the coordinator of an operation could count on `replica`.
-    fn able_since(&self, sim: &Simulation, coordinator: NodeId, replica: NodeId, answer: &Answer) -> Time {
+    fn able_since(&self, sim: &Simulation, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
         let troubles = &self.troubles;
-        let cuts = [Trouble::Cut(coordinator, replica), Trouble::Cut(replica, coordinator)];
+        let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
         let reached = troubles.running_since(sim, replica).max(troubles.ended(&cuts));
         if answer.outcome.is_err() {
-            let heard =
-                troubles.ended(&[Trouble::Network, Trouble::Gossip]).max(troubles.running_since(sim, coordinator));
+            let heard = troubles
+                .ended(&[Impairment::Network, Impairment::Gossip])
+                .max(troubles.running_since(sim, coordinator));
             return reached.max(heard).plus(sim.belief_bound());
         }
         // The read of a delete may have used up its time.
         let reads = answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
-        let recovered = if reads { troubles.ended(&[Trouble::Recovering(replica)]) } else { Time(0) };
-        reached.max(recovered).max(troubles.ended(&[Trouble::Clock(replica)]))
+        let recovered = if reads { troubles.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
+        reached.max(recovered).max(troubles.ended(&[Impairment::Clock(replica)]))
     }
 }

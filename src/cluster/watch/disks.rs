@@ -5,23 +5,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::super::{NodeId, Simulation};
-use crate::protocol::election::Ballot;
-use crate::sim::checkers::election::Promised;
+use crate::protocol::election::HardState;
+use crate::sim::checkers::election::VoterPromises;
 use crate::storage::store::Store;
 use crate::types::{Key, Stamp, TokenRange};
 
 /// Where in its log a store has the end of something: the file, and the offset.
-type EndInLog = fn(&Store) -> Option<(Arc<str>, u64)>;
+type RecordEnd = fn(&Store) -> Option<(Arc<str>, u64)>;
 
 /// What nodes' disks would have after a power loss: of each key its newest version. Each is read when it is first asked for.
-pub(super) struct OnDisks<'a> {
+pub(super) struct DurableVersions<'a> {
     pub(super) simulation: &'a Simulation,
     pub(super) read: RefCell<BTreeMap<NodeId, BTreeMap<Key, Stamp>>>,
 }
 
-impl OnDisks<'_> {
-    pub(super) fn of(simulation: &Simulation) -> OnDisks<'_> {
-        OnDisks { simulation, read: RefCell::default() }
+impl DurableVersions<'_> {
+    pub(super) fn of(simulation: &Simulation) -> DurableVersions<'_> {
+        DurableVersions { simulation, read: RefCell::default() }
     }
 
     /// The version of `key` on the disk of `node`.
@@ -38,18 +38,18 @@ impl OnDisks<'_> {
 
 impl Simulation {
     /// What a start after a power loss would find at `node`, if it came now: its data, its promises, its incarnation.
-    pub(in crate::cluster) fn on_disk(&self, node: NodeId) -> Option<(Store, Promised, u64)> {
+    pub(in crate::cluster) fn on_disk(&self, node: NodeId) -> Option<(Store, VoterPromises, u64)> {
         let label = &self.nodes.get(&node)?.label;
-        let (store, restored) = self.home.after_power_loss(label, &self.config)?;
+        let (store, restored) = self.dir.after_power_loss(label, &self.config)?;
         Some((store, restored.ballot.as_deref().and_then(promises).unwrap_or_default(), restored.incarnation))
     }
 
     /// The promises alone. Where the last of them is synced, nothing else has to be read.
-    pub(super) fn promised_on_disk(&self, node: NodeId) -> Option<Promised> {
+    pub(super) fn promised_on_disk(&self, node: NodeId) -> Option<VoterPromises> {
         self.synced_promises(node).or_else(|| self.on_disk(node).map(|(_, promised, _)| promised))
     }
 
-    fn synced_promises(&self, node: NodeId) -> Option<Promised> {
+    fn synced_promises(&self, node: NodeId) -> Option<VoterPromises> {
         let store = self.synced_store(node, Store::ballot_end)?;
         let ballot = store.written_ballot().ok()??;
         promises(&ballot)
@@ -59,22 +59,22 @@ impl Simulation {
     pub(in crate::cluster) fn incarnation_on_disk(&self, node: NodeId) -> Option<u64> {
         let is_full = self.nodes.get(&node).is_some_and(|host| host.full_disk().is_some());
         let told = self.agent(node).filter(|_| is_full).map(|agent| agent.membership().incarnation());
-        let synced = self.synced_store(node, Store::incarnation_end).map(Store::noted_incarnation);
+        let synced = self.synced_store(node, Store::incarnation_end).map(Store::incarnation);
         synced.or_else(|| self.on_disk(node).map(|(_, _, incarnation)| incarnation)).max(told)
     }
 
     /// The store of a node that is up, if its disk has what ends there.
-    fn synced_store(&self, node: NodeId, end: EndInLog) -> Option<&Store> {
+    fn synced_store(&self, node: NodeId, end: RecordEnd) -> Option<&Store> {
         let node = self.nodes.get(&node)?;
         let store = node.process.as_ref()?.replica().store();
         let (file, end) = end(store)?;
-        let synced = self.home.synced(&node.label, &file)?;
+        let synced = self.dir.synced(&node.label, &file)?;
         Some(store).filter(|_| synced >= end)
     }
 }
 
 /// What an encoded ballot says that was promised; `None` where it is none.
-pub(in crate::cluster) fn promises(ballot: &[u8]) -> Option<Promised> {
-    let (term, vote, accepted) = Ballot::decode_positions(ballot)?;
-    Some(Promised { term, vote, accepted: accepted.map(|accepted| (accepted.term, accepted.epoch)) })
+pub(in crate::cluster) fn promises(ballot: &[u8]) -> Option<VoterPromises> {
+    let (term, vote, accepted) = HardState::decode_positions(ballot)?;
+    Some(VoterPromises { term, vote, accepted: accepted.map(|accepted| (accepted.term, accepted.epoch)) })
 }

@@ -1,12 +1,12 @@
 //! MOVE-1 to MOVE-3, event by event: what is acknowledged, copied and dropped while the ring changes.
 
 use super::super::{Checkers, NodeId, Simulation};
-use super::disks::OnDisks;
+use super::disks::DurableVersions;
 use super::holds;
-use crate::node::{Answer, Replica};
+use crate::node::{ClientAnswer, Replica};
 use crate::protocol::message::Request;
 use crate::sim::checkers::Finding;
-use crate::sim::checkers::moves::{Acknowledged, Dropped, Moves};
+use crate::sim::checkers::moves::{DroppedCopy, MovingWrite, RebalanceChecker};
 use crate::topology::{Stage, Topology};
 use crate::types::{Key, Level, Stamp};
 
@@ -16,13 +16,12 @@ pub(super) type Holder = (NodeId, Option<u64>);
 impl Checkers {
     /// MOVE-2: the copying begins, or is over.
     pub(super) fn watch_copying(&mut self, sim: &Simulation, topology: &Topology) {
-        let Some(mut watch) = self.watch.take() else { return };
+        let Some(mut watch) = self.observer.take() else { return };
         let (epoch, record) = (topology.epoch(), topology.record());
-        let life = |node| sim.nodes.get(&node).map(|host| host.life);
+        let life = |node| sim.nodes.get(&node).map(|host| host.generation);
         match topology.stage().filter(|_| record.dead.is_empty()) {
             Some(Stage::Copying) => {
-                let told =
-                    self.ledger.keys().filter_map(|(key, account)| Some((key, account.acknowledged.as_ref()?.stamp)));
+                let told = self.acks.keys().filter_map(|(key, account)| Some((key, account.acked.as_ref()?.stamp)));
                 let due = told.filter(|(key, stamp)| {
                     let holds = |node| sim.sound(node).is_some_and(|store| holds(store, key, *stamp));
                     watch.moves.is_to_be_copied(epoch, key.token(), holds)
@@ -35,9 +34,9 @@ impl Checkers {
             }
             Some(Stage::ReadBoth) => {
                 let mut found = Vec::new();
-                let on_disks = OnDisks::of(sim);
+                let on_disks = DurableVersions::of(sim);
                 for (key, stamp, holders) in std::mem::take(&mut watch.to_copy) {
-                    let told = self.ledger.account(&key).and_then(|account| account.acknowledged.as_ref());
+                    let told = self.acks.get(&key).and_then(|account| account.acked.as_ref());
                     let Some(told) = told.filter(|told| !told.is_tombstone && !told.is_expired(sim.now)) else {
                         continue;
                     };
@@ -60,18 +59,18 @@ impl Checkers {
                         found.extend(watch.moves.on_copied(epoch, key.token(), stamp, has_it));
                     }
                 }
-                self.watch = Some(watch);
-                return self.convict(sim, found);
+                self.observer = Some(watch);
+                return self.report(sim, found);
             }
             Some(Stage::Fencing | Stage::Retiring) | None => watch.to_copy.clear(),
         }
-        self.watch = Some(watch);
+        self.observer = Some(watch);
     }
 
     /// A coordinator is about to tell its client that a write is stored.
-    pub(in crate::cluster) fn watch_acknowledged(&mut self, sim: &Simulation, coordinator: NodeId, answer: &Answer) {
+    pub(in crate::cluster) fn on_acknowledged(&mut self, sim: &Simulation, coordinator: NodeId, answer: &ClientAnswer) {
         let Some(stamp) = answer.written.as_ref().map(|entry| entry.stamp) else { return };
-        let Some(mut watch) = self.watch.take() else { return };
+        let Some(mut watch) = self.observer.take() else { return };
         let (level, epoch) = (answer.level, answer.planned.epoch);
         let (key, token) = (&answer.key, answer.key.token());
         // Who is past the epoch may have handed it over; who is down, or has lost data, is believed what it said, also where a
@@ -86,20 +85,20 @@ impl Checkers {
             here.is_none_or(|process| holds(process.replica().store(), key, stamp) || is_deleted(process.replica()))
                 || self.had_lost(sim, node, key, stamp)
         };
-        let write = Acknowledged { coordinator, epoch, token, level, stamp };
+        let write = MovingWrite { coordinator, epoch, token, level, stamp };
         let found = watch.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && has_it(node));
-        self.watch = Some(watch);
-        self.convict(sim, found);
+        self.observer = Some(watch);
+        self.report(sim, found);
     }
 
     /// A replica is about to be asked.
-    pub(in crate::cluster) fn watch_served(&mut self, sim: &Simulation, node: NodeId, request: &Request) {
-        if let (Some(watch), Request::Promise { stamp, .. }) = (&mut self.watch, request) {
+    pub(in crate::cluster) fn before_request(&mut self, sim: &Simulation, node: NodeId, request: &Request) {
+        if let (Some(watch), Request::Promise { stamp, .. }) = (&mut self.observer, request) {
             watch.floor = watch.floor.max(Some(*stamp));
         }
         let Request::Discard { epoch, ranges } = request else { return };
         let is_taken = sim.topology_at(node).is_some_and(|topology| topology.epoch() == *epoch);
-        if self.watch.is_none() || !is_taken {
+        if self.observer.is_none() || !is_taken {
             return;
         }
         let Some(process) = sim.nodes.get(&node).and_then(|node| node.process.as_ref()) else { return };
@@ -107,34 +106,34 @@ impl Checkers {
         if versions.is_empty() {
             return;
         }
-        let Some(mut watch) = self.watch.take() else { return };
-        let on_disks = OnDisks::of(sim);
+        let Some(mut watch) = self.observer.take() else { return };
+        let on_disks = DurableVersions::of(sim);
         let mut found = Vec::new();
         for (key, stamp) in versions {
-            let dropped = Dropped { donor: node, epoch: *epoch, token: key.token(), stamp };
+            let dropped = DroppedCopy { donor: node, epoch: *epoch, token: key.token(), stamp };
             found.extend(self.judge_dropped(sim, &mut watch.moves, &key, dropped, &on_disks));
         }
-        self.watch = Some(watch);
-        self.convict(sim, found);
+        self.observer = Some(watch);
+        self.report(sim, found);
     }
 
     /// Whether a node had it, and a loss of power or a damaged disk took it; of the latter before it is started again.
     pub(super) fn had_lost(&self, sim: &Simulation, node: NodeId, key: &Key, stamp: Stamp) -> bool {
         let damaged = sim.nodes.get(&node).filter(|node| node.was_disk_damaged);
         let held = damaged.and_then(|node| node.held_at_power_loss.as_ref()?.1.get(key).copied());
-        held.is_some_and(|held| held >= stamp) || self.ledger.has_lost(node, key, stamp)
+        held.is_some_and(|held| held >= stamp) || self.acks.has_lost(node, key, stamp)
     }
 
     pub(super) fn judge_dropped(
         &self,
         sim: &Simulation,
-        moves: &mut Moves,
+        moves: &mut RebalanceChecker,
         key: &Key,
-        dropped: Dropped,
-        on_disks: &OnDisks<'_>,
+        dropped: DroppedCopy,
+        on_disks: &DurableVersions<'_>,
     ) -> Option<Finding> {
         let on_disk = |node: NodeId| on_disks.version(node, key);
-        let acknowledged = self.ledger.account(key).and_then(|account| account.acknowledged.as_ref());
+        let acknowledged = self.acks.get(key).and_then(|account| account.acked.as_ref());
         if !moves.is_called_off(dropped.epoch) {
             // Who has confirmed it to a client holds it as its policy promises; who was given it by others, synced; and what
             // a power loss took from an owner it had had.
@@ -153,7 +152,7 @@ impl Checkers {
         // and what no client was told is stored may go.
         let acknowledged = acknowledged?;
         let is_gone = acknowledged.is_tombstone || acknowledged.is_expired(sim.now);
-        if is_gone || self.ledger.is_destroyed(key, acknowledged) || acknowledged.confirmed.is_empty() {
+        if is_gone || self.acks.is_destroyed(key, acknowledged) || acknowledged.confirmed.is_empty() {
             return None;
         }
         let stamp = acknowledged.stamp;
@@ -164,6 +163,6 @@ impl Checkers {
                 || process.is_none() && acknowledged.confirmed.contains(node)
                 || on_disk(node).is_some_and(|at| at >= stamp)
         };
-        moves.on_dropped(&Dropped { stamp, ..dropped }, Level::One, has_it)
+        moves.on_dropped(&DroppedCopy { stamp, ..dropped }, Level::One, has_it)
     }
 }

@@ -3,14 +3,14 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
-use super::disks::OnDisks;
+use super::disks::DurableVersions;
 use super::*;
-use crate::cluster::ledger::Loss;
+use crate::cluster::ledger::UnsyncedLoss;
 use crate::cluster::{Backing, ClusterConfig, OperationId, RequestOptions};
-use crate::node::{ClientOp, ClientRequest, Durability, Output};
-use crate::protocol::envelope::About;
+use crate::node::{ClientOp, ClientRequest, Durability, NodeOutput};
+use crate::protocol::envelope::RequestId;
 use crate::protocol::message::Request;
-use crate::sim::checkers::moves::Dropped;
+use crate::sim::checkers::moves::DroppedCopy;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::topology::Stage;
@@ -41,15 +41,15 @@ fn caught(cluster: &Cluster) -> Vec<&str> {
     cluster.checkers.violations.iter().filter_map(|(_, violation)| violation.split(' ').next()).collect()
 }
 
-fn sent(cluster: &mut Cluster, from: NodeId, message: Message) {
-    let body = Body::Agent(agent::Message::Election(message));
-    cluster.checkers.watch_sent(&cluster.simulation, &Envelope { from, to: B, about: About::Agent, body });
+fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
+    let body = Body::Agent(agent::AgentMessage::Election(message));
+    cluster.checkers.on_send(&cluster.simulation, &Envelope { from, to: B, request_id: RequestId::Agent, body });
 }
 
 #[test]
 fn a_quiet_cluster_is_judged_and_sound() {
     let cluster = cluster();
-    let watch = cluster.checkers.watch.as_ref().unwrap();
+    let watch = cluster.checkers.observer.as_ref().unwrap();
     assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
     assert!(watch.moves.dropped > 5 && watch.moves.copied > 5 && !cluster.electing().is_empty());
 }
@@ -57,17 +57,17 @@ fn a_quiet_cluster_is_judged_and_sound() {
 #[test]
 fn a_vote_that_no_disk_holds() {
     let mut cluster = cluster();
-    sent(&mut cluster, A, Message::VoteAnswer { term: 99, granted: true });
+    sent(&mut cluster, A, ElectionMessage::VoteAnswer { term: 99, granted: true });
     assert_eq!(caught(&cluster), ["ELECT-1"]);
-    sent(&mut cluster, A, Message::VoteAnswer { term: 99, granted: false });
+    sent(&mut cluster, A, ElectionMessage::VoteAnswer { term: 99, granted: false });
     assert_eq!(caught(&cluster), ["ELECT-1"], "a refusal promises nothing");
 }
 
 #[test]
 fn a_topology_that_no_disk_has_accepted() {
     let mut cluster = cluster();
-    let newest = crate::protocol::election::Position { term: 99, epoch: Epoch(99) };
-    sent(&mut cluster, A, Message::Progress { term: 99, newest });
+    let newest = crate::protocol::election::TopologyOrder { term: 99, epoch: Epoch(99) };
+    sent(&mut cluster, A, ElectionMessage::Progress { term: 99, newest });
     assert_eq!(caught(&cluster), ["ELECT-1"]);
 }
 
@@ -75,23 +75,23 @@ fn a_topology_that_no_disk_has_accepted() {
 fn two_leaders_and_one_of_a_minority() {
     let mut cluster = cluster();
     for leader in [A, B] {
-        sent(&mut cluster, leader, Message::Heartbeat { term: 99, committed: None });
+        sent(&mut cluster, leader, ElectionMessage::Heartbeat { term: 99, committed: None });
     }
     assert_eq!(caught(&cluster), ["ELECT-1"]);
-    cluster.checkers.watch_elected(&cluster.simulation, A, 100);
+    cluster.checkers.on_elected(&cluster.simulation, A, 100);
     assert_eq!(caught(&cluster), ["ELECT-1", "ELECT-1"]);
 }
 
 #[test]
 fn a_stale_message_that_changes_something() {
     let mut cluster = cluster();
-    let stale = Message::Heartbeat { term: 0, committed: None };
-    let before = cluster.checkers.watch_before(&cluster.simulation, B, &agent::Message::Election(stale), false);
-    let newer = Message::Heartbeat { term: 99, committed: None };
-    let body = Body::Agent(agent::Message::Election(newer));
-    let envelope = Envelope { from: A, to: B, about: About::Agent, body };
+    let stale = ElectionMessage::Heartbeat { term: 0, committed: None };
+    let before = cluster.checkers.before_message(&cluster.simulation, B, &agent::AgentMessage::Election(stale), false);
+    let newer = ElectionMessage::Heartbeat { term: 99, committed: None };
+    let body = Body::Agent(agent::AgentMessage::Election(newer));
+    let envelope = Envelope { from: A, to: B, request_id: RequestId::Agent, body };
     cluster.with_node(B, |node, now| node.receive(now, envelope));
-    cluster.checkers.watch_after(&cluster.simulation, B, before);
+    cluster.checkers.after_message(&cluster.simulation, B, before);
     assert!(caught(&cluster).contains(&"ELECT-2"), "{:?}", caught(&cluster));
     assert_eq!(cluster.probes()[&Probe::StaleLeader], 1);
 }
@@ -99,18 +99,18 @@ fn a_stale_message_that_changes_something() {
 #[test]
 fn damaged_gossip_that_is_not_dropped() {
     let mut cluster = cluster();
-    let gossip = agent::Message::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
-    let before = cluster.checkers.watch_before(&cluster.simulation, B, &gossip, true);
-    cluster.checkers.watch_after(&cluster.simulation, B, before);
+    let gossip = agent::AgentMessage::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
+    let before = cluster.checkers.before_message(&cluster.simulation, B, &gossip, true);
+    cluster.checkers.after_message(&cluster.simulation, B, before);
     assert_eq!(caught(&cluster), ["MEM-5"]);
-    cluster.arrive(Envelope { from: A, to: B, about: About::Agent, body: Body::Agent(gossip) }, true, 0);
+    cluster.arrive(Envelope { from: A, to: B, request_id: RequestId::Agent, body: Body::Agent(gossip) }, true, 0);
     assert_eq!(caught(&cluster), ["MEM-5"], "what is dropped is as it should be");
 }
 
 #[test]
 fn beliefs_that_nothing_bears_out() {
     let mut cluster = cluster();
-    let believed = |incarnation, is_dead| Believed { node: B, incarnation, is_dead, is_up: !is_dead };
+    let believed = |incarnation, is_dead| MemberBelief { node: B, incarnation, is_dead, is_up: !is_dead };
     cluster.checkers.watch_beliefs(&cluster.simulation, A, &[believed(99, false)]);
     assert_eq!(caught(&cluster), ["MEM-3"]);
     cluster.checkers.watch_beliefs(&cluster.simulation, A, &[believed(1, true)]);
@@ -124,7 +124,7 @@ fn beliefs_that_nothing_bears_out() {
 fn a_death_that_is_not_seen_and_a_leader_that_is_not_elected() {
     let mut cluster = cluster();
     assert!(!cluster.electing().is_empty(), "it is calm");
-    let alive = [Believed { node: B, incarnation: 1, is_dead: false, is_up: true }];
+    let alive = [MemberBelief { node: B, incarnation: 1, is_dead: false, is_up: true }];
     cluster.kill("b").unwrap();
     cluster.checkers.watch_beliefs(&cluster.simulation, A, &alive);
     assert!(cluster.electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
@@ -149,18 +149,14 @@ fn who_is_out_of_the_ring_is_told_of_no_deaths() {
 fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
     let mut cluster = cluster();
     let owned_by_founders = |key: &Key| cluster.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
-    let keys = cluster
-        .checkers
-        .ledger
-        .keys()
-        .map(|(key, account)| (key.clone(), account.acknowledged.as_ref().unwrap().stamp));
+    let keys = cluster.checkers.acks.keys().map(|(key, account)| (key.clone(), account.acked.as_ref().unwrap().stamp));
     let (key, stamp) = keys.into_iter().find(|(key, _)| owned_by_founders(key)).unwrap();
-    let dropped = Dropped { donor: NodeId(9), epoch: cluster.topology.epoch(), token: key.token(), stamp };
+    let dropped = DroppedCopy { donor: NodeId(9), epoch: cluster.topology.epoch(), token: key.token(), stamp };
     let judge = |cluster: &Cluster| {
-        let mut moves = Moves::default();
+        let mut moves = RebalanceChecker::default();
         moves.begin(cluster.topology.record());
         let empty = cluster.nodes.keys().map(|node| (*node, BTreeMap::new())).collect();
-        let on_disks = OnDisks { simulation: &cluster.simulation, read: RefCell::new(empty) };
+        let on_disks = DurableVersions { simulation: &cluster.simulation, read: RefCell::new(empty) };
         cluster
             .checkers
             .judge_dropped(&cluster.simulation, &mut moves, &key, dropped, &on_disks)
@@ -170,7 +166,10 @@ fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
     let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
     assert_eq!(judge(&cluster), Some("MOVE-3"), "confirmed, and not there");
-    cluster.checkers.ledger.lost_power(key.clone(), Loss { node: B, had: stamp, kept: Stamp::ZERO, quorum: 2 });
+    cluster
+        .checkers
+        .acks
+        .on_power_loss(key.clone(), UnsyncedLoss { node: B, had: stamp, kept: Stamp::ZERO, quorum: 2 });
     assert_eq!(judge(&cluster), None, "what a power loss took it had had");
 }
 
@@ -185,7 +184,7 @@ fn a_copying_that_left_something_behind() {
     let mut record = cluster.topology.record().clone();
     record.epoch = record.epoch.next();
     record.change = record.change.map(|(_, next)| (Stage::ReadBoth, next));
-    cluster.checkers.watch_agreed(&cluster.simulation, A, &Topology::new(record));
+    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record));
     assert!(!caught(&cluster).is_empty() && caught(&cluster).iter().all(|found| *found == "MOVE-2"));
 }
 
@@ -195,18 +194,18 @@ fn who_dies_with_its_copies_on_its_disk_has_them() {
     cluster.start_add_node("d", 1.0).unwrap();
     let mut to_copy = Vec::new();
     while cluster.ring_change().is_none_or(|(stage, _)| stage != "reading both") {
-        to_copy.clone_from(&cluster.checkers.watch.as_ref().unwrap().to_copy);
+        to_copy.clone_from(&cluster.checkers.observer.as_ref().unwrap().to_copy);
         assert!(cluster.step());
     }
     let topology = Arc::clone(&cluster.topology);
     let again = |cluster: &mut Cluster| {
-        cluster.checkers.watch.as_mut().unwrap().to_copy.clone_from(&to_copy);
+        cluster.checkers.observer.as_mut().unwrap().to_copy.clone_from(&to_copy);
         cluster.checkers.watch_copying(&cluster.simulation, &topology);
         caught(cluster).len()
     };
     cluster.power_loss("d").unwrap();
     assert_eq!(again(&mut cluster), 0);
-    cluster.simulation.home.disk_of("d").remove_dir_all("d").unwrap();
+    cluster.simulation.dir.disk_of("d").remove_dir_all("d").unwrap();
     assert!(again(&mut cluster) > 0);
 }
 
@@ -215,14 +214,14 @@ fn topologies_that_do_not_follow() {
     let mut cluster = cluster();
     let mut record = cluster.topology.record().clone();
     record.members.pop();
-    cluster.checkers.watch_agreed(&cluster.simulation, A, &Topology::new(record.clone()));
+    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record.clone()));
     record.epoch = record.epoch.next();
-    cluster.checkers.watch_agreed(&cluster.simulation, A, &Topology::new(record.clone()));
+    cluster.checkers.on_committed(&cluster.simulation, A, &Topology::new(record.clone()));
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4"]);
     record.epoch = record.epoch.next();
     let fence = Request::Fence { topology: Arc::new(Topology::new(record)) };
     cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica().stage(cluster.now, &fence).unwrap();
-    cluster.checkers.watch_played(&cluster.simulation, B, false);
+    cluster.checkers.after_event(&cluster.simulation, B, false);
     assert_eq!(caught(&cluster), ["ELECT-1", "MOVE-4", "RING-7"]);
 }
 
@@ -248,12 +247,12 @@ fn a_write_that_is_acknowledged_and_nowhere() {
 fn a_copy_that_is_dropped_before_its_receivers_have_it() {
     let mut cluster = cluster();
     let discard = Request::Discard { epoch: cluster.topology.epoch(), ranges: Arc::from([TokenRange::ALL]) };
-    cluster.checkers.watch_served(&cluster.simulation, A, &discard);
+    cluster.checkers.before_request(&cluster.simulation, A, &discard);
     assert_eq!(caught(&cluster), Vec::<&str>::new(), "all have what is theirs");
     let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
     replica.commit(Durability::Synced).unwrap();
-    cluster.checkers.watch_served(&cluster.simulation, A, &discard);
+    cluster.checkers.before_request(&cluster.simulation, A, &discard);
     assert!(caught(&cluster).iter().all(|found| *found == "MOVE-3") && !caught(&cluster).is_empty());
 }
 
@@ -262,10 +261,10 @@ fn a_read_that_finds_less_than_a_majority_has_is_found() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let ask = |cluster: &mut Cluster, found| {
-        cluster.checkers.watch_asked(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
-        cluster.checkers.watch_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, found);
+        cluster.checkers.on_request(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+        cluster.checkers.on_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, found);
     };
-    let held = cluster.checkers.ledger.account(&key).and_then(|account| account.acknowledged.as_ref()).unwrap().stamp;
+    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().stamp;
     ask(&mut cluster, Some(held));
     assert_eq!(caught(&cluster), Vec::<&str>::new());
     ask(&mut cluster, Some(Stamp { time: Time(held.time.0 - 1), ..held }));
@@ -275,9 +274,9 @@ fn a_read_that_finds_less_than_a_majority_has_is_found() {
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster).len(), 2, "what is deleted need not be found");
     // A read that begins after a deletion and ends after the next put may have come between them.
-    cluster.checkers.watch_asked(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
+    cluster.checkers.on_request(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
     cluster.put(b"3", b"again", &RequestOptions::default()).unwrap();
-    cluster.checkers.watch_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, None);
+    cluster.checkers.on_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, None);
     assert_eq!(caught(&cluster).len(), 2);
 }
 
@@ -286,15 +285,15 @@ fn a_version_that_falls_is_found() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let epoch = cluster.topology.epoch();
-    let held = cluster.checkers.ledger.account(&key).and_then(|account| account.acknowledged.as_ref()).unwrap().stamp;
+    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().stamp;
     let entry = crate::types::Entry { value: None, stamp: held, expires: None };
     let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
     let node = *cluster.topology.replicas(key.token()).as_slice().first().unwrap();
-    let envelope = Envelope { from: A, to: node, about: About::Agent, body: Body::Request(request) };
-    let incoming = cluster.checkers.watch_merging(&cluster.simulation, &envelope);
+    let envelope = Envelope { from: A, to: node, request_id: RequestId::Agent, body: Body::Request(request) };
+    let incoming = cluster.checkers.before_merge(&cluster.simulation, &envelope);
     assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
     cluster.process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();
-    cluster.checkers.watch_merged(&cluster.simulation, node, (A, About::Agent), incoming);
+    cluster.checkers.after_merge(&cluster.simulation, node, (A, RequestId::Agent), incoming);
     assert_eq!(caught(&cluster), ["KV-4", "KV-9"]);
 }
 
@@ -306,9 +305,9 @@ fn a_delete_whose_tombstone_is_collected_before_its_answer_is_durable() {
     // Every replica has it, and a floor above it, when the coordinator hears of the second.
     while cluster
         .checkers
-        .ledger
-        .account(&key)
-        .is_some_and(|account| account.acknowledged.as_ref().is_some_and(|told| !told.is_tombstone))
+        .acks
+        .get(&key)
+        .is_some_and(|account| account.acked.as_ref().is_some_and(|told| !told.is_tombstone))
     {
         for node in cluster.nodes.values() {
             let store = node.process.as_ref().unwrap().replica().store();
@@ -361,7 +360,7 @@ fn what_was_deleted_for_good_is_not_asked_of_a_disk() {
     cluster.repair().unwrap();
     cluster.advance(Time(5_000_000));
     let key = |name: &[u8]| Key::new(name).unwrap();
-    let deleted = cluster.checkers.ledger.account(&key(b"a")).unwrap().acknowledged.clone().unwrap();
+    let deleted = cluster.checkers.acks.get(&key(b"a")).unwrap().acked.clone().unwrap();
     assert!(
         cluster
             .nodes
@@ -374,11 +373,11 @@ fn what_was_deleted_for_good_is_not_asked_of_a_disk() {
             .knows_deleted(&key(b"a"), deleted.stamp)
             .is_some()
     );
-    cluster.checkers.watch_restart(&cluster.simulation, A, false);
+    cluster.checkers.on_restart(&cluster.simulation, A, false);
     assert_eq!(caught(&cluster), [""; 0]);
     cluster.put(b"b", b"1", &all).unwrap();
     cluster.process(A).unwrap().replica().store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
-    cluster.checkers.watch_restart(&cluster.simulation, A, false);
+    cluster.checkers.on_restart(&cluster.simulation, A, false);
     assert_eq!(caught(&cluster), ["KV-2"]);
 }
 
@@ -390,13 +389,13 @@ fn a_read_that_no_quorum_has_held_is_found_also_where_the_replicas_are_down() {
     let (node, mut outputs) = (&mut cluster.simulation.process_mut(A).unwrap().node, Vec::new());
     node.request(&now, OperationId(99), request);
     node.swap_outputs(&mut outputs);
-    let Some(Output::Answer(mut answer)) = outputs.pop() else { panic!("two copies are not three") };
+    let Some(NodeOutput::Answer(mut answer)) = outputs.pop() else { panic!("two copies are not three") };
     (answer.level, answer.planned.epoch) = (Level::Quorum, cluster.topology.epoch());
     ["a", "b", "c"].into_iter().for_each(|node| cluster.kill(node).unwrap());
-    let written = cluster.checkers.ledger.due(&answer.key).unwrap();
-    cluster.checkers.watch_returned(&cluster.simulation, A, &answer, written);
+    let written = cluster.checkers.acks.due(&answer.key).unwrap();
+    cluster.checkers.on_returned(&cluster.simulation, A, &answer, written);
     assert_eq!(caught(&cluster), [""; 0]);
-    cluster.checkers.watch_returned(&cluster.simulation, A, &answer, Stamp::MAX);
+    cluster.checkers.on_returned(&cluster.simulation, A, &answer, Stamp::MAX);
     assert_eq!(caught(&cluster), ["KV-5"]);
 }
 
@@ -410,8 +409,8 @@ fn a_log_that_stops_without_a_fault() {
 #[test]
 fn a_dead_node_excuses_no_loss_of_what_it_never_had() {
     let mut cluster = cluster();
-    cluster.checkers.watch_written_off(&cluster.simulation, &[A], &BTreeMap::new());
+    cluster.checkers.on_forced_removal(&cluster.simulation, &[A], &BTreeMap::new());
     assert_eq!(caught(&cluster), [""; 0], "it once had every key");
-    cluster.checkers.watch_written_off(&cluster.simulation, &[NodeId(3)], &BTreeMap::new());
+    cluster.checkers.on_forced_removal(&cluster.simulation, &[NodeId(3)], &BTreeMap::new());
     assert_eq!(caught(&cluster), ["KV-1"]);
 }

@@ -9,7 +9,7 @@ use crate::types::Time;
 
 /// A reason why something need not work.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Trouble {
+pub(super) enum Impairment {
     /// The node is down, paused or slow.
     Absent(NodeId),
     /// Its disk is full or fails, or did so since its process started.
@@ -28,40 +28,41 @@ pub(super) enum Trouble {
 
 /// When each trouble ended last; [`Time::NEVER`] while it lasts.
 #[derive(Debug, Default)]
-pub(super) struct Troubles {
-    ended: BTreeMap<Trouble, Time>,
+pub(super) struct Impairments {
+    ended: BTreeMap<Impairment, Time>,
     /// The most that any clock was ahead, in microseconds. Its stamps outlive the fault.
     max_skew: i64,
 }
 
-impl Troubles {
+impl Impairments {
     /// Returns when the last of `troubles` ended: 0 if there never was one, [`Time::NEVER`] if one lasts.
-    pub(super) fn ended(&self, troubles: &[Trouble]) -> Time {
+    pub(super) fn ended(&self, troubles: &[Impairment]) -> Time {
         troubles.iter().filter_map(|trouble| self.ended.get(trouble).copied()).max().unwrap_or_default()
     }
 
     /// Returns since when `node` has run at full speed on a sound disk.
     pub(super) fn running_since(&self, sim: &Simulation, node: NodeId) -> Time {
         let slow_until = sim.nodes.get(&node).map_or(Time::NEVER, |host| host.slow_until);
-        self.ended(&[Trouble::Absent(node), Trouble::Disk(node)]).max(slow_until)
+        self.ended(&[Impairment::Absent(node), Impairment::Disk(node)]).max(slow_until)
     }
 
     fn update(&mut self, sim: &Simulation) {
-        let mut lasting: Vec<Trouble> = sim.network.cuts().map(|(from, to)| Trouble::Cut(from, to)).collect();
+        let mut lasting: Vec<Impairment> = sim.network.cuts().map(|(from, to)| Impairment::Cut(from, to)).collect();
         let (lost, is_slow) = (sim.network.drop_probability(), !is_quick(sim.network.latency()));
-        lasting.extend((lost > MAX_LOSS || is_slow).then_some(Trouble::Network));
-        lasting.extend((lost > 0.0 || sim.network.is_corrupting()).then_some(Trouble::Gossip));
+        lasting.extend((lost > MAX_LOSS || is_slow).then_some(Impairment::Network));
+        lasting.extend((lost > 0.0 || sim.network.is_corrupting()).then_some(Impairment::Gossip));
         self.max_skew = sim.nodes.keys().map(|node| sim.faults.skew(*node)).fold(self.max_skew, i64::max);
         for (&node, host) in sim.nodes.iter() {
-            let had_disk_fault = self.ended(&[Trouble::Disk(node)]) == Time::NEVER;
-            lasting.extend(host.process.is_none().then_some(Trouble::Absent(node)));
-            lasting.extend((host.process.is_some() && had_disk_fault).then_some(Trouble::Disk(node)));
-            lasting.extend(host.is_recovering().then_some(Trouble::Recovering(node)));
-            lasting
-                .extend((self.max_skew.abs_diff(sim.faults.skew(node)) >= MAX_AHEAD.0).then_some(Trouble::Clock(node)));
+            let had_disk_fault = self.ended(&[Impairment::Disk(node)]) == Time::NEVER;
+            lasting.extend(host.process.is_none().then_some(Impairment::Absent(node)));
+            lasting.extend((host.process.is_some() && had_disk_fault).then_some(Impairment::Disk(node)));
+            lasting.extend(host.is_recovering().then_some(Impairment::Recovering(node)));
+            lasting.extend(
+                (self.max_skew.abs_diff(sim.faults.skew(node)) >= MAX_AHEAD.0).then_some(Impairment::Clock(node)),
+            );
             lasting.extend(sim.faults_of(node).iter().filter_map(|fault| match fault {
-                Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. } => Some(Trouble::Disk(node)),
-                Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. } => Some(Trouble::Absent(node)),
+                Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. } => Some(Impairment::Disk(node)),
+                Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. } => Some(Impairment::Absent(node)),
                 _ => None,
             }));
         }
@@ -72,8 +73,8 @@ impl Troubles {
 
 impl Checkers {
     /// A fault has begun or ended, or a process.
-    pub(in crate::cluster) fn watch_faults(&mut self, sim: &Simulation) {
-        let Some(watch) = &mut self.watch else { return };
+    pub(in crate::cluster) fn on_faults_changed(&mut self, sim: &Simulation) {
+        let Some(watch) = &mut self.observer else { return };
         for (node, confirmed) in &mut watch.confirmed {
             confirmed.age(watch.troubles.running_since(sim, *node), sim.now);
         }

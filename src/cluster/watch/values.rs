@@ -2,11 +2,11 @@
 //! and what each merge makes of it.
 
 use super::super::{Checkers, Cluster, NodeId, OperationId, Simulation};
-use crate::node::Answer;
-use crate::protocol::envelope::{About, Body, Envelope};
+use crate::node::ClientAnswer;
+use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::message::Request;
-use crate::sim::checkers::values::{Stored, Values};
+use crate::sim::checkers::values::{ReportedVersion, ValueChecker};
 use crate::sim::checkers::{Finding, shown};
 use crate::types::{Entry, Epoch, Key, Level, Stamp, Time};
 
@@ -21,7 +21,7 @@ pub(in crate::cluster) struct IncomingVersion {
 
 impl Cluster {
     /// A coordinator gives a write of `key` its stamp.
-    pub(in crate::cluster) fn watch_stamped(&mut self, node: NodeId, key: &Key, stamp: Stamp) {
+    pub(in crate::cluster) fn check_new_version(&mut self, node: NodeId, key: &Key, stamp: Stamp) {
         if self.is_watched() {
             let now = self.clients_now_at(node);
             let held = self.held_of(node, key).map(|(held, _)| held).filter(|held| held.time.since(now) <= MAX_AHEAD);
@@ -30,10 +30,10 @@ impl Cluster {
     }
 
     /// A put has failed, for good.
-    pub(in crate::cluster) fn watch_failed(&mut self, node: NodeId, answer: &Answer) {
+    pub(in crate::cluster) fn check_failed_put(&mut self, node: NodeId, answer: &ClientAnswer) {
         let Some(stamp) = answer.written.as_ref().map(|entry| entry.stamp) else { return };
         let key = &answer.key;
-        self.checkers.ledger.failed(key, stamp);
+        self.checkers.acks.on_failed(key, stamp);
         // A network that repeats messages leaves one case open: see the operation's page.
         if self.simulation.network.counts().duplicated > 0 {
             return;
@@ -41,7 +41,7 @@ impl Cluster {
         let simulation = &self.simulation;
         self.checkers.judge(simulation, |checkers, values| {
             let holds = |node: &&NodeId| {
-                checkers.watch.is_some() && simulation.held_of(**node, key).is_some_and(|held| held.0 == stamp)
+                checkers.observer.is_some() && simulation.held_of(**node, key).is_some_and(|held| held.0 == stamp)
             };
             let holders: Vec<NodeId> = simulation.nodes.keys().filter(holds).copied().collect();
             values.on_failed(node, stamp, &holders)
@@ -50,7 +50,7 @@ impl Cluster {
 }
 
 impl Checkers {
-    fn judge(&mut self, sim: &Simulation, judge: impl FnOnce(&Checkers, &mut Values) -> Option<Finding>) {
+    fn judge(&mut self, sim: &Simulation, judge: impl FnOnce(&Checkers, &mut ValueChecker) -> Option<Finding>) {
         // What a judge has to remember grows with the operations.
         if sim.is_served {
             return;
@@ -58,35 +58,41 @@ impl Checkers {
         let mut values = std::mem::take(&mut self.values);
         let found = judge(self, &mut values);
         self.values = values;
-        self.convict(sim, found);
+        self.report(sim, found);
     }
 
     /// A coordinator is about to tell its client that a write is stored.
-    pub(in crate::cluster) fn watch_stored(&mut self, sim: &Simulation, node: NodeId, answer: &Answer) {
+    pub(in crate::cluster) fn on_stored(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer) {
         let Some(stamp) = answer.written.as_ref().map(|entry| entry.stamp) else { return };
         let (level, epoch, key, confirmed) = (answer.level, answer.planned.epoch, &answer.key, answer.confirmed);
         self.judge(sim, |checkers, values| {
-            let write = Stored { coordinator: node, key, stamp, level };
+            let write = ReportedVersion { coordinator: node, key, stamp, level };
             // Where a newer version has come since, the record of this one was in the log before it.
             let is_durable = |(held, is_written)| held > stamp || held == stamp && is_written;
             let holds =
                 |node: NodeId| confirmed.contains(node) && checkers.may_hold(sim, node, key, stamp, epoch, is_durable);
-            let owners = checkers.watch.as_ref().and_then(|watch| watch.moves.owners(epoch, key.token()));
+            let owners = checkers.observer.as_ref().and_then(|watch| watch.moves.owners(epoch, key.token()));
             values.on_stored(&write, owners.as_ref(), holds)
         });
     }
 
     /// A coordinator is about to tell its client what it has found.
-    pub(in crate::cluster) fn watch_returned(&mut self, sim: &Simulation, node: NodeId, answer: &Answer, stamp: Stamp) {
+    pub(in crate::cluster) fn on_returned(
+        &mut self,
+        sim: &Simulation,
+        node: NodeId,
+        answer: &ClientAnswer,
+        stamp: Stamp,
+    ) {
         let (level, epoch, key) = (answer.level, answer.planned.epoch, &answer.key);
-        let Some(watch) = &self.watch else { return };
-        let read = Stored { coordinator: node, key, stamp, level };
+        let Some(watch) = &self.observer else { return };
+        let read = ReportedVersion { coordinator: node, key, stamp, level };
         let holds = |node: NodeId| self.has_held(node, key, stamp);
         let sets = || watch.moves.write_sets(epoch, key.token());
-        let found = sets().find_map(|owners| Values::on_returned(&read, &owners, holds));
+        let found = sets().find_map(|owners| ValueChecker::on_returned(&read, &owners, holds));
         // ONE is a majority of a single replica, and none of the two that it takes over from.
         let found = found.filter(|_| sets().all(|owners| 2 * level.need(owners.len()) > owners.len()));
-        self.convict(sim, found);
+        self.report(sim, found);
     }
 
     /// Whether `node` holds a version, as `is_it` says of what is there. A node that is down, has lost data, or is past the
@@ -107,18 +113,12 @@ impl Checkers {
         // A tombstone may have been collected meanwhile: the floor does its work.
         sim.held_of(node, key).is_some_and(is_it)
             || replica.knows_deleted(key, stamp).is_some()
-            || self.ledger.has_lost(node, key, stamp)
+            || self.acks.has_lost(node, key, stamp)
     }
 
     /// A client asks for a key.
-    pub(in crate::cluster) fn watch_asked(
-        &mut self,
-        sim: &Simulation,
-        operation: OperationId,
-        key: &Key,
-        level: Level,
-    ) {
-        let told = self.ledger.account(key).and_then(|account| account.acknowledged.as_ref());
+    pub(in crate::cluster) fn on_request(&mut self, sim: &Simulation, operation: OperationId, key: &Key, level: Level) {
+        let told = self.acks.get(key).and_then(|account| account.acked.as_ref());
         let told = told.map(|told| told.stamp);
         self.judge(sim, |_, values| {
             values.on_asked(operation.0, key, level, told);
@@ -127,7 +127,7 @@ impl Checkers {
     }
 
     /// A client is about to be told what was found.
-    pub(in crate::cluster) fn watch_found(
+    pub(in crate::cluster) fn on_found(
         &mut self,
         sim: &Simulation,
         operation: OperationId,
@@ -143,23 +143,23 @@ impl Checkers {
     /// Whether nobody has to find a version that was acknowledged: it was cleared, lost with its nodes, deleted for good, or
     /// past what is promised of power losses.
     fn is_excused(&self, sim: &Simulation, key: &Key, bound: Stamp, found: Option<Stamp>) -> bool {
-        let account = self.ledger.account(key);
+        let account = self.acks.get(key);
         let is_gone = account.is_some_and(|account| {
             account.may_be_gone(sim.latest_clock()) || account.may_be_deleted_since(bound, sim.latest_clock())
         });
         let is_cleared = bound <= sim.topology.record().cleared_before;
-        let told = account.and_then(|account| account.acknowledged.as_ref());
+        let told = account.and_then(|account| account.acked.as_ref());
         is_cleared
             || told.is_none_or(|told| {
                 let is_unaware = |node| sim.nodes.get(&node).is_some_and(|node| node.has_lost_unnoticed);
-                (is_gone && found.is_none()) || self.ledger.has_lost_majority(key, told, bound, is_unaware)
+                (is_gone && found.is_none()) || self.acks.has_lost_majority(key, told, bound, is_unaware)
             })
     }
 
     /// A replica is about to be given versions. KV-4: clients wrote them just so.
-    pub(in crate::cluster) fn watch_merging(&mut self, sim: &Simulation, envelope: &Envelope) -> Vec<IncomingVersion> {
+    pub(in crate::cluster) fn before_merge(&mut self, sim: &Simulation, envelope: &Envelope) -> Vec<IncomingVersion> {
         let mut incoming = |epoch: Epoch, key: &Key, entry: &Entry, is_put: bool| {
-            self.watch_entry(sim, envelope.from, key, entry);
+            self.check_entry(sim, envelope.from, key, entry);
             let before = sim.held_of(envelope.to, key).map(|(held, _)| held);
             IncomingVersion { key: key.clone(), stamp: entry.stamp, epoch, is_put, before }
         };
@@ -173,24 +173,24 @@ impl Checkers {
     }
 
     /// KV-4: a version that `node` has sent has the value and the expiry that its client wrote.
-    pub(in crate::cluster) fn watch_entry(&mut self, sim: &Simulation, node: NodeId, key: &Key, entry: &Entry) {
-        if self.watch.is_some() && !self.ledger.is_written(key, entry) {
+    pub(in crate::cluster) fn check_entry(&mut self, sim: &Simulation, node: NodeId, key: &Key, entry: &Entry) {
+        if self.observer.is_some() && !self.acks.is_written(key, entry) {
             let what =
                 format!("sends version {} of {} with a value or expiry that nobody wrote", entry.stamp, shown(key));
-            self.convict(sim, [Finding::new("KV-4", &[node], what)]);
+            self.report(sim, [Finding::new("KV-4", &[node], what)]);
         }
     }
 
     /// `node` was given them by a `request` of another node.
-    pub(in crate::cluster) fn watch_merged(
+    pub(in crate::cluster) fn after_merge(
         &mut self,
         sim: &Simulation,
         node: NodeId,
-        request: (NodeId, About),
+        request: (NodeId, RequestId),
         versions: Vec<IncomingVersion>,
     ) {
         for IncomingVersion { key, stamp, epoch, is_put, before } in versions {
-            let (Some(watch), Some(process)) = (&mut self.watch, sim.process(node)) else { return };
+            let (Some(watch), Some(process)) = (&mut self.observer, sim.process(node)) else { return };
             let after = sim.held_of(node, &key).map(|(held, _)| held);
             let confirmations = watch.confirmed.entry(node).or_default();
             let mut misplaced = None;
@@ -203,12 +203,12 @@ impl Checkers {
                 confirmations.on_given(request, key, (stamp, epoch));
             }
             let fallen = self.values.on_merged(node, before, after);
-            self.convict(sim, fallen.into_iter().chain(misplaced));
+            self.report(sim, fallen.into_iter().chain(misplaced));
         }
     }
 
     /// A client was answered.
-    pub(in crate::cluster) fn watch_answered(
+    pub(in crate::cluster) fn on_answered(
         &mut self,
         sim: &Simulation,
         operation: OperationId,

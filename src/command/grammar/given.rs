@@ -2,22 +2,22 @@
 
 use std::collections::VecDeque;
 
-use super::{Kind, Spec};
-use crate::cluster::{DoomedAt, EVENT_KINDS, RequestOptions};
+use super::{ArgKind, Spec};
+use crate::cluster::{EVENT_KINDS, KillStage, RequestOptions};
 use crate::command::error::UsageError;
-use crate::command::help::About;
+use crate::command::help::HelpSubject;
 use crate::command::{Command, Query, escape, units};
 use crate::types::{Level, Time};
 
 /// One argument, read as its kind says.
 #[derive(Clone, Debug)]
-pub(in crate::command) enum Datum {
+pub(in crate::command) enum ArgValue {
     Bytes(Vec<u8>),
     Text(String),
     Duration(Time),
     Count(u64),
     Level(Level),
-    About(About),
+    About(HelpSubject),
     /// A percentage, a factor, a weight, or the part of a mix that is reads.
     Number(f64),
     /// In microseconds.
@@ -26,69 +26,69 @@ pub(in crate::command) enum Datum {
     Present,
 }
 
-impl Datum {
+impl ArgValue {
     /// Reads `bytes` as `kind`; none when they are not one.
-    pub(in crate::command) fn read(bytes: Vec<u8>, kind: Kind) -> Option<Datum> {
-        if matches!(kind, Kind::Key | Kind::Value) {
-            return Some(Datum::Bytes(bytes));
+    pub(in crate::command) fn read(bytes: Vec<u8>, kind: ArgKind) -> Option<ArgValue> {
+        if matches!(kind, ArgKind::Key | ArgKind::Value) {
+            return Some(ArgValue::Bytes(bytes));
         }
-        if matches!(kind, Kind::Node | Kind::NewNode) {
-            return Some(Datum::Text(escape::shown(&bytes)));
+        if matches!(kind, ArgKind::Node | ArgKind::NewNode) {
+            return Some(ArgValue::Text(escape::abbreviated(&bytes)));
         }
         let text = String::from_utf8(bytes).ok()?;
         match kind {
-            Kind::Duration => units::duration(&text).map(Datum::Duration),
-            Kind::Lifetime => units::duration(&text).filter(|span| *span > Time(0)).map(Datum::Duration),
-            Kind::Count => text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok())?.map(Datum::Count),
-            Kind::Weight => text.parse().ok().filter(|w| *w > 0.0 && *w <= 4096.0).map(Datum::Number),
-            Kind::Level => super::level(&text).map(Datum::Level),
-            Kind::Mix => units::mix(&text).map(Datum::Number),
-            Kind::RingChange => named(&text, &["addnode", "removenode"]),
-            Kind::Operation => named(&text, &["put", "get"]),
-            Kind::Scope => one_of(&text, &["network", "disk", "clock", "all"]),
-            Kind::DiskState => one_of(&text, &["full", "slow", "failing", "ok"]),
-            Kind::Stage => one_of(&text, &DoomedAt::ALL.map(DoomedAt::name)),
-            Kind::EventKind => one_of(&text, &EVENT_KINDS.map(|(kind, _)| kind)),
-            Kind::Percent => units::percent(&text).map(Datum::Number),
-            Kind::Factor => units::factor(&text).map(Datum::Number),
-            Kind::Offset => units::offset(&text).map(Datum::Offset),
-            Kind::Switch => one_of(&text, &["on", "off"]),
-            Kind::Command => About::find(&text).map(Datum::About),
-            _ => Some(Datum::Text(text)),
+            ArgKind::Duration => units::duration(&text).map(ArgValue::Duration),
+            ArgKind::Lifetime => units::duration(&text).filter(|span| *span > Time(0)).map(ArgValue::Duration),
+            ArgKind::Count => text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok())?.map(ArgValue::Count),
+            ArgKind::Weight => text.parse().ok().filter(|w| *w > 0.0 && *w <= 4096.0).map(ArgValue::Number),
+            ArgKind::Level => super::level(&text).map(ArgValue::Level),
+            ArgKind::Mix => units::mix(&text).map(ArgValue::Number),
+            ArgKind::RingChange => named(&text, &["addnode", "removenode"]),
+            ArgKind::Operation => named(&text, &["put", "get"]),
+            ArgKind::Scope => one_of(&text, &["network", "disk", "clock", "all"]),
+            ArgKind::DiskState => one_of(&text, &["full", "slow", "failing", "ok"]),
+            ArgKind::Stage => one_of(&text, &KillStage::ALL.map(KillStage::name)),
+            ArgKind::EventKind => one_of(&text, &EVENT_KINDS.map(|(kind, _)| kind)),
+            ArgKind::Percent => units::percent(&text).map(ArgValue::Number),
+            ArgKind::Factor => units::factor(&text).map(ArgValue::Number),
+            ArgKind::Offset => units::offset(&text).map(ArgValue::Offset),
+            ArgKind::Switch => one_of(&text, &["on", "off"]),
+            ArgKind::Command => HelpSubject::find(&text).map(ArgValue::About),
+            _ => Some(ArgValue::Text(text)),
         }
     }
 }
 
-/// Returns the content of an optional [`Datum`], if it is of this variant.
+/// Returns the content of an optional [`ArgValue`], if it is of this variant.
 macro_rules! payload {
     ($variant:ident, $datum:expr) => {
-        if let Some(Datum::$variant(value)) = $datum { Some(value) } else { None }
+        if let Some(ArgValue::$variant(value)) = $datum { Some(value) } else { None }
     };
 }
 
 /// The arguments and flags of one command.
 #[derive(Debug)]
-pub(in crate::command) struct Given {
+pub(in crate::command) struct Args {
     spec: &'static Spec,
-    arguments: VecDeque<Datum>,
-    flags: Vec<(&'static str, Datum)>,
+    arguments: VecDeque<ArgValue>,
+    flags: Vec<(&'static str, ArgValue)>,
 }
 
-impl Given {
-    pub(in crate::command) fn new(spec: &'static Spec) -> Given {
-        Given { spec, arguments: VecDeque::new(), flags: Vec::new() }
+impl Args {
+    pub(in crate::command) fn new(spec: &'static Spec) -> Args {
+        Args { spec, arguments: VecDeque::new(), flags: Vec::new() }
     }
 
     pub(super) fn spec(&self) -> &'static Spec {
         self.spec
     }
 
-    pub(in crate::command) fn push(&mut self, argument: Datum) {
+    pub(in crate::command) fn push(&mut self, argument: ArgValue) {
         self.arguments.push_back(argument);
     }
 
     /// Notes a flag; false if it was there already.
-    pub(in crate::command) fn set(&mut self, flag: &'static str, value: Datum) -> bool {
+    pub(in crate::command) fn set(&mut self, flag: &'static str, value: ArgValue) -> bool {
         let new = !self.has(flag);
         self.flags.push((flag, value));
         new
@@ -146,8 +146,8 @@ impl Given {
         payload!(Level, self.arguments.pop_front())
     }
 
-    pub(super) fn about(&mut self) -> About {
-        payload!(About, self.arguments.pop_front()).unwrap_or(About::Everything)
+    pub(super) fn about(&mut self) -> HelpSubject {
+        payload!(About, self.arguments.pop_front()).unwrap_or(HelpSubject::Everything)
     }
 
     pub(super) fn has(&self, flag: &str) -> bool {
@@ -183,8 +183,8 @@ impl Given {
     /// Returns all arguments and flags as a [`Query`].
     pub(super) fn query(&mut self) -> Result<Command, UsageError> {
         let text = |datum| match datum {
-            Datum::Text(text) => text,
-            Datum::Number(number) => number.to_string(),
+            ArgValue::Text(text) => text,
+            ArgValue::Number(number) => number.to_string(),
             _ => String::new(),
         };
         let arguments = self.arguments.drain(..).map(text).collect();
@@ -192,7 +192,7 @@ impl Given {
         Ok(Command::Query(Query { spec: self.spec, arguments, flags }))
     }
 
-    fn flag(&self, name: &str) -> Option<&Datum> {
+    fn flag(&self, name: &str) -> Option<&ArgValue> {
         self.flags.iter().find(|(flag, _)| *flag == name).map(|(_, value)| value)
     }
 
@@ -203,12 +203,12 @@ impl Given {
 }
 
 /// The word among `words` that `text` is, in any case.
-fn one_of(text: &str, words: &[&str]) -> Option<Datum> {
-    words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|word| Datum::Text((*word).to_owned()))
+fn one_of(text: &str, words: &[&str]) -> Option<ArgValue> {
+    words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|word| ArgValue::Text((*word).to_owned()))
 }
 
 /// The name of the command that `text` is, if it is one of `names`.
-fn named(text: &str, names: &[&str]) -> Option<Datum> {
+fn named(text: &str, names: &[&str]) -> Option<ArgValue> {
     let name = super::find(text)?.name;
-    names.contains(&name).then(|| Datum::Text(name.to_owned()))
+    names.contains(&name).then(|| ArgValue::Text(name.to_owned()))
 }

@@ -5,7 +5,7 @@
 mod given;
 mod table;
 
-pub(super) use given::{Datum, Given};
+pub(super) use given::{ArgValue, Args};
 pub use table::SPECS;
 
 use super::error::UsageError;
@@ -21,7 +21,7 @@ pub struct Spec {
     /// Other names for it.
     pub aliases: &'static [&'static str],
     /// Where `help` lists it.
-    pub group: Group,
+    pub group: HelpGroup,
     /// Its arguments in order, the optional ones last.
     pub arguments: &'static [Argument],
     /// How many of its last arguments may be given again and again, together (`mput K V K V`: two).
@@ -33,7 +33,7 @@ pub struct Spec {
     /// A line that works now, on a new cluster of three nodes.
     pub example: &'static str,
     /// Makes the command of arguments that have been checked against this specification.
-    pub(super) build: fn(&mut Given) -> Result<Command, UsageError>,
+    pub(super) build: fn(&mut Args) -> Result<Command, UsageError>,
 }
 
 /// What an argument is called and what it has to be.
@@ -42,7 +42,7 @@ pub struct Argument {
     /// In upper case, as `help` shows it.
     pub name: &'static str,
     /// What it has to be.
-    pub kind: Kind,
+    pub kind: ArgKind,
     /// Whether it may be left out.
     pub optional: bool,
 }
@@ -61,7 +61,7 @@ pub struct Flag {
 named_enum! {
     /// What an argument has to be.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum Kind {
+    pub enum ArgKind {
         /// The id of a node that is a member.
         Node = "a node id",
         /// An id for a new node.
@@ -117,18 +117,33 @@ named_enum! {
     }
 }
 
-impl Kind {
+impl ArgKind {
     /// Whether `typed` is the name of a file, which the command opens. There is no wildcard: a new kind has to decide.
     pub(super) fn names_file(self, typed: &[u8]) -> bool {
         match self {
-            Kind::Path => true,
-            Kind::Lesson => !typed.iter().all(u8::is_ascii_digit),
-            Kind::Text => String::from_utf8_lossy(typed).contains("file:"),
-            Kind::Latency => latency::names_file(typed),
-            Kind::Node | Kind::NewNode | Kind::Key | Kind::Value | Kind::Command | Kind::Operation => false,
-            Kind::Duration | Kind::Lifetime | Kind::Count | Kind::Weight | Kind::Level | Kind::Mix => false,
-            Kind::RingChange | Kind::Switch | Kind::Sides | Kind::Scope | Kind::Percent | Kind::Factor => false,
-            Kind::Offset | Kind::DiskState | Kind::Stage | Kind::EventKind => false,
+            ArgKind::Path => true,
+            ArgKind::Lesson => !typed.iter().all(u8::is_ascii_digit),
+            ArgKind::Text => String::from_utf8_lossy(typed).contains("file:"),
+            ArgKind::Latency => latency::names_file(typed),
+            ArgKind::Node
+            | ArgKind::NewNode
+            | ArgKind::Key
+            | ArgKind::Value
+            | ArgKind::Command
+            | ArgKind::Operation => false,
+            ArgKind::Duration
+            | ArgKind::Lifetime
+            | ArgKind::Count
+            | ArgKind::Weight
+            | ArgKind::Level
+            | ArgKind::Mix => false,
+            ArgKind::RingChange
+            | ArgKind::Switch
+            | ArgKind::Sides
+            | ArgKind::Scope
+            | ArgKind::Percent
+            | ArgKind::Factor => false,
+            ArgKind::Offset | ArgKind::DiskState | ArgKind::Stage | ArgKind::EventKind => false,
         }
     }
 }
@@ -136,7 +151,7 @@ impl Kind {
 named_enum! {
     /// The groups of `help`, in its order.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub enum Group {
+    pub enum HelpGroup {
         /// Keys and values.
         Data = "data",
         /// Nodes that come and go.
@@ -166,7 +181,7 @@ impl Spec {
             let (open, close) = if argument.optional { ("[", "]") } else { ("", "") };
             usage.push_str(&format!(" {open}{}{close}", argument.name));
         }
-        let shows_all = self.arguments.iter().any(|argument| argument.kind == Kind::Sides);
+        let shows_all = self.arguments.iter().any(|argument| argument.kind == ArgKind::Sides);
         usage + if self.repeats > 0 && !shows_all { " .." } else { "" }
     }
 

@@ -7,13 +7,13 @@ mod look;
 mod ring;
 mod session;
 
-use super::{Argument, Flag, Given, Group, Kind, Spec, UsageError};
+use super::{ArgKind, Args, Argument, Flag, HelpGroup, Spec, UsageError};
 
 /// Every command there is.
 pub static SPECS: &[Spec] = &{
     const GROUPS: [&[Spec]; 6] = [data::SPECS, ring::SPECS, look::SPECS, faults::SPECS, answers::SPECS, session::SPECS];
     // `concat` and iterators are not available in constants.
-    let mut all = [plain(Group::Data); count(&GROUPS)];
+    let mut all = [plain(HelpGroup::Data); count(&GROUPS)];
     let (mut groups, mut free) = (GROUPS.as_slice(), all.as_mut_slice());
     while let [group, others @ ..] = groups {
         let (filled, rest) = free.split_at_mut(group.len());
@@ -28,16 +28,16 @@ const fn count(groups: &[&[Spec]]) -> usize {
 }
 
 /// Returns the defaults of a command: no aliases, arguments or flags.
-const fn plain(group: Group) -> Spec {
-    let build = |given: &mut Given| Err(UsageError::MissingArgument { spec: given.spec(), name: "", commented: false });
+const fn plain(group: HelpGroup) -> Spec {
+    let build = |given: &mut Args| Err(UsageError::MissingArgument { spec: given.spec(), name: "", commented: false });
     Spec { name: "", aliases: &[], group, arguments: &[], repeats: 0, flags: &[], summary: "", example: "", build }
 }
 
-const fn required(name: &'static str, kind: Kind) -> Argument {
+const fn required(name: &'static str, kind: ArgKind) -> Argument {
     Argument { name, kind, optional: false }
 }
 
-const fn optional(name: &'static str, kind: Kind) -> Argument {
+const fn optional(name: &'static str, kind: ArgKind) -> Argument {
     Argument { name, kind, optional: true }
 }
 
@@ -53,26 +53,29 @@ const fn option(name: &'static str, value: Argument, summary: &'static str) -> F
 
 /// Returns a flag whose value the command itself checks.
 const fn setting(name: &'static str, value: &'static str, summary: &'static str) -> Flag {
-    option(name, required(value, Kind::Text), summary)
+    option(name, required(value, ArgKind::Text), summary)
 }
 
 const SAVE: Flag =
-    option("--save", required("FILE", Kind::Path), "saves the answer as a page (.html) or a picture (.svg)");
+    option("--save", required("FILE", ArgKind::Path), "saves the answer as a page (.html) or a picture (.svg)");
 const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");
 const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the figures do not depend on it");
 
-const KEY: Argument = required("KEY", Kind::Key);
-const VALUE: Argument = required("VALUE", Kind::Value);
-const NODE: Argument = required("ID", Kind::Node);
+const KEY: Argument = required("KEY", ArgKind::Key);
+const VALUE: Argument = required("VALUE", ArgKind::Value);
+const NODE: Argument = required("ID", ArgKind::Node);
 
 const WEIGHT: Flag =
-    option("--weight", required("W", Kind::Weight), "its share of the ring: 2 is twice that of an ordinary node");
-const TTL: Flag = option("--ttl", required("D", Kind::Lifetime), "how long the value lives: 10ms, 5s, 2m");
-const CONSISTENCY: Flag =
-    option("--consistency", required("L", Kind::Level), "how many replicas must answer: one, two, three, quorum, all");
-const AS: Flag = option("--as", required("NODE", Kind::Node), "as this node sees it; it must be up");
+    option("--weight", required("W", ArgKind::Weight), "its share of the ring: 2 is twice that of an ordinary node");
+const TTL: Flag = option("--ttl", required("D", ArgKind::Lifetime), "how long the value lives: 10ms, 5s, 2m");
+const CONSISTENCY: Flag = option(
+    "--consistency",
+    required("L", ArgKind::Level),
+    "how many replicas must answer: one, two, three, quorum, all",
+);
+const AS: Flag = option("--as", required("NODE", ArgKind::Node), "as this node sees it; it must be up");
 const VIA: Flag = option(
     "--via",
-    required("NODE", Kind::Node),
+    required("NODE", ArgKind::Node),
     "the node that coordinates the request, instead of the first replica that is up",
 );

@@ -24,25 +24,25 @@ fn optional_arguments_come_last_and_repeat_only_alone() {
 #[test]
 fn every_command_can_be_typed_in_full() {
     let sample = |kind| match kind {
-        Kind::Node | Kind::NewNode => "node1",
-        Kind::Duration | Kind::Lifetime => "5s",
-        Kind::Count => "3",
-        Kind::Weight => "0.5",
-        Kind::Level => "ALL",
-        Kind::Mix => "90/10",
-        Kind::RingChange => "addnode",
-        Kind::Operation | Kind::Command => "put",
-        Kind::Switch => "OFF",
-        Kind::Sides => "node1|node2",
-        Kind::Scope => "DISK",
-        Kind::Percent => "0.5%",
-        Kind::Latency => "const:1",
-        Kind::Factor => "1.5x",
-        Kind::Offset => "-400ms",
-        Kind::DiskState => "Full",
-        Kind::Stage => "copying",
-        Kind::Key | Kind::Value | Kind::Path | Kind::Lesson | Kind::Text => "x",
-        Kind::EventKind => "elect",
+        ArgKind::Node | ArgKind::NewNode => "node1",
+        ArgKind::Duration | ArgKind::Lifetime => "5s",
+        ArgKind::Count => "3",
+        ArgKind::Weight => "0.5",
+        ArgKind::Level => "ALL",
+        ArgKind::Mix => "90/10",
+        ArgKind::RingChange => "addnode",
+        ArgKind::Operation | ArgKind::Command => "put",
+        ArgKind::Switch => "OFF",
+        ArgKind::Sides => "node1|node2",
+        ArgKind::Scope => "DISK",
+        ArgKind::Percent => "0.5%",
+        ArgKind::Latency => "const:1",
+        ArgKind::Factor => "1.5x",
+        ArgKind::Offset => "-400ms",
+        ArgKind::DiskState => "Full",
+        ArgKind::Stage => "copying",
+        ArgKind::Key | ArgKind::Value | ArgKind::Path | ArgKind::Lesson | ArgKind::Text => "x",
+        ArgKind::EventKind => "elect",
     };
     for spec in SPECS {
         for name in spec.names() {
@@ -72,12 +72,12 @@ fn every_example_parses_and_ends_with_its_command() {
 
 #[test]
 fn help_fits_a_small_terminal() {
-    let overview = help::text(help::About::Everything, 80);
+    let overview = help::text(help::HelpSubject::Everything, 80);
     assert!(overview.len() <= 24);
     for spec in SPECS {
         assert!(overview.iter().any(|line| line.contains(&spec.short_usage())), "{}", spec.name);
-        assert!(help::text(help::About::Command(spec), 80).iter().all(|line| line.len() < 80), "{}", spec.name);
-        assert!(help::text(help::About::Command(spec), 80).last().unwrap().starts_with("Example: "));
+        assert!(help::text(help::HelpSubject::Command(spec), 80).iter().all(|line| line.len() < 80), "{}", spec.name);
+        assert!(help::text(help::HelpSubject::Command(spec), 80).last().unwrap().starts_with("Example: "));
     }
     assert!(overview.iter().all(|line| line.len() < 80));
 }

@@ -61,7 +61,9 @@ fn optional_arguments() {
         parsed("consistency Three"),
         Ok(Command::Consistency { read: Some(Level::Three), write: Some(Level::Three) })
     ));
-    assert!(matches!(parsed("help GET"), Ok(Command::Help { about: About::Command(spec) }) if spec.name == "get"));
+    assert!(
+        matches!(parsed("help GET"), Ok(Command::Help { about: HelpSubject::Command(spec) }) if spec.name == "get")
+    );
 }
 
 #[test]

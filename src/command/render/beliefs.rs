@@ -2,11 +2,11 @@
 
 use super::tables::{nodes, table};
 use super::text::notes;
-use super::{Look, Page};
-use crate::cluster::{Absence, BeliefReport, LeaderBelief, LeaderReport, MembersReport};
+use super::{TextStyle, TextWriter};
+use crate::cluster::{LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason};
 use crate::types::Epoch;
 
-pub(super) fn leader(page: &mut Page, report: &LeaderReport, look: Look) {
+pub(super) fn leader(page: &mut TextWriter, report: &LeaderReport, look: TextStyle) {
     if report.voters.is_empty() {
         return nodes(page, &[], None, look);
     }
@@ -16,7 +16,7 @@ pub(super) fn leader(page: &mut Page, report: &LeaderReport, look: Look) {
         Some(leader) => page.lead(&format!("{leader} leads term {term}, and has yet to have epoch {epoch} agreed on")),
         None => {}
     }
-    if let Some(Absence { why, remedy }) = &report.absence {
+    if let Some(NoLeaderReason { why, remedy }) = &report.absence {
         page.lead(&format!("no leader: {why}"));
         page.line(&format!("term {term}, epoch {epoch}: the ring stays as it is; reads and writes need no leader"));
         page.line(remedy);
@@ -35,7 +35,7 @@ pub(super) fn leader(page: &mut Page, report: &LeaderReport, look: Look) {
     page.dim("next: members");
 }
 
-fn known_to(page: &mut Page, report: &LeaderReport) {
+fn known_to(page: &mut TextWriter, report: &LeaderReport) {
     if report.others.is_empty() {
         page.line(&format!("known to every node that can be asked ({})", report.known_to.len()));
         return;
@@ -46,7 +46,7 @@ fn known_to(page: &mut Page, report: &LeaderReport) {
 }
 
 /// Whom a node takes for the leader.
-fn takes(belief: &LeaderBelief) -> String {
+fn takes(belief: &LeaderView) -> String {
     match &belief.leader {
         Some(leader) if *leader == belief.node => format!("takes itself for the leader, term {}", belief.term),
         Some(leader) => format!("takes {leader} for the leader, term {}", belief.term),
@@ -54,14 +54,14 @@ fn takes(belief: &LeaderBelief) -> String {
     }
 }
 
-pub(super) fn members(page: &mut Page, report: &MembersReport, look: Look) {
+pub(super) fn members(page: &mut TextWriter, report: &MembersReport, look: TextStyle) {
     match (&report.seen_by, report.leaders.first()) {
         (Some(_), Some(observer)) => one_view(page, report, observer, look),
         _ => all_views(page, report, look),
     }
 }
 
-fn one_view(page: &mut Page, report: &MembersReport, observer: &LeaderBelief, look: Look) {
+fn one_view(page: &mut TextWriter, report: &MembersReport, observer: &LeaderView, look: TextStyle) {
     page.line(&format!("{} {}", observer.node, takes(observer)));
     let rows =
         report.members.iter().map(|belief| row(belief, belief.state, belief.phi, belief.incarnation, belief.epoch));
@@ -70,14 +70,14 @@ fn one_view(page: &mut Page, report: &MembersReport, observer: &LeaderBelief, lo
 }
 
 /// A row a member, as most of the others see it, or disputed where no most agree; below the table who sees it otherwise.
-fn all_views(page: &mut Page, report: &MembersReport, look: Look) {
+fn all_views(page: &mut TextWriter, report: &MembersReport, look: TextStyle) {
     if report.members.is_empty() {
         page.line("no node can be asked");
         notes(page, &report.notes);
         page.dim("next: nodes");
         return;
     }
-    let (mut rows, mut dissent) = (Vec::new(), Vec::<Dissent<'_>>::new());
+    let (mut rows, mut dissent) = (Vec::new(), Vec::<MinorityView<'_>>::new());
     for views in report.members.chunk_by(|one, other| one.id == other.id) {
         let Some(common) = most_common(views) else { continue };
         let agreeing = || views.iter().filter(|view| view.state == common.state);
@@ -103,13 +103,13 @@ fn all_views(page: &mut Page, report: &MembersReport, look: Look) {
     page.dim("next: leader");
 }
 
-fn row(belief: &BeliefReport, state: &str, phi: f64, incarnation: u64, epoch: Epoch) -> Vec<String> {
+fn row(belief: &MemberViewReport, state: &str, phi: f64, incarnation: u64, epoch: Epoch) -> Vec<String> {
     vec![belief.id.clone(), state.to_owned(), format!("{phi:.1}"), incarnation.to_string(), epoch.0.to_string()]
 }
 
 /// The view that most have; of equally many the gravest. What a member says of itself counts only where nobody else
 /// can be asked, for it always says that it is up.
-fn most_common(views: &[BeliefReport]) -> Option<&BeliefReport> {
+fn most_common(views: &[MemberViewReport]) -> Option<&MemberViewReport> {
     let others = || views.iter().filter(|view| view.as_seen_by != view.id);
     let count = |state: &str| others().filter(|view| view.state == state).count();
     others().max_by_key(|view| (count(view.state), gravity(view.state), view.epoch)).or(views.first())
@@ -120,15 +120,15 @@ fn gravity(state: &str) -> usize {
 }
 
 /// Members that the same observers see otherwise than most.
-struct Dissent<'a> {
+struct MinorityView<'a> {
     members: Vec<&'a str>,
     state: &'a str,
     seen_by: Vec<&'a str>,
 }
 
-impl Dissent<'_> {
+impl MinorityView<'_> {
     fn told(&self) -> String {
-        let Dissent { members, state, seen_by } = self;
+        let MinorityView { members, state, seen_by } = self;
         let are = if members.len() == 1 { "is" } else { "are" };
         let by = if members == seen_by && members.len() == 1 { "itself".to_owned() } else { named(seen_by) };
         format!("{} {are} {state} to {by}", named(members))
@@ -136,7 +136,7 @@ impl Dissent<'_> {
 }
 
 /// Notes who sees a member otherwise than most do.
-fn otherwise<'a>(views: &'a [BeliefReport], common: &str, dissent: &mut Vec<Dissent<'a>>) {
+fn otherwise<'a>(views: &'a [MemberViewReport], common: &str, dissent: &mut Vec<MinorityView<'a>>) {
     let Some(member) = views.first().map(|view| &*view.id) else { return };
     for state in STATES.into_iter().filter(|state| *state != common) {
         let seen = views.iter().filter(|view| view.state == state);
@@ -144,7 +144,7 @@ fn otherwise<'a>(views: &'a [BeliefReport], common: &str, dissent: &mut Vec<Diss
         match dissent.iter_mut().find(|other| other.state == state && other.seen_by == seen_by) {
             _ if seen_by.is_empty() => {}
             Some(same) => same.members.push(member),
-            None => dissent.push(Dissent { members: vec![member], state, seen_by }),
+            None => dissent.push(MinorityView { members: vec![member], state, seen_by }),
         }
     }
 }

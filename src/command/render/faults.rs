@@ -1,12 +1,12 @@
 //! Faults: what is now the case, what to try, how to end it.
 
-use super::figures::{clock, counted, lasted};
-use super::{Clock, Look, Page, metrics};
+use super::figures::{clock, counted, timespan};
+use super::{TextStyle, TextWriter, TimeBase, metrics};
 use crate::cluster::{DiskFault, Fault, FaultReport, HealReport};
 use crate::types::Time;
 
 /// A fault that was turned on, changed or ended.
-pub(super) fn faulted(page: &mut Page, report: &FaultReport, look: Look) {
+pub(super) fn faulted(page: &mut TextWriter, report: &FaultReport, look: TextStyle) {
     let (lead, next) = if report.is_on { begun(report) } else { ended(report) };
     page.lead(&lead);
     page.dim(&next);
@@ -17,14 +17,14 @@ pub(super) fn faulted(page: &mut Page, report: &FaultReport, look: Look) {
 }
 
 /// What `heal` has ended.
-pub(super) fn healed(page: &mut Page, report: &HealReport, by: Clock) {
+pub(super) fn healed(page: &mut TextWriter, report: &HealReport, by: TimeBase) {
     if report.ended.is_empty() {
         page.lead("nothing to heal: no such fault was on");
     }
     report.ended.iter().for_each(|fault| page.line(&format!("ended: {fault}")));
     metrics::lost(page, &report.lost);
     if !report.ended.is_empty() {
-        page.dim(if by == Clock::Wall { "next: repair" } else { "next: check" });
+        page.dim(if by == TimeBase::Wall { "next: repair" } else { "next: check" });
     }
 }
 
@@ -55,7 +55,7 @@ fn begun(report: &FaultReport) -> (String, String) {
             format!("{node} is paused: it is up and does nothing, messages for it wait"),
             format!("try put apple 1 --via {node}; resume {node} or heal ends it"),
         ),
-        Fault::Doom { node, at, power_loss } => (
+        Fault::ScheduledKill { node, at, power_loss } => (
             format!(
                 "{node} {} when a ring change is at {}",
                 if *power_loss { "loses its power" } else { "dies" },
@@ -84,7 +84,7 @@ fn partitioned(sides: &[Vec<String>], is_one_way: bool, bystanders: &[String]) -
 }
 
 fn skewed(node: &str, us: i64) -> (String, String) {
-    let by = lasted(Time(us.unsigned_abs()));
+    let by = timespan(Time(us.unsigned_abs()));
     let way = if us < 0 { "behind" } else { "ahead" };
     let then = if us < 0 {
         "its writes can lose to earlier ones"
@@ -118,7 +118,7 @@ fn ended(report: &FaultReport) -> (String, String) {
         Fault::Slow { node, .. } => format!("{node} is as fast as the others"),
         Fault::Skew { node, .. } => format!("the clock of {node} is right"),
         Fault::Disk { node, .. } => format!("the disk of {node} is sound"),
-        Fault::Doom { node, .. } => format!("{node} lives on"),
+        Fault::ScheduledKill { node, .. } => format!("{node} lives on"),
         Fault::Partition { .. } | Fault::Latency(_) => "the network is sound".to_owned(),
     };
     (lead, next)

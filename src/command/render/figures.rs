@@ -98,7 +98,7 @@ pub fn bytes(number: u64) -> String {
 }
 
 /// How long something took: `500 us`, `1.3 ms`, `2.500 s`.
-pub fn lasted(time: Time) -> String {
+pub fn timespan(time: Time) -> String {
     match time.0 {
         0..1_000 => format!("{} us", time.0),
         1_000..999_950 => tenths(time.0, 1_000, "ms"),

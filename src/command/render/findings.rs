@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use super::json::Object;
 use super::plot::{self, widest};
-use super::{Look, Page, fold};
+use super::{TextStyle, TextWriter, fold};
 use crate::command::escape;
 use crate::command::findings::{Figure, FigureTable, Findings};
 
-pub(super) fn text(page: &mut Page, findings: &Findings, look: Look) {
+pub(super) fn text(page: &mut TextWriter, findings: &Findings, look: TextStyle) {
     page.lead(&findings.headline);
     for table in &findings.tables {
         for (nth, part) in parts(&Column::all(table), table.key_columns, look.width).iter().enumerate() {
@@ -102,7 +102,7 @@ fn table_width(columns: &[&Column], limit: usize) -> usize {
     columns.iter().map(|column| column.width(limit) + GAP.len()).sum::<usize>() - GAP.len()
 }
 
-fn draw_table(page: &mut Page, columns: &[&Column], width: usize) {
+fn draw_table(page: &mut TextWriter, columns: &[&Column], width: usize) {
     let limit = (1..=width).rfind(|limit| table_width(columns, *limit) <= width).unwrap_or(1);
     let widths: Vec<usize> = columns.iter().map(|column| column.width(limit)).collect();
     let mut draw_row = |style: Style, cells: Vec<Vec<String>>| {

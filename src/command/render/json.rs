@@ -10,19 +10,19 @@ mod object;
 
 pub use object::Object;
 
-use super::Clock;
+use super::TimeBase;
 use crate::cluster::{CheckReport, ClientsOptions, ReadReport, RingChangeReport, StatsReport, WriteReport};
 use crate::command::error::{CommandError, message, without_code};
 use crate::command::grammar::{SPECS, Spec};
-use crate::command::help::About;
-use crate::command::response::{Keyed, Response, Written};
+use crate::command::help::HelpSubject;
+use crate::command::response::{KeyResult, PutResponse, Response};
 use crate::command::topics::Topic;
 use crate::types::{Level, Levels};
 
 /// The line of an answer.
 pub fn render(command: &str, response: &Response) -> Vec<u8> {
     let object = Object::new().with("command", command).with("ok", response.ok());
-    fill(object, response, Clock::Virtual).line()
+    fill(object, response, TimeBase::Virtual).line()
 }
 
 /// The line of an error of a command.
@@ -41,9 +41,9 @@ pub fn failure(command: Option<&str>, code: Option<&str>, text: &str, line: Opti
     line.into_iter().fold(object, |object, line| object.with("line", line)).line()
 }
 
-fn fill(object: Object, response: &Response, by: Clock) -> Object {
+fn fill(object: Object, response: &Response, by: TimeBase) -> Object {
     match response {
-        Response::Live(answer) => fill(object, answer, Clock::Wall),
+        Response::Live(answer) => fill(object, answer, TimeBase::Wall),
         Response::NodeAdded(report) => ring_change(object, report),
         Response::NodeRemoved(report) => removed(object, report),
         Response::Planned(plan) => look::planned(object, plan),
@@ -85,7 +85,7 @@ fn fill(object: Object, response: &Response, by: Clock) -> Object {
         Response::Leader(report) => beliefs::leader(object, report),
         Response::Ring { ring, tokens } => look::ring(object, ring, *tokens),
         Response::Metrics(report) => look::metrics(object, report),
-        Response::NodeFigures(nodes) => object.list("nodes", nodes, look::figures),
+        Response::NodeCounters(nodes) => object.list("nodes", nodes, look::figures),
         Response::Killed { node, now } => object.with("node", node).time("virtual_us", *now),
         Response::PowerLost { report, now } => object
             .with("node", &report.node)
@@ -116,9 +116,11 @@ fn fill(object: Object, response: &Response, by: Clock) -> Object {
         Response::Demonstrated(lines) => object.with("lines", lines),
         Response::Benchmarked { ops } => object.with("ops", *ops),
         Response::Dumped { keys, .. } => object.with("keys", *keys),
-        Response::Help(About::Command(spec)) => described(object, spec),
-        Response::Help(About::Topic(topic)) => explained(object, topic),
-        Response::Help(About::Everything) => object.list("commands", SPECS, |spec| described(Object::new(), spec)),
+        Response::Help(HelpSubject::Command(spec)) => described(object, spec),
+        Response::Help(HelpSubject::Topic(topic)) => explained(object, topic),
+        Response::Help(HelpSubject::Everything) => {
+            object.list("commands", SPECS, |spec| described(Object::new(), spec))
+        }
     }
 }
 
@@ -139,18 +141,18 @@ fn explained(object: Object, topic: &Topic) -> Object {
     object.with("names", &topic.names).with("text", &topic.text).with("example", topic.example)
 }
 
-fn put(object: Object, written: &Written, by: Clock) -> Object {
+fn put(object: Object, written: &PutResponse, by: TimeBase) -> Object {
     write(object.bytes("key", &written.report.key).bytes("value", &written.value), &written.report, by)
 }
 
-fn write(object: Object, report: &WriteReport, by: Clock) -> Object {
+fn write(object: Object, report: &WriteReport, by: TimeBase) -> Object {
     let node = report.stored_on().first().copied();
     let object = request(object.with("node", node), &report.replicas, &report.acks, report.needed);
     let object = object.with("version", report.version.to_string()).time(by.field(), report.took);
     if report.hinted.is_empty() { object } else { object.with("hinted", &report.hinted) }
 }
 
-fn get(object: Object, read: &ReadReport, by: Clock) -> Object {
+fn get(object: Object, read: &ReadReport, by: TimeBase) -> Object {
     let object = object.bytes("key", &read.key).value(read.value.as_deref());
     let node = read.acks.first().map(String::as_str);
     let object = request(object.with("node", node), &read.replicas, &read.acks, read.needed);
@@ -169,7 +171,7 @@ fn request(object: Object, replicas: &[String], acks: &[String], needed: usize) 
 }
 
 /// One of several keys: its own `ok`, and the error if it failed.
-fn one_of<T>(keyed: &Keyed<T>, fill: fn(Object, &T, Clock) -> Object, by: Clock) -> Object {
+fn one_of<T>(keyed: &KeyResult<T>, fill: fn(Object, &T, TimeBase) -> Object, by: TimeBase) -> Object {
     match &keyed.result {
         Ok(result) => fill(Object::new().with("ok", true), result, by),
         Err(error) => Object::new()
@@ -205,7 +207,7 @@ fn ring_change(object: Object, report: &RingChangeReport) -> Object {
 fn removed(object: Object, report: &RingChangeReport) -> Object {
     if report.is_remote {
         let object =
-            object.with("nodes", &report.nodes).with("pairs", &report.pairs).time(Clock::Wall.field(), report.took);
+            object.with("nodes", &report.nodes).with("pairs", &report.pairs).time(TimeBase::Wall.field(), report.took);
         return movement(object, report).with("new_primaries", report.new_primaries);
     }
     let object = ring_change(object, report).with("nodes", &report.nodes).with("lost_keys", report.lost_keys);

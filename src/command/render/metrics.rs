@@ -1,18 +1,18 @@
 //! `metrics`, and what simulated clients did: operations by kind, with latencies in virtual time.
 
-use super::figures::{bytes, clock, counted, grouped, lasted, percent, ratio};
+use super::figures::{bytes, clock, counted, grouped, percent, ratio, timespan};
 use super::tables::table;
-use super::{Look, Page};
+use super::{TextStyle, TextWriter};
 use crate::cluster::{
-    ClientsReport, LossesReport, LostWrite, MetricsReport, MissedWrite, NodeMetrics, OperationMetrics, ToldWrite,
+    ClientsReport, LossesReport, LostWrite, MetricsReport, MissedWrite, NodeMetrics, OperationMetrics, WriteSummary,
 };
 use crate::command::escape;
-use crate::command::response::NodeFigures;
-use crate::protocol::hints::{HintCounts, HintEnd};
+use crate::command::response::NodeCounters;
+use crate::protocol::hints::{HintCounts, HintOutcome};
 use crate::types::Time;
 
 /// What live nodes count.
-pub(super) fn figures(page: &mut Page, nodes: &[NodeFigures], look: Look) {
+pub(super) fn figures(page: &mut TextWriter, nodes: &[NodeCounters], look: TextStyle) {
     let rows = nodes.iter().map(|node| {
         let figures = [
             node.operations.ok,
@@ -34,7 +34,7 @@ pub(super) fn figures(page: &mut Page, nodes: &[NodeFigures], look: Look) {
     page.dim("next: stats");
 }
 
-pub(super) fn metrics(page: &mut Page, metrics: &MetricsReport, look: Look) {
+pub(super) fn metrics(page: &mut TextWriter, metrics: &MetricsReport, look: TextStyle) {
     operations(page, &metrics.operations, look);
     nodes(page, &metrics.nodes, look);
     let messages = metrics.messages;
@@ -78,7 +78,7 @@ pub(super) fn metrics(page: &mut Page, metrics: &MetricsReport, look: Look) {
 
 /// `5 hints: 3 delivered, 1 expired, 1 pending`.
 fn hints(counts: &HintCounts) -> String {
-    let mut each: Vec<String> = HintEnd::ALL
+    let mut each: Vec<String> = HintOutcome::ALL
         .iter()
         .map(|end| (counts.ended(*end), end.name()))
         .filter(|(count, _)| *count > 0)
@@ -92,7 +92,7 @@ fn hints(counts: &HintCounts) -> String {
 }
 
 /// How many writes were lost, and the story of each of the last.
-fn losses(page: &mut Page, what: &str, losses: &LossesReport, story: fn(&LostWrite) -> String) {
+fn losses(page: &mut TextWriter, what: &str, losses: &LossesReport, story: fn(&LostWrite) -> String) {
     if losses.count == 0 {
         return;
     }
@@ -112,18 +112,18 @@ fn hidden(loss: &LostWrite) -> String {
         lost.through,
         clock(lost.at),
         winner.through,
-        lasted(loss.before),
-        lasted(loss.ahead),
+        timespan(loss.before),
+        timespan(loss.ahead),
     )
 }
 
 /// `lost: apple = left, acknowledged by node1 at 5.002 s`, and what hides it.
-pub(super) fn lost(page: &mut Page, writes: &[LostWrite]) {
+pub(super) fn lost(page: &mut TextWriter, writes: &[LostWrite]) {
     for LostWrite { key, lost, winner, .. } in writes {
         let key = escape::word(key);
-        let told = |write: &ToldWrite| {
+        let told = |write: &WriteSummary| {
             let what = match &write.value {
-                Some(value) => format!("{key} = {}", escape::shown(value)),
+                Some(value) => format!("{key} = {}", escape::abbreviated(value)),
                 None if write.is_deletion => format!("the delete of {key}"),
                 None => format!("a long value of {key}"),
             };
@@ -145,30 +145,30 @@ pub(super) fn lost(page: &mut Page, writes: &[LostWrite]) {
 /// `stale: new was acknowledged 3 ms earlier`.
 pub(super) fn stale(missed: &MissedWrite) -> String {
     let what = match &missed.write.value {
-        Some(value) => escape::shown(value),
+        Some(value) => escape::abbreviated(value),
         None if missed.write.is_deletion => "a delete".to_owned(),
         None => "a newer value".to_owned(),
     };
-    let before = if missed.before == Time(0) { "just before".to_owned() } else { lasted(missed.before) + " earlier" };
+    let before = if missed.before == Time(0) { "just before".to_owned() } else { timespan(missed.before) + " earlier" };
     format!("stale: {what} was acknowledged {before}")
 }
 
 fn conflicting(loss: &LostWrite) -> String {
     let LostWrite { lost, winner, .. } = loss;
-    let told = |write: &ToldWrite| format!("{} through {} at {}", written(write), write.through, clock(write.at));
+    let told = |write: &WriteSummary| format!("{} through {} at {}", written(write), write.through, clock(write.at));
     format!("{}: {} lost to {}; neither could see the other", escape::word(&loss.key), told(lost), told(winner))
 }
 
-fn written(write: &ToldWrite) -> String {
+fn written(write: &WriteSummary) -> String {
     match &write.value {
-        Some(value) => format!("\"{}\"", escape::shown(value)),
+        Some(value) => format!("\"{}\"", escape::abbreviated(value)),
         None if write.is_deletion => "a deletion".to_owned(),
         None => "a long value".to_owned(),
     }
 }
 
 /// What simulated clients did.
-pub(super) fn clients(page: &mut Page, report: &ClientsReport, look: Look) {
+pub(super) fn clients(page: &mut TextWriter, report: &ClientsReport, look: TextStyle) {
     let sum = |count: fn(&OperationMetrics) -> u64| report.operations.iter().map(count).sum::<u64>();
     let (ok, failed, unknown) = (sum(|kind| kind.ok), sum(|kind| kind.failed), sum(|kind| kind.indeterminate));
     let clients = counted(u64::try_from(report.clients).unwrap_or(u64::MAX), "client");
@@ -187,11 +187,11 @@ pub(super) fn clients(page: &mut Page, report: &ClientsReport, look: Look) {
         }
     }
     let each_second = ok.saturating_mul(1_000_000) / report.took.0.max(1);
-    page.dim(&format!("{} a second for {}, virtual", counted(each_second, "operation"), lasted(report.took)));
+    page.dim(&format!("{} a second for {}, virtual", counted(each_second, "operation"), timespan(report.took)));
 }
 
 /// The same by coordinator.
-fn nodes(page: &mut Page, nodes: &[NodeMetrics], look: Look) {
+fn nodes(page: &mut TextWriter, nodes: &[NodeMetrics], look: TextStyle) {
     if nodes.is_empty() {
         return;
     }
@@ -211,7 +211,7 @@ fn nodes(page: &mut Page, nodes: &[NodeMetrics], look: Look) {
     }
 }
 
-fn operations(page: &mut Page, operations: &[OperationMetrics], look: Look) {
+fn operations(page: &mut TextWriter, operations: &[OperationMetrics], look: TextStyle) {
     let rows = operations.iter().map(|kind| {
         let mut row = vec![kind.name.to_owned(), grouped(kind.ok), grouped(kind.failed), grouped(kind.indeterminate)];
         let times = [kind.mean, kind.p50, kind.p95, kind.p99, kind.max];
@@ -224,5 +224,5 @@ fn operations(page: &mut Page, operations: &[OperationMetrics], look: Look) {
 
 /// How long operations of the kind took, if any was answered.
 fn known(kind: &OperationMetrics, time: Time) -> String {
-    if kind.ok == 0 { "-".to_owned() } else { lasted(time) }
+    if kind.ok == 0 { "-".to_owned() } else { timespan(time) }
 }

@@ -16,38 +16,38 @@ mod tables;
 pub mod text;
 
 pub use axis::{PlotLayout, bar_scale};
-pub use figures::{bytes, chance, clock, counted, grouped, lasted, percent, significant};
+pub use figures::{bytes, chance, clock, counted, grouped, percent, significant, timespan};
 pub use findings::Column;
-pub use page::{Page, flow, fold, hint_apart};
+pub use page::{TextWriter, flow, fold, split_hint};
 pub use plot::{clipped, widest};
 pub use story::{diagram, participants};
-pub use text::{Look, typed};
+pub use text::{TextStyle, duration_literal};
 
 use crate::types::Time;
 
 /// The clock that times are of.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Clock {
+enum TimeBase {
     /// Of a simulation.
     Virtual,
     /// Of this machine, where the nodes are processes of their own.
     Wall,
 }
 
-impl Clock {
+impl TimeBase {
     /// A duration, for people.
-    fn lasted(self, time: Time) -> String {
+    fn timespan(self, time: Time) -> String {
         match self {
-            Clock::Virtual => format!("{} virtual", lasted(time)),
-            Clock::Wall => lasted(time),
+            TimeBase::Virtual => format!("{} virtual", timespan(time)),
+            TimeBase::Wall => timespan(time),
         }
     }
 
     /// What JSON calls a duration.
     fn field(self) -> &'static str {
         match self {
-            Clock::Virtual => "virtual_us",
-            Clock::Wall => "took_us",
+            TimeBase::Virtual => "virtual_us",
+            TimeBase::Wall => "took_us",
         }
     }
 }

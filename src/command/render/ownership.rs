@@ -2,16 +2,16 @@
 
 use super::figures::{bytes, counted, grouped, percent};
 use super::tables::{nodes, table, under_way};
-use super::{Look, Page};
-use crate::cluster::{ChangeUnderWay, Fault, RingReport, StatusReport, Vitality};
+use super::{TextStyle, TextWriter};
+use crate::cluster::{ChangeUnderWay, Fault, NodeStatus, RingReport, StatusReport};
 
 /// As `nodetool status` does, without its data centers; as the node `seen_by` sees it, if one was asked.
 pub(super) fn status(
-    page: &mut Page,
+    page: &mut TextWriter,
     status: &[StatusReport],
     seen_by: Option<&str>,
     change: Option<&ChangeUnderWay>,
-    look: Look,
+    look: TextStyle,
 ) {
     if status.is_empty() {
         return nodes(page, &[], None, look);
@@ -46,16 +46,16 @@ pub(super) fn status(
     }
 }
 
-fn letter(vitality: Vitality) -> char {
+fn letter(vitality: NodeStatus) -> char {
     match vitality {
-        Vitality::Up => 'U',
-        Vitality::Down => 'D',
-        Vitality::Unknown => '?',
+        NodeStatus::Up => 'U',
+        NodeStatus::Down => 'D',
+        NodeStatus::Unknown => '?',
     }
 }
 
 /// The shares, and the ring drawn as a strip; or every token.
-pub(super) fn ring(page: &mut Page, ring: &RingReport, tokens: bool, look: Look) {
+pub(super) fn ring(page: &mut TextWriter, ring: &RingReport, tokens: bool, look: TextStyle) {
     if ring.owners.is_empty() {
         return nodes(page, &[], None, look);
     }
@@ -82,7 +82,7 @@ pub(super) fn ring(page: &mut Page, ring: &RingReport, tokens: bool, look: Look)
 }
 
 /// Every hash from 0 to 2^64 from left to right, top to bottom: the letter of the primary at each step.
-fn strip(page: &mut Page, ring: &RingReport, width: usize) {
+fn strip(page: &mut TextWriter, ring: &RingReport, width: usize) {
     let letter_of = |primary: &str| {
         let at = ring.owners.iter().position(|owner| owner.id == primary);
         at.and_then(|at| letters().nth(at)).unwrap_or('.')

@@ -2,22 +2,22 @@
 
 use anstyle::{AnsiColor, Style};
 
-use super::Look;
+use super::TextStyle;
 use crate::command::escape;
 
 /// Lines of text, escaped, with restrained colour if it is wanted. On a terminal sentences are broken between words
 /// where they would run over its edge.
 #[derive(Debug, Default)]
-pub struct Page {
+pub struct TextWriter {
     bytes: Vec<u8>,
     color: bool,
     width: Option<usize>,
 }
 
-impl Page {
+impl TextWriter {
     /// An empty page.
-    pub fn new(look: Look) -> Page {
-        Page { bytes: Vec::new(), color: look.color, width: Some(look.width).filter(|_| look.terminal) }
+    pub fn new(look: TextStyle) -> TextWriter {
+        TextWriter { bytes: Vec::new(), color: look.color, width: Some(look.width).filter(|_| look.terminal) }
     }
 
     /// A line that stays one: a row of a table, or what came from outside.
@@ -56,7 +56,7 @@ impl Page {
 
     /// An error, and on a line of its own what to do about it.
     pub fn failure(&mut self, error: &str) {
-        let (what, hint) = hint_apart(error);
+        let (what, hint) = split_hint(error);
         self.error(what);
         hint.into_iter().for_each(|hint| self.line(&format!("hint: {hint}")));
     }
@@ -92,7 +92,7 @@ impl Page {
 }
 
 /// What happened, and what to do about it: the part of an error behind its last semicolon.
-pub fn hint_apart(error: &str) -> (&str, Option<&str>) {
+pub fn split_hint(error: &str) -> (&str, Option<&str>) {
     error.rsplit_once("; ").map_or((error, None), |(what, hint)| (what, Some(hint)))
 }
 

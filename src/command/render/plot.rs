@@ -3,11 +3,11 @@
 use anstyle::{AnsiColor, Style};
 use console::{Alignment, measure_text_width, pad_str};
 
-use super::{Page, PlotLayout, bar_scale};
+use super::{PlotLayout, TextWriter, bar_scale};
 use crate::command::escape;
 use crate::command::findings::Plot;
 
-pub(super) fn draw(page: &mut Page, plot: &Plot, width: usize) {
+pub(super) fn draw(page: &mut TextWriter, plot: &Plot, width: usize) {
     let width = width.clamp(MIN_WIDTH, MAX_WIDTH);
     match plot {
         Plot::Lines { title, x_label, scales, curves, marks } => {
@@ -33,7 +33,7 @@ pub fn clipped(label: &str, width: usize) -> String {
     format!("{}…", starts.take_while(|start| measure_text_width(start) < width).last().unwrap_or_default())
 }
 
-fn draw_curves(page: &mut Page, layout: &PlotLayout, x_label: &str, width: usize) {
+fn draw_curves(page: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: usize) {
     let margin = layout.y_ticks.iter().map(|(_, label)| label.len()).max().unwrap_or(0);
     // The ticks are a whole number of rows apart.
     let (columns, rows) = (width - margin - 2, MIN_ROWS.next_multiple_of(layout.y_ticks.len() - 1) + 1);
@@ -73,7 +73,7 @@ fn draw_curves(page: &mut Page, layout: &PlotLayout, x_label: &str, width: usize
     }
 }
 
-fn draw_legend(page: &mut Page, layout: &PlotLayout, width: usize) {
+fn draw_legend(page: &mut TextWriter, layout: &PlotLayout, width: usize) {
     if let [(name, _)] = &layout.curves[..] {
         if !name.is_empty() {
             page.spans([(PENS[0].1.on_default(), "⠒⠒ ".to_owned()), (Style::new(), clipped(name, width - 3))]);
@@ -91,7 +91,7 @@ fn draw_legend(page: &mut Page, layout: &PlotLayout, width: usize) {
     }
 }
 
-fn draw_bars(page: &mut Page, bars: &[(String, f64, String)], limit: Option<&(f64, String)>, width: usize) {
+fn draw_bars(page: &mut TextWriter, bars: &[(String, f64, String)], limit: Option<&(f64, String)>, width: usize) {
     let texts: Vec<_> = bars.iter().map(|bar| clipped(&bar.2, width / 3)).collect();
     let text_width = widest(&texts);
     let labels: Vec<_> = bars.iter().map(|bar| clipped(&bar.0, width * 3 / 4 - text_width - 2)).collect();

@@ -2,12 +2,12 @@
 
 use super::figures::{bytes, counted, grouped, percent, ratio};
 use super::tables::table;
-use super::{Clock, Look, Page};
+use super::{TextStyle, TextWriter, TimeBase};
 use crate::cluster::{NewPrimaries, PairReport, PlannedTraffic, RepairReport, RingChangeReport, RingPlan};
-use crate::protocol::ring_change::Compared;
+use crate::protocol::ring_change::RepairStats;
 use crate::types::Time;
 
-pub(super) fn added(page: &mut Page, report: &RingChangeReport, look: Look) {
+pub(super) fn added(page: &mut TextWriter, report: &RingChangeReport, look: TextStyle) {
     page.lead(&format!("Node added: {} ({})", report.nodes.join(", "), counted(u64::from(report.tokens), "token")));
     figures(page, report, ["moved", "got"]);
     if look.terminal && report.new_primaries.is_none() {
@@ -15,22 +15,22 @@ pub(super) fn added(page: &mut Page, report: &RingChangeReport, look: Look) {
     }
 }
 
-pub(super) fn removed(page: &mut Page, report: &RingChangeReport) {
+pub(super) fn removed(page: &mut TextWriter, report: &RingChangeReport) {
     let noun = if report.nodes.len() == 1 { "Node" } else { "Nodes" };
     page.lead(&format!("{noun} removed: {} ({})", report.nodes.join(", "), counted(u64::from(report.tokens), "token")));
     figures(page, report, ["moved", "got"]);
 }
 
 /// Shows the removal of live nodes whose keys could not be counted.
-pub(super) fn handed_over(page: &mut Page, nodes: &[String], moved: &[PairReport], took: Time) {
+pub(super) fn handed_over(page: &mut TextWriter, nodes: &[String], moved: &[PairReport], took: Time) {
     let noun = if nodes.len() == 1 { "Node" } else { "Nodes" };
     page.lead(&format!("{noun} removed: {}", nodes.join(", ")));
     pairs(page, moved, "key");
-    page.dim(&Clock::Wall.lasted(took));
+    page.dim(&TimeBase::Wall.timespan(took));
 }
 
 /// As Riak's `cluster plan` shows it, then what would move.
-pub(super) fn planned(page: &mut Page, plan: &RingPlan, look: Look) {
+pub(super) fn planned(page: &mut TextWriter, plan: &RingPlan, look: TextStyle) {
     let rows = plan.members.iter().map(|member| {
         let pending = if member.status == "leaving" { 0.0 } else { member.pending };
         vec![member.status.to_owned(), percent(member.ring), percent(pending), member.id.clone()]
@@ -65,9 +65,9 @@ fn traffic(node: &PlannedTraffic) -> String {
     format!("{}: {}, {}", node.id, counted(node.keys, "key"), bytes(node.bytes))
 }
 
-pub(super) fn repaired(page: &mut Page, report: &RepairReport, by: Clock) {
+pub(super) fn repaired(page: &mut TextWriter, report: &RepairReport, by: TimeBase) {
     let repaired: u64 = report.pairs.iter().map(|pair| pair.keys).sum();
-    let Compared { groups, digests, tombstones, dropped } = report.compared;
+    let RepairStats { groups, digests, tombstones, dropped } = report.compared;
     match repaired {
         0 if dropped > 0 => page.lead("the replicas are equal again"),
         0 if report.left_out.is_empty() => page.lead("nothing to repair: the replicas are equal"),
@@ -90,11 +90,11 @@ pub(super) fn repaired(page: &mut Page, report: &RepairReport, by: Clock) {
     page.dim(&format!(
         "compared{of_ranges} by {}{collectable}; {}",
         counted(digests, "digest"),
-        by.lasted(report.took)
+        by.timespan(report.took)
     ));
 }
 
-fn figures(page: &mut Page, report: &RingChangeReport, [moved, got]: [&str; 2]) {
+fn figures(page: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str; 2]) {
     if report.copies == 0 && report.copied == 0 {
         page.line("nothing to move: there are no keys");
         return;
@@ -122,7 +122,7 @@ fn figures(page: &mut Page, report: &RingChangeReport, [moved, got]: [&str; 2]) 
     }
 }
 
-fn pairs(page: &mut Page, pairs: &[PairReport], noun: &str) {
+fn pairs(page: &mut TextWriter, pairs: &[PairReport], noun: &str) {
     for pair in pairs {
         page.line(&format!("{} -> {}: {}, {}", pair.from, pair.to, counted(pair.keys, noun), bytes(pair.bytes)));
     }

@@ -1,16 +1,16 @@
 //! `explain`: a sequence diagram. A lifeline a node, a row a message, in the order in which they came to their ends.
 
-use super::figures::lasted;
-use super::{Look, Page, metrics};
-use crate::cluster::{Answer, Explanation, Message, MessageEnd};
+use super::figures::timespan;
+use super::{TextStyle, TextWriter, metrics};
+use crate::cluster::{Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::command::escape;
 use crate::types::Time;
 
 /// The story of a put (of that value) or of a get.
-pub(super) fn explained(page: &mut Page, key: &[u8], put: Option<&[u8]>, story: &Explanation, look: Look) {
+pub(super) fn explained(page: &mut TextWriter, key: &[u8], put: Option<&[u8]>, story: &Explanation, look: TextStyle) {
     let placement = &story.placement;
     let operation = match put {
-        Some(value) => format!("PUT {} = {}", escape::word(key), escape::shown(value)),
+        Some(value) => format!("PUT {} = {}", escape::word(key), escape::abbreviated(value)),
         None => format!("GET {}", escape::word(key)),
     };
     page.lead(&operation);
@@ -31,7 +31,7 @@ pub(super) fn explained(page: &mut Page, key: &[u8], put: Option<&[u8]>, story: 
     if !not_asked.is_empty() {
         page.dim(&format!("not asked: {}", not_asked.join(" ")));
     }
-    let late = story.messages.iter().filter(|message| message.end == MessageEnd::OnItsWay).count();
+    let late = story.messages.iter().filter(|message| message.end == MessageEnd::InFlight).count();
     if late > 0 {
         page.dim("some messages are still on their way; advance 1s delivers them");
     }
@@ -39,7 +39,7 @@ pub(super) fn explained(page: &mut Page, key: &[u8], put: Option<&[u8]>, story: 
 
 /// Messages across the lifelines of `nodes`, all that send or receive one among them; as lines of text where the window is
 /// too narrow. Times count from `started`.
-pub fn diagram(page: &mut Page, nodes: &[&str], messages: &[Message], started: Time, width: usize) {
+pub fn diagram(page: &mut TextWriter, nodes: &[&str], messages: &[TracedMessage], started: Time, width: usize) {
     let longest = nodes.iter().map(|node| node.chars().count()).max().unwrap_or(0);
     let column = (longest + 2).clamp(8, 14);
     let fits = TIME_WIDTH + nodes.len() * column + NOTE_WIDTH <= width;
@@ -47,7 +47,7 @@ pub fn diagram(page: &mut Page, nodes: &[&str], messages: &[Message], started: T
         page.row(&header(nodes, column));
     }
     for (at, message, again) in condensed(messages, started) {
-        let time = lasted(at.since(started));
+        let time = timespan(at.since(started));
         let note = note(message, started) + &again;
         if fits {
             page.row(&format!("{time:>9}  {}  {note}", row(nodes, message, column)));
@@ -61,11 +61,11 @@ pub fn diagram(page: &mut Page, nodes: &[&str], messages: &[Message], started: T
 
 /// The messages in the order of their ends. Of one that was lost and sent again and again only the first is shown,
 /// with how often and until when.
-fn condensed(messages: &[Message], started: Time) -> Vec<(Time, &Message, String)> {
-    let mut rows: Vec<(Time, &Message, String)> = Vec::new();
-    let all = Message::in_order(messages);
-    let is_lost = |message: &Message| matches!(message.end, MessageEnd::Lost(_));
-    let is_same = |one: &Message, other: &Message| {
+fn condensed(messages: &[TracedMessage], started: Time) -> Vec<(Time, &TracedMessage, String)> {
+    let mut rows: Vec<(Time, &TracedMessage, String)> = Vec::new();
+    let all = TracedMessage::in_order(messages);
+    let is_lost = |message: &TracedMessage| matches!(message.end, MessageEnd::Lost(_));
+    let is_same = |one: &TracedMessage, other: &TracedMessage| {
         is_lost(one) && is_lost(other) && (&one.from, &one.to, one.what) == (&other.from, &other.to, other.what)
     };
     for (at, message) in &all {
@@ -75,7 +75,7 @@ fn condensed(messages: &[Message], started: Time) -> Vec<(Time, &Message, String
         let same = || all.iter().filter(|(_, other)| is_same(message, other));
         let again = match (same().count(), same().next_back()) {
             (count @ 2.., Some((last, _))) => {
-                format!(", {} more until {}", count - 1, lasted(last.since(started)))
+                format!(", {} more until {}", count - 1, timespan(last.since(started)))
             }
             _ => String::new(),
         };
@@ -106,7 +106,7 @@ fn header(nodes: &[&str], column: usize) -> String {
 }
 
 /// The lifelines, with the message's arrow across them.
-fn row(nodes: &[&str], message: &Message, column: usize) -> String {
+fn row(nodes: &[&str], message: &TracedMessage, column: usize) -> String {
     let center = |node: &str| nodes.iter().position(|known| *known == node).unwrap_or(0) * column + column / 2;
     let mut cells: Vec<char> = vec![' '; nodes.len() * column];
     let mut set = |at: usize, cell: char| cells.get_mut(at).into_iter().for_each(|place| *place = cell);
@@ -116,7 +116,7 @@ fn row(nodes: &[&str], message: &Message, column: usize) -> String {
         set(from, '●');
         return cells.into_iter().collect();
     }
-    let line = if message.end == MessageEnd::OnItsWay { '╌' } else { '─' };
+    let line = if message.end == MessageEnd::InFlight { '╌' } else { '─' };
     for at in from.min(to) + 1..from.max(to) {
         let crosses = nodes.iter().any(|node| center(node) == at);
         set(at, if crosses { '┼' } else { line });
@@ -128,21 +128,21 @@ fn row(nodes: &[&str], message: &Message, column: usize) -> String {
 }
 
 /// What the message is, and when it was sent, if its row is that of its end.
-fn note(message: &Message, started: Time) -> String {
+fn note(message: &TracedMessage, started: Time) -> String {
     let what = message.what;
-    let sent = lasted(message.sent.since(started));
+    let sent = timespan(message.sent.since(started));
     match message.end {
-        MessageEnd::OnItsWay => format!("{what}, on its way"),
+        MessageEnd::InFlight => format!("{what}, on its way"),
         MessageEnd::Lost(_) => format!("{what}, lost"),
         MessageEnd::Arrived(at) if at == message.sent => what.to_owned(),
         MessageEnd::Arrived(_) => format!("{what} (sent {sent})"),
     }
 }
 
-fn outcome(page: &mut Page, story: &Explanation) {
-    let took = lasted(story.took);
+fn outcome(page: &mut TextWriter, story: &Explanation) {
+    let took = timespan(story.took);
     match &story.answer {
-        Ok(Answer::Written(report)) => {
+        Ok(OpReport::Written(report)) => {
             let acks = answered(&report.acks, report.replicas.len(), report.needed);
             let have = if report.acks.len() == 1 { "has" } else { "have" };
             page.line(&format!("acknowledged after {took}: {acks} {have} it"));
@@ -156,7 +156,7 @@ fn outcome(page: &mut Page, story: &Explanation) {
                 page.line("a newer version hides it");
             }
         }
-        Ok(Answer::Read(report)) => {
+        Ok(OpReport::Read(report)) => {
             let acks = answered(&report.acks, report.replicas.len(), report.needed);
             let heard = if report.acks.len() == 1 { "was" } else { "were" };
             page.line(&format!("answered after {took}: {acks} {heard} heard"));
@@ -166,7 +166,7 @@ fn outcome(page: &mut Page, story: &Explanation) {
             metrics::lost(page, &report.lost);
             match (&report.value, report.version) {
                 (Some(value), Some(version)) => {
-                    page.line(&format!("newest version among the answers: {version}, {}", escape::shown(value)));
+                    page.line(&format!("newest version among the answers: {version}, {}", escape::abbreviated(value)));
                 }
                 (None, Some(version)) => {
                     page.line(&format!("newest version among the answers: {version}, deleted or expired"))
@@ -189,15 +189,15 @@ fn outcome(page: &mut Page, story: &Explanation) {
 /// Who had told of a version when the answer was that there is none.
 fn deleted_at(story: &Explanation) -> Option<&str> {
     let answered = story.started.plus(story.took);
-    let tells = |message: &&Message| {
+    let tells = |message: &&TracedMessage| {
         matches!(message.what, "value" | "version") && message.version.is_some() && message.to == story.coordinator
     };
-    let in_time = |message: &&Message| matches!(message.end, MessageEnd::Arrived(at) if at <= answered);
+    let in_time = |message: &&TracedMessage| matches!(message.end, MessageEnd::Arrived(at) if at <= answered);
     story.messages.iter().filter(tells).find(in_time).map(|message| message.from.as_str())
 }
 
 /// Says whether a read of `r` replicas must meet a write to `w` of them. With one replica there is nothing to say.
-fn overlap(page: &mut Page, w: usize, r: usize, all: usize) {
+fn overlap(page: &mut TextWriter, w: usize, r: usize, all: usize) {
     match all {
         0 | 1 => {}
         _ if w + r > all => {

@@ -4,10 +4,10 @@ use comfy_table::{Cell, CellAlignment, Table, presets};
 
 use super::figures::{bytes, counted, grouped, percent, ratio, shares};
 use super::text::notes;
-use super::{Clock, Look, Page};
+use super::{TextStyle, TextWriter, TimeBase};
 use crate::cluster::{ChangeUnderWay, Fault, NodeReport, StatsReport};
 
-pub(super) fn nodes(page: &mut Page, nodes: &[NodeReport], change: Option<&ChangeUnderWay>, look: Look) {
+pub(super) fn nodes(page: &mut TextWriter, nodes: &[NodeReport], change: Option<&ChangeUnderWay>, look: TextStyle) {
     if nodes.is_empty() {
         page.line("no nodes");
         page.dim("next: addnode node1");
@@ -20,14 +20,14 @@ pub(super) fn nodes(page: &mut Page, nodes: &[NodeReport], change: Option<&Chang
 }
 
 /// How far a ring change has come.
-pub(super) fn under_way(page: &mut Page, change: Option<&ChangeUnderWay>) {
+pub(super) fn under_way(page: &mut TextWriter, change: Option<&ChangeUnderWay>) {
     if let Some(ChangeUnderWay { stage, percent, what }) = change {
         page.line(&format!("ring change: {stage}, {percent} %: {what}"));
     }
 }
 
 /// A bar a node, as long as the copies it holds beside the fullest one's.
-pub(super) fn show(page: &mut Page, stats: &StatsReport, look: Look) {
+pub(super) fn show(page: &mut TextWriter, stats: &StatsReport, look: TextStyle) {
     if stats.nodes.is_empty() {
         return nodes(page, &[], None, look);
     }
@@ -78,7 +78,7 @@ fn filled(keys: u64, fullest: u64, width: usize) -> usize {
     usize::try_from(filled).unwrap_or(width).clamp(usize::from(keys > 0), width)
 }
 
-pub(super) fn stats(page: &mut Page, stats: &StatsReport, look: Look, by: Clock) {
+pub(super) fn stats(page: &mut TextWriter, stats: &StatsReport, look: TextStyle, by: TimeBase) {
     if stats.nodes.is_empty() {
         return nodes(page, &[], None, look);
     }
@@ -111,7 +111,7 @@ pub(super) fn stats(page: &mut Page, stats: &StatsReport, look: Look, by: Clock)
     ));
     let count = stats.operations;
     // The embedded store does not count: that would cost its calls time.
-    let is_counted = by == Clock::Virtual || count.issued > 0;
+    let is_counted = by == TimeBase::Virtual || count.issued > 0;
     if is_counted {
         page.line(&format!(
             "{}: {} ok, {} failed, {} indeterminate, {} in flight",
@@ -124,9 +124,9 @@ pub(super) fn stats(page: &mut Page, stats: &StatsReport, look: Look, by: Clock)
     }
     notes(page, &stats.notes);
     page.dim(match by {
-        Clock::Wall if is_counted => "next: metrics",
-        Clock::Wall => "next: repair",
-        Clock::Virtual => "next: check",
+        TimeBase::Wall if is_counted => "next: metrics",
+        TimeBase::Wall => "next: repair",
+        TimeBase::Virtual => "next: check",
     });
 }
 
@@ -161,11 +161,11 @@ fn narrow(header: &mut Vec<&'static str>, rows: &mut [Vec<String>], width: usize
 /// A table without lines; columns from `first_figure` on are set to the right. A terminal that is too narrow does
 /// without the last ones, and says so.
 pub(super) fn table(
-    page: &mut Page,
+    page: &mut TextWriter,
     header: &[&'static str],
     first_figure: usize,
     mut rows: Vec<Vec<String>>,
-    look: Look,
+    look: TextStyle,
 ) {
     let mut header = header.to_vec();
     let hidden = if look.terminal { narrow(&mut header, &mut rows, look.width) } else { Vec::new() };

@@ -2,20 +2,20 @@
 
 use super::figures::{bytes, clock, counted, grouped, percent};
 use super::page::flow;
-use super::{Clock, Page, beliefs, faults, metrics, ownership, ring, story, tables};
+use super::{TextWriter, TimeBase, beliefs, faults, metrics, ownership, ring, story, tables};
 use crate::cluster::{
     ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Placement, PowerLossReport, ReadReport, RestartReport,
     WriteReport,
 };
 use crate::command::error::{CommandError, without_code};
-use crate::command::help::About;
-use crate::command::response::{Keyed, Loaded, Response, Written};
+use crate::command::help::HelpSubject;
+use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::{escape, help};
 use crate::types::Time;
 
 /// How text is to look.
 #[derive(Clone, Copy, Debug)]
-pub struct Look {
+pub struct TextStyle {
     /// Whether a person reads it on a terminal: then values are escaped too, and hints are given.
     pub terminal: bool,
     /// Whether colour may be used.
@@ -25,22 +25,22 @@ pub struct Look {
 }
 
 /// The look of a pipe or a file.
-impl Default for Look {
-    fn default() -> Look {
-        Look { terminal: false, color: false, width: TEXT_WIDTH }
+impl Default for TextStyle {
+    fn default() -> TextStyle {
+        TextStyle { terminal: false, color: false, width: TEXT_WIDTH }
     }
 }
 
 /// The text of an answer.
-pub fn render(response: &Response, look: Look) -> Vec<u8> {
-    let mut page = Page::new(look);
-    fill(&mut page, response, look, Clock::Virtual);
+pub fn render(response: &Response, look: TextStyle) -> Vec<u8> {
+    let mut page = TextWriter::new(look);
+    fill(&mut page, response, look, TimeBase::Virtual);
     page.into_bytes()
 }
 
-fn fill(page: &mut Page, response: &Response, look: Look, by: Clock) {
+fn fill(page: &mut TextWriter, response: &Response, look: TextStyle, by: TimeBase) {
     match response {
-        Response::Live(answer) => return fill(page, answer, look, Clock::Wall),
+        Response::Live(answer) => return fill(page, answer, look, TimeBase::Wall),
         Response::NodeAdded(report) => ring::added(page, report, look),
         Response::NodeRemoved(report) => ring::removed(page, report),
         Response::Planned(plan) => ring::planned(page, plan, look),
@@ -75,7 +75,7 @@ fn fill(page: &mut Page, response: &Response, look: Look, by: Clock) {
         Response::Leader(report) => beliefs::leader(page, report, look),
         Response::Ring { ring, tokens } => ownership::ring(page, ring, *tokens, look),
         Response::Metrics(report) => metrics::metrics(page, report, look),
-        Response::NodeFigures(nodes) => metrics::figures(page, nodes, look),
+        Response::NodeCounters(nodes) => metrics::figures(page, nodes, look),
         Response::Killed { node, now } => killed(page, node, *now, look),
         Response::PowerLost { report, now } => power_lost(page, report, *now, look),
         Response::Restarted(report) => restarted(page, report, by),
@@ -119,16 +119,16 @@ fn fill(page: &mut Page, response: &Response, look: Look, by: Clock) {
     self::notes(page, notes);
 }
 
-fn helped(page: &mut Page, about: About, look: Look, by: Clock) {
+fn helped(page: &mut TextWriter, about: HelpSubject, look: TextStyle, by: TimeBase) {
     help::text(about, look.width).iter().for_each(|line| page.line(line));
-    if by == Clock::Wall {
+    if by == TimeBase::Wall {
         help::not_live(about, look.width).iter().for_each(|line| page.line(line));
     }
 }
 
 /// The text of an error: the code and what happened, then what to do.
-pub fn error(error: &CommandError, line: Option<u64>, look: Look) -> Vec<u8> {
-    let mut page = Page::new(look);
+pub fn error(error: &CommandError, line: Option<u64>, look: TextStyle) -> Vec<u8> {
+    let mut page = TextWriter::new(look);
     page.failure(&error_line(error, line));
     page.into_bytes()
 }
@@ -143,27 +143,27 @@ pub fn error_line(error: &CommandError, line: Option<u64>) -> String {
     }
 }
 
-fn listed_keys(page: &mut Page, keys: &[Vec<u8>]) {
+fn listed_keys(page: &mut TextWriter, keys: &[Vec<u8>]) {
     keys.iter().for_each(|key| page.row(&escape::word(key)));
     page.dim(&counted(len(keys), "key"));
 }
 
-fn saved(page: &mut Page, path: &str, size: u64, what: &str) {
+fn saved(page: &mut TextWriter, path: &str, size: u64, what: &str) {
     page.lead(&format!("saved {path}, {}", bytes(size)));
     page.dim(what);
 }
 
-fn marked(page: &mut Page, [solved, exercises]: [usize; 2], unsolved: Option<&str>, missing: &[String]) {
+fn marked(page: &mut TextWriter, [solved, exercises]: [usize; 2], unsolved: Option<&str>, missing: &[String]) {
     page.lead(&format!("{solved} of {} solved", counted(exercises as u64, "exercise")));
     unsolved.iter().for_each(|task| page.line(&format!("not solved: {task}")));
     missing.iter().for_each(|goal| page.line(&format!("missing: {goal}")));
 }
 
-fn put(page: &mut Page, written: &Written, look: Look, by: Clock) {
+fn put(page: &mut TextWriter, written: &PutResponse, look: TextStyle, by: TimeBase) {
     page.line(&put_line(&written.report, &written.value));
     write_details(page, "stored on ", &written.report, by);
     if let (true, Some((ttl, now))) = (look.terminal, written.ttl) {
-        page.dim(&format!("time stands at {}; advance {} lets it expire", clock(now), typed(ttl)));
+        page.dim(&format!("time stands at {}; advance {} lets it expire", clock(now), duration_literal(ttl)));
     }
 }
 
@@ -172,7 +172,7 @@ fn put_line(report: &WriteReport, value: &[u8]) -> String {
     format!("[{node}] PUT {} = {}", escape::word(&report.key), preview(value))
 }
 
-fn get(page: &mut Page, read: &ReadReport, quiet: bool, look: Look, by: Clock) {
+fn get(page: &mut TextWriter, read: &ReadReport, quiet: bool, look: TextStyle, by: TimeBase) {
     match &read.value {
         Some(value) if look.terminal => page.row(&escape::escaped(value)),
         Some(value) => page.raw(value),
@@ -183,14 +183,14 @@ fn get(page: &mut Page, read: &ReadReport, quiet: bool, look: Look, by: Clock) {
     }
 }
 
-fn deleted(page: &mut Page, report: &WriteReport, by: Clock) {
+fn deleted(page: &mut TextWriter, report: &WriteReport, by: TimeBase) {
     let absent = if report.existed { "" } else { " (it was not there)" };
     let node = report.stored_on().first().copied().unwrap_or("-");
     page.line(&format!("[{node}] DEL {}{absent}", escape::word(&report.key)));
     write_details(page, "deleted on ", report, by);
 }
 
-fn put_many(page: &mut Page, results: &[Keyed<Written>], by: Clock) {
+fn put_many(page: &mut TextWriter, results: &[KeyResult<PutResponse>], by: TimeBase) {
     for keyed in results {
         match &keyed.result {
             Ok(written) => page.line(&put_line(&written.report, &written.value)),
@@ -201,7 +201,7 @@ fn put_many(page: &mut Page, results: &[Keyed<Written>], by: Clock) {
     page.dim(&several(results.len(), results.iter().filter(|keyed| keyed.result.is_ok()).count(), took, "written", by));
 }
 
-fn get_many(page: &mut Page, results: &[Keyed<ReadReport>], by: Clock) {
+fn get_many(page: &mut TextWriter, results: &[KeyResult<ReadReport>], by: TimeBase) {
     for keyed in results {
         let key = escape::word(&keyed.key);
         match &keyed.result {
@@ -215,25 +215,25 @@ fn get_many(page: &mut Page, results: &[Keyed<ReadReport>], by: Clock) {
     page.dim(&several(results.len(), results.iter().filter(|keyed| keyed.result.is_ok()).count(), took, "read", by));
 }
 
-fn several(all: usize, done: usize, took: impl Iterator<Item = Time>, verb: &str, by: Clock) -> String {
+fn several(all: usize, done: usize, took: impl Iterator<Item = Time>, verb: &str, by: TimeBase) -> String {
     let took = took.fold(Time(0), Time::plus);
-    format!("{done} of {} {verb}; {}", counted(u64::try_from(all).unwrap_or(u64::MAX), "key"), by.lasted(took))
+    format!("{done} of {} {verb}; {}", counted(u64::try_from(all).unwrap_or(u64::MAX), "key"), by.timespan(took))
 }
 
-fn load(page: &mut Page, loaded: &Loaded, by: Clock) {
+fn load(page: &mut TextWriter, loaded: &LoadProgress, by: TimeBase) {
     page.line(&format!("loaded {}, {}", counted(loaded.keys, "key"), bytes(loaded.bytes.0)));
     if loaded.is_cleaned {
         page.dim("note: written on Windows: its byte order mark and the carriage returns at line ends were left out");
     }
-    page.dim(&by.lasted(loaded.took));
+    page.dim(&by.timespan(loaded.took));
 }
 
-fn place(page: &mut Page, key: &[u8], placement: &Placement) {
+fn place(page: &mut TextWriter, key: &[u8], placement: &Placement) {
     page.line(&format!("{} is on {}", escape::word(key), placement.replicas.join(" ")));
     page.dim(&format!("hash {:016x}; owned by token {:016x}", placement.hash, placement.token));
 }
 
-fn killed(page: &mut Page, node: &str, now: Time, look: Look) {
+fn killed(page: &mut TextWriter, node: &str, now: Time, look: TextStyle) {
     page.lead(&format!("{node} is down"));
     if look.terminal {
         page.dim(&stands(node, now));
@@ -248,7 +248,7 @@ fn stands(node: &str, now: Time) -> String {
     )
 }
 
-fn power_lost(page: &mut Page, report: &PowerLossReport, now: Time, look: Look) {
+fn power_lost(page: &mut TextWriter, report: &PowerLossReport, now: Time, look: TextStyle) {
     page.lead(&format!("{} is down: its power failed", report.node));
     page.dim(&match report.unsynced_bytes {
         0 => "everything in its log was synced: nothing is lost".to_owned(),
@@ -259,24 +259,24 @@ fn power_lost(page: &mut Page, report: &PowerLossReport, now: Time, look: Look) 
     }
 }
 
-fn restarted(page: &mut Page, report: &RestartReport, by: Clock) {
+fn restarted(page: &mut TextWriter, report: &RestartReport, by: TimeBase) {
     page.lead(&match by {
-        Clock::Virtual => {
+        TimeBase::Virtual => {
             format!("{} is up: {} recovered from its log", report.node, counted(report.records, "record"))
         }
         // Its process has never ended.
-        Clock::Wall => {
+        TimeBase::Wall => {
             format!("{} is up and has received {} that it had missed", report.node, counted(report.records, "version"))
         }
     });
 }
 
-fn advanced(page: &mut Page, now: Time, change: Option<&ChangeUnderWay>) {
+fn advanced(page: &mut TextWriter, now: Time, change: Option<&ChangeUnderWay>) {
     page.line(&format!("virtual time {}", clock(now)));
     tables::under_way(page, change);
 }
 
-fn clients_started(page: &mut Page, options: &ClientsOptions, until: Time) {
+fn clients_started(page: &mut TextWriter, options: &ClientsOptions, until: Time) {
     let clients = counted(u64::try_from(options.clients).unwrap_or(u64::MAX), "client");
     let level = options.level.map_or(String::new(), |level| format!(" at {}", level.name()));
     let reads = percent(options.reads);
@@ -284,12 +284,12 @@ fn clients_started(page: &mut Page, options: &ClientsOptions, until: Time) {
     page.dim("they work while virtual time passes: try advance 1s");
 }
 
-fn stepped(page: &mut Page, events: &[EventReport], now: Time) {
+fn stepped(page: &mut TextWriter, events: &[EventReport], now: Time) {
     list(page, events);
     page.line(&format!("virtual time {}", clock(now)));
 }
 
-fn went_back(page: &mut Page, undone: &[String], now: Time) {
+fn went_back(page: &mut TextWriter, undone: &[String], now: Time) {
     undone.iter().take(SHOWN_UNDONE).for_each(|command| page.row(&format!("undone: {command}")));
     if undone.len() > SHOWN_UNDONE {
         page.dim(&format!("and {}", counted(len(undone) - SHOWN_UNDONE as u64, "more command")));
@@ -300,7 +300,7 @@ fn went_back(page: &mut Page, undone: &[String], now: Time) {
 /// Commands that are named when they are taken back.
 const SHOWN_UNDONE: usize = 10;
 
-fn list(page: &mut Page, events: &[EventReport]) {
+fn list(page: &mut TextWriter, events: &[EventReport]) {
     let widest = events.iter().filter_map(|event| event.node.as_ref()).map(String::len).max().unwrap_or(0);
     for event in events {
         let node = event.node.as_deref().unwrap_or("-");
@@ -310,7 +310,7 @@ fn list(page: &mut Page, events: &[EventReport]) {
     page.dim(&counted(len(events), "event"));
 }
 
-fn checked(page: &mut Page, report: &CheckReport, lists: bool, look: Look) {
+fn checked(page: &mut TextWriter, report: &CheckReport, lists: bool, look: TextStyle) {
     if report.violations.is_empty() {
         let more = if lists { "" } else { " (check --all names the unchecked ones too)" };
         page.lead(&format!("every checked invariant holds{more}"));
@@ -326,10 +326,10 @@ fn checked(page: &mut Page, report: &CheckReport, lists: bool, look: Look) {
 }
 
 /// `stored on node1 node3 (2 needed); node2 is down, hint kept; 1.2 ms virtual`.
-fn write_details(page: &mut Page, beginning: &str, report: &WriteReport, by: Clock) {
+fn write_details(page: &mut TextWriter, beginning: &str, report: &WriteReport, by: TimeBase) {
     let mut each = vec![format!("{} ({} needed)", report.stored_on().join(" "), report.needed)];
     each.extend(missing(report));
-    each.push(by.lasted(report.took));
+    each.push(by.timespan(report.took));
     each.extend(report.newer.map(|_| "a newer version hides it".to_owned()));
     page.dim(&(beginning.to_owned() + &each.join("; ")));
 }
@@ -358,13 +358,13 @@ fn missing(report: &WriteReport) -> Vec<String> {
 }
 
 /// Names the write that a stale read has missed, and the writes that were lost in a conflict which the read has settled.
-fn anomalies(page: &mut Page, read: &ReadReport) {
+fn anomalies(page: &mut TextWriter, read: &ReadReport) {
     read.missed.iter().for_each(|missed| page.line(&metrics::stale(missed)));
     metrics::lost(page, &read.lost);
 }
 
 /// `read from node2; node1 answered too (2 needed); 1.1 ms virtual`.
-fn read_details(page: &mut Page, read: &ReadReport, by: Clock) {
+fn read_details(page: &mut TextWriter, read: &ReadReport, by: TimeBase) {
     anomalies(page, read);
     let needed = format!(" ({} needed)", read.needed);
     let mut each = match read.acks.as_slice() {
@@ -372,7 +372,7 @@ fn read_details(page: &mut Page, read: &ReadReport, by: Clock) {
         [node] => vec![node.clone() + &needed],
         [node, others @ ..] => vec![node.clone(), format!("{} answered too{needed}", others.join(" "))],
     };
-    each.push(by.lasted(read.took));
+    each.push(by.timespan(read.took));
     if !read.repaired.is_empty() {
         each.push(format!("written back to {}", read.repaired.join(" ")));
     }
@@ -384,7 +384,7 @@ fn preview(value: &[u8]) -> String {
     if value.is_empty() {
         return "\"\"".to_owned();
     }
-    let shown = escape::shown(value);
+    let shown = escape::abbreviated(value);
     if shown.len() >= escape::escaped(value).len() {
         return shown;
     }
@@ -392,7 +392,7 @@ fn preview(value: &[u8]) -> String {
 }
 
 /// A duration as it can be typed again: `90s`, `1500ms`.
-pub fn typed(time: Time) -> String {
+pub fn duration_literal(time: Time) -> String {
     match time.0 {
         us if us.is_multiple_of(1_000_000) => format!("{}s", us / 1_000_000),
         us if us.is_multiple_of(1_000) => format!("{}ms", us / 1_000),
@@ -400,7 +400,7 @@ pub fn typed(time: Time) -> String {
     }
 }
 
-pub(super) fn notes(page: &mut Page, notes: &[String]) {
+pub(super) fn notes(page: &mut TextWriter, notes: &[String]) {
     notes.iter().for_each(|note| page.dim(&with_prefix("note: ", note)));
 }
 

@@ -6,11 +6,11 @@ fn a_script_says_its_clusters_shape() {
     let shape = |text: &str| {
         let path = folder.path().join("script");
         std::fs::write(&path, text).unwrap();
-        Shape::of_file(&path)
+        ScriptHeader::from_file(&path)
     };
-    let five = Shape { nodes: Some(5), seed: Some(7), ..Shape::default() };
+    let five = ScriptHeader { nodes: Some(5), seed: Some(7), ..ScriptHeader::default() };
     assert_eq!(shape("\u{feff}# What to look at.\r\n# with: --nodes 5 --seed=7\r\nput a 1\n"), Ok(five));
-    assert_eq!(shape("put a 1\n# with: --nodes 5\n"), Ok(Shape::default()), "only comments stand before it");
+    assert_eq!(shape("put a 1\n# with: --nodes 5\n"), Ok(ScriptHeader::default()), "only comments stand before it");
     for (flags, said) in [
         ("--data-dir x", "does not take --data-dir"),
         ("--recover prefix", "does not take --recover"),
@@ -22,5 +22,5 @@ fn a_script_says_its_clusters_shape() {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");
     }
-    assert_eq!(Shape::of_file(Path::new("/nowhere")), Ok(Shape::default()));
+    assert_eq!(ScriptHeader::from_file(Path::new("/nowhere")), Ok(ScriptHeader::default()));
 }

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::command::grammar::{self, SPECS};
-use crate::command::help::{self, About};
+use crate::command::help::{self, HelpSubject};
 use crate::command::split::statements;
 use crate::command::{execute, parse};
 
@@ -13,7 +13,7 @@ fn each_is_short_and_found_by_all_its_names() {
     assert!(TOPICS.iter().all(|topic| guide::page(topic.page).is_some()));
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len());
     for topic in TOPICS.iter() {
-        let lines = help::text(About::Topic(topic), 80);
+        let lines = help::text(HelpSubject::Topic(topic), 80);
         let text = lines.iter().take_while(|line| !line.is_empty()).count();
         assert!(text <= 3, "{lines:#?}");
         assert!(topic.names.iter().all(|name| std::ptr::eq(find(&name.to_uppercase()).unwrap(), topic)));
@@ -26,7 +26,7 @@ fn a_command_shows_the_topic_of_its_name() {
     let both: Vec<&str> = SPECS.iter().map(|spec| spec.name).filter(|name| find(name).is_some()).collect();
     assert_eq!(both, ["repair", "leader", "partition", "durability"]);
     for name in both {
-        let shown = help::text(About::Command(grammar::find(name).unwrap()), 200).join(" ");
+        let shown = help::text(HelpSubject::Command(grammar::find(name).unwrap()), 200).join(" ");
         assert!(shown.contains(find(name).unwrap().text.get(..40).unwrap()), "{shown}");
     }
 }

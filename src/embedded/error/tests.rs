@@ -7,10 +7,10 @@ use std::path::Path;
 
 use super::*;
 use crate::embedded::KeyValueStore;
-use crate::embedded::builder::Options;
-use crate::embedded::inline::Inline;
-use crate::embedded::shared::{Home, Shared};
-use crate::storage::directory::{ClockKind, Directory, Format};
+use crate::embedded::builder::StoreSettings;
+use crate::embedded::inline::InlineDriver;
+use crate::embedded::shared::{StoreInner, StoreLocation};
+use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::log::SyncPolicy;
 use crate::sync::Arc;
@@ -95,8 +95,8 @@ fn directories() -> Vec<Error> {
         error(KeyValueStore::builder().directory(directory.path()).tokens(2).build()),
     ];
     let simulated = tempfile::tempdir().unwrap();
-    let format = Format { clock: ClockKind::Virtual, copies: 3, vnodes: 8, cluster_uid: 1 };
-    Directory::open(simulated.path(), &format).unwrap().0.found().unwrap();
+    let format = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 8, cluster_uid: 1 };
+    Directory::open(simulated.path(), &format).unwrap().0.finish_creation().unwrap();
     let found = [
         after(&|path| spoil(&segment(&path.join("ann")))),
         after(&|path| spoil(&path.join("FORMAT"))),
@@ -122,10 +122,14 @@ fn spoil(file: &Path) {
 fn disks() -> Vec<Error> {
     let failing = |fail: &dyn Fn(&FaultyDisk), call: &dyn Fn(&KeyValueStore) -> Error| {
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
-        let options = Options { tokens: 8, cache_entries: 0, sync: SyncPolicy::Always, ..Options::default() };
-        let inline = Inline::new(Arc::new(Topology::empty(options.copies, options.tokens)));
-        let store =
-            KeyValueStore::start(Shared::new(inline, options, Home::Memory(Arc::clone(&disk) as Arc<dyn Disk>)));
+        let options =
+            StoreSettings { tokens: 8, cache_entries: 0, sync: SyncPolicy::Always, ..StoreSettings::default() };
+        let inline = InlineDriver::new(Arc::new(Topology::empty(options.copies, options.tokens)));
+        let store = KeyValueStore::start(StoreInner::new(
+            inline,
+            options,
+            StoreLocation::Memory(Arc::clone(&disk) as Arc<dyn Disk>),
+        ));
         for server in ["ann", "bob"] {
             store.add_server(server).unwrap();
         }

@@ -4,15 +4,15 @@ use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::{iter, mem};
 
-use super::round::{Asked, Delivery, Round};
-use super::{Inline, Switches};
+use super::round::{CommitRound, InlineDelivery, ReplyStatus};
+use super::{InjectedFaults, InlineDriver};
 use crate::protocol::message::Request;
-use crate::protocol::ring_change::{ChangeStep, Ended, RingChange};
+use crate::protocol::ring_change::{ChangeOutcome, ChangeStep, RingChange};
 use crate::sync::{Arc, Mutex, PoisonError, thread};
 use crate::topology::Topology;
 use crate::types::NodeId;
 
-impl Inline {
+impl InlineDriver {
     /// Runs a ring change to its end. `on_progress` sees it after each stage that is published and each round of
     /// answers, `on_request` what is asked of whom. A node that joins must have been inserted.
     ///
@@ -23,8 +23,8 @@ impl Inline {
         mut change: RingChange,
         mut on_progress: impl FnMut(&RingChange),
         on_request: &mut dyn FnMut(NodeId, &Request),
-    ) -> Result<Ended, NodeId> {
-        let mut round = Round::new(self.nodes.load());
+    ) -> Result<ChangeOutcome, NodeId> {
+        let mut round = CommitRound::new(self.nodes.load());
         let mut fruitless = 0;
         let mut silent = None;
         let mut requests = Vec::new();
@@ -40,12 +40,12 @@ impl Inline {
             let mut is_answered = false;
             for (Sent { to, id, .. }, delivery) in self.deliver_all(mem::take(&mut requests), &mut round) {
                 match round.take(id, to, delivery) {
-                    Asked::Answered(reply) => {
+                    ReplyStatus::Answered(reply) => {
                         is_answered = true;
                         change.on_reply(to, id, Ok(reply));
                     }
-                    Asked::Held => {}
-                    Asked::InVain => silent = Some(to),
+                    ReplyStatus::Held => {}
+                    ReplyStatus::InVain => silent = Some(to),
                 }
             }
             if is_answered {
@@ -83,7 +83,7 @@ impl Inline {
     }
 
     /// Delivers all of them at once, on a thread for each processor: nearly all the time of a change goes to its pages.
-    fn deliver_all(&self, requests: Vec<Sent>, round: &mut Round<u64>) -> Vec<(Sent, Delivery)> {
+    fn deliver_all(&self, requests: Vec<Sent>, round: &mut CommitRound<u64>) -> Vec<(Sent, InlineDelivery)> {
         if requests.iter().any(|sent| round.nodes().get(sent.to).is_none()) {
             // It may have joined since the round began.
             round.see(self.nodes.load());
@@ -116,11 +116,11 @@ impl Inline {
     pub fn fence(&self, topology: &Arc<Topology>) -> Result<(), NodeId> {
         self.adopt(Arc::clone(topology));
         let request = Request::Fence { topology: Arc::clone(topology) };
-        let mut round = Round::new(self.nodes.load());
+        let mut round = CommitRound::new(self.nodes.load());
         let mut behind = None;
         for replica in self.nodes.load().iter() {
             let node = replica.id();
-            if let Asked::InVain = self.ask((), leader(&round), node, self.clock.now(), &request, &mut round) {
+            if let ReplyStatus::InVain = self.ask((), leader(&round), node, self.clock.now(), &request, &mut round) {
                 behind.get_or_insert(node);
             }
         }
@@ -141,8 +141,8 @@ struct Sent {
 }
 
 /// From where a ring change is carried out.
-fn leader<T>(round: &Round<T>) -> NodeId {
-    round.nodes().switches().and_then(Switches::leader).unwrap_or(NodeId(0))
+fn leader<T>(round: &CommitRound<T>) -> NodeId {
+    round.nodes().faults().and_then(InjectedFaults::leader).unwrap_or(NodeId(0))
 }
 
 /// Replicas in one process answer at once, so a change that waited so often without an answer but refusals waits for

@@ -2,16 +2,16 @@
 
 use crate::drive::clock::ProcessClock;
 use crate::protocol::message::{Refusal, Reply};
-use crate::protocol::operation::{Hopeless, NodeList, Operation, Outcome, Shortfall, Step};
+use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
 use crate::topology::{ReadPlan, Topology, WritePlan};
 use crate::types::{Entry, Key, Level, NodeId, Stamp, Time, Token};
 
-/// A put or a get between its plan and its outcome. Made by [`Inline::start_put`](super::Inline::start_put) and
-/// [`Inline::start_get`](super::Inline::start_get), ended by [`Inline::run`](super::Inline::run).
+/// A put or a get between its plan and its outcome. Made by [`InlineDriver::start_put`](super::InlineDriver::start_put) and
+/// [`InlineDriver::start_get`](super::InlineDriver::start_get), ended by [`InlineDriver::run`](super::InlineDriver::run).
 #[derive(Debug)]
-pub struct Flight {
+pub struct RunningOp {
     operation: Operation,
-    kind: Kind,
+    kind: RunningOpKind,
     token: Token,
     level: Level,
     begun: Time,
@@ -21,29 +21,35 @@ pub struct Flight {
     awaited: u32,
     /// Where its requests come from.
     coordinator: NodeId,
-    ended: Option<Result<Outcome, Hopeless>>,
+    ended: Option<Result<Outcome, Unavailable>>,
     drained: bool,
 }
 
 /// Who coordinates an operation, and whom that one believes dead; or why it does not begin.
-pub(super) type Outlook = (NodeId, Result<NodeList, Hopeless>);
+pub(super) type Outlook = (NodeId, Result<NodeList, Unavailable>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
+enum RunningOpKind {
     Put,
     Get,
 }
 
-impl Flight {
+impl RunningOp {
     /// Begun at the time of its stamp.
     #[inline]
-    pub(super) fn put(plan: WritePlan, key: Key, entry: Entry, level: Level, (coordinator, absent): Outlook) -> Flight {
+    pub(super) fn put(
+        plan: WritePlan,
+        key: Key,
+        entry: Entry,
+        level: Level,
+        (coordinator, absent): Outlook,
+    ) -> RunningOp {
         let (token, stamp) = (key.token(), entry.stamp);
         let begun = stamp.time;
         let (absent, ended) = begin(absent);
-        Flight {
+        RunningOp {
             operation: Operation::put(plan, key, entry, absent, begun, begun.plus(TIMEOUT)),
-            kind: Kind::Put,
+            kind: RunningOpKind::Put,
             token,
             level,
             begun,
@@ -62,12 +68,12 @@ impl Flight {
         key: Key,
         level: Level,
         (coordinator, absent): Outlook,
-    ) -> Flight {
+    ) -> RunningOp {
         let (token, begun) = (key.token(), Time(0));
         let (absent, ended) = begin(absent);
-        Flight {
+        RunningOp {
             operation: Operation::get(plan, repair, key, absent, begun, begun.plus(TIMEOUT)),
-            kind: Kind::Get,
+            kind: RunningOpKind::Get,
             token,
             level,
             begun,
@@ -80,7 +86,7 @@ impl Flight {
     }
 
     /// How it ended, once it was run. A flight that was not run has changed nothing and failed.
-    pub fn land(mut self) -> Result<Outcome, Hopeless> {
+    pub fn into_outcome(mut self) -> Result<Outcome, Unavailable> {
         self.take_outcome()
     }
 
@@ -94,9 +100,9 @@ impl Flight {
         self.operation.key()
     }
 
-    /// As [`Flight::land`], for a flight that is too large to be moved again.
-    pub fn take_outcome(&mut self) -> Result<Outcome, Hopeless> {
-        let unrun = || Ok(Outcome::Failed(Shortfall { needed: 0, acks: NodeList::NONE, missing: Vec::new() }));
+    /// As [`RunningOp::into_outcome`], for a flight that is too large to be moved again.
+    pub fn take_outcome(&mut self) -> Result<Outcome, Unavailable> {
+        let unrun = || Ok(Outcome::Failed(MissingReplicas { needed: 0, acks: NodeList::NONE, missing: Vec::new() }));
         self.ended.take().unwrap_or_else(unrun)
     }
 
@@ -136,7 +142,7 @@ impl Flight {
 
     pub(super) fn restamp(&mut self, stamp: Stamp) {
         self.take(stamp);
-        self.operation.restamp(stamp);
+        self.operation.set_version(stamp);
     }
 
     fn take(&mut self, stamp: Stamp) {
@@ -151,7 +157,7 @@ impl Flight {
     pub(super) fn replan(&mut self, topology: &Topology, clock: &ProcessClock) {
         let (token, level) = (self.token, self.level);
         let planned = match self.kind {
-            Kind::Put => {
+            RunningOpKind::Put => {
                 let plan = topology.write_plan(token, level).or_else(|_| topology.write_plan(token, Level::All));
                 plan.map(|plan| {
                     if self.awaited > 0 || !is_cleared(self.stamp, topology) {
@@ -161,7 +167,7 @@ impl Flight {
                     self.operation.replan_put_above(plan, self.stamp);
                 })
             }
-            Kind::Get => {
+            RunningOpKind::Get => {
                 let plans = topology.read_and_repair_plans(token, level);
                 let plans = plans.or_else(|_| topology.read_and_repair_plans(token, Level::All));
                 plans.map(|(plan, repair)| self.operation.replan_get(plan, repair))
@@ -189,7 +195,7 @@ impl Flight {
 
 /// Who is believed dead, and the end of an operation that does not begin.
 #[inline]
-fn begin(absent: Result<NodeList, Hopeless>) -> (NodeList, Option<Result<Outcome, Hopeless>>) {
+fn begin(absent: Result<NodeList, Unavailable>) -> (NodeList, Option<Result<Outcome, Unavailable>>) {
     match absent {
         Ok(absent) => (absent, None),
         Err(hopeless) => (NodeList::NONE, Some(Err(hopeless))),

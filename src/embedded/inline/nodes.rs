@@ -3,7 +3,7 @@
 use std::iter;
 
 use super::flight::Outlook;
-use super::switches::Switches;
+use super::switches::InjectedFaults;
 use crate::node::Replica;
 use crate::protocol::operation::NodeList;
 use crate::sync::Arc;
@@ -12,13 +12,13 @@ use crate::types::NodeId;
 
 /// The replicas by node number. Numbers are never reused, so the places of nodes that left stay empty.
 #[derive(Clone, Debug, Default)]
-pub struct Nodes {
+pub struct NodeTable {
     replicas: Vec<Option<Arc<Replica>>>,
     /// None while nothing is broken.
-    switches: Option<Arc<Switches>>,
+    faults: Option<Arc<InjectedFaults>>,
 }
 
-impl Nodes {
+impl NodeTable {
     /// The replica of `node`.
     pub fn get(&self, node: NodeId) -> Option<&Arc<Replica>> {
         self.replicas.get(place(node))?.as_ref()
@@ -36,43 +36,43 @@ impl Nodes {
 
     /// What is broken; none while nothing is.
     #[inline]
-    pub fn switches(&self) -> Option<&Switches> {
-        self.switches.as_deref()
+    pub fn faults(&self) -> Option<&InjectedFaults> {
+        self.faults.as_deref()
     }
 
     /// Whether `node` is silent.
     pub fn is_down(&self, node: NodeId) -> bool {
-        self.switches().is_some_and(|switches| switches.is_down(node))
+        self.faults().is_some_and(|switches| switches.is_down(node))
     }
 
-    /// Who coordinates an operation of this plan, and whom it believes dead. See [`Switches`].
+    /// Who coordinates an operation of this plan, and whom it believes dead. See [`InjectedFaults`].
     #[inline]
     pub(super) fn outlook(&self, via: Option<NodeId>, current: &Need, next: Option<&Need>) -> Outlook {
-        match self.switches() {
+        match self.faults() {
             None => (via.unwrap_or(first(current)), Ok(NodeList::NONE)),
             Some(switches) => switches.outlook(via, current, next),
         }
     }
 
-    pub(super) fn with(&self, node: NodeId, replica: Option<Arc<Replica>>) -> Nodes {
+    pub(super) fn with(&self, node: NodeId, replica: Option<Arc<Replica>>) -> NodeTable {
         let mut replicas = self.replicas.clone();
         let missing = (place(node) + 1).saturating_sub(replicas.len());
         replicas.extend(iter::repeat_n(None, missing));
         if let Some(slot) = replicas.get_mut(place(node)) {
             *slot = replica;
         }
-        Nodes { replicas, switches: self.switches.clone() }.switched(|_| ())
+        NodeTable { replicas, faults: self.faults.clone() }.switched(|_| ())
     }
 
     /// The same nodes, after what `change` breaks or puts right.
-    pub(super) fn switched(&self, change: impl Fn(&mut Switches)) -> Nodes {
-        let mut switches = self.switches().cloned().unwrap_or_default();
+    pub(super) fn switched(&self, change: impl Fn(&mut InjectedFaults)) -> NodeTable {
+        let mut switches = self.faults().cloned().unwrap_or_default();
         change(&mut switches);
         let ids: Vec<NodeId> = self.iter().map(|replica| replica.id()).collect();
         switches.keep(&ids);
         switches.choose_leader(&ids);
         let switches = (!switches.are_off()).then(|| Arc::new(switches));
-        Nodes { replicas: self.replicas.clone(), switches }
+        NodeTable { replicas: self.replicas.clone(), faults: switches }
     }
 }
 

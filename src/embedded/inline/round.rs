@@ -2,30 +2,30 @@
 
 use std::iter;
 
-use super::Nodes;
+use super::NodeTable;
 use crate::node::{Durability, Staged};
 use crate::protocol::message::{Refusal, Reply};
 use crate::sync::{Arc, Guard};
 use crate::types::NodeId;
 
 /// What was staged since the last commit. `T` says whose reply it is. Nothing is allocated while nothing is held back.
-pub(super) struct Round<T> {
-    nodes: Guard<Arc<Nodes>>,
+pub(super) struct CommitRound<T> {
+    nodes: Guard<Arc<NodeTable>>,
     /// What `nodes` was before: a node that left since may have staged a reply that is held back here.
-    earlier: Vec<Guard<Arc<Nodes>>>,
-    held: Vec<Held<T>>,
+    earlier: Vec<Guard<Arc<NodeTable>>>,
+    held: Vec<HeldReply<T>>,
     /// Each touched log, and how far it must be committed. A handful: searched in order.
     logs: Vec<(NodeId, Durability)>,
 }
 
-struct Held<T> {
+struct HeldReply<T> {
     whose: T,
     from: NodeId,
     answer: Result<Reply, Refusal>,
 }
 
 /// What became of a request on its way.
-pub(super) enum Delivery {
+pub(super) enum InlineDelivery {
     /// It arrived, and the answer can be heard.
     Answered(Result<Staged, Refusal>),
     /// It arrived, and the answer was lost.
@@ -35,7 +35,7 @@ pub(super) enum Delivery {
 }
 
 /// What came of a request.
-pub(super) enum Asked {
+pub(super) enum ReplyStatus {
     /// The answer.
     Answered(Reply),
     /// One that is held back.
@@ -44,19 +44,19 @@ pub(super) enum Asked {
     InVain,
 }
 
-impl<T> Round<T> {
+impl<T> CommitRound<T> {
     /// Nothing is held back. The round keeps the replicas of `nodes` alive.
-    pub(super) fn new(nodes: Guard<Arc<Nodes>>) -> Round<T> {
-        Round { nodes, earlier: Vec::new(), held: Vec::new(), logs: Vec::new() }
+    pub(super) fn new(nodes: Guard<Arc<NodeTable>>) -> CommitRound<T> {
+        CommitRound { nodes, earlier: Vec::new(), held: Vec::new(), logs: Vec::new() }
     }
 
     /// The replicas the round can reach.
-    pub(super) fn nodes(&self) -> &Nodes {
+    pub(super) fn nodes(&self) -> &NodeTable {
         &self.nodes
     }
 
     /// Reaches the replicas of `nodes` from here on.
-    pub(super) fn see(&mut self, nodes: Guard<Arc<Nodes>>) {
+    pub(super) fn see(&mut self, nodes: Guard<Arc<NodeTable>>) {
         let before = std::mem::replace(&mut self.nodes, nodes);
         if !self.is_empty() {
             self.earlier.push(before);
@@ -66,25 +66,27 @@ impl<T> Round<T> {
     /// Gives the answer of `from` if it depends on no log, else holds it back until its log is committed. A refusal is held
     /// back too: it is heard together with the acknowledgements that were under way, not before them.
     #[inline]
-    pub(super) fn take(&mut self, whose: T, from: NodeId, delivery: Delivery) -> Asked {
+    pub(super) fn take(&mut self, whose: T, from: NodeId, delivery: InlineDelivery) -> ReplyStatus {
         let answer = match delivery {
-            Delivery::Answered(Ok(Staged { reply, durability: Durability::None })) => return Asked::Answered(reply),
-            Delivery::Answered(Ok(Staged { reply, durability })) => {
+            InlineDelivery::Answered(Ok(Staged { reply, durability: Durability::None })) => {
+                return ReplyStatus::Answered(reply);
+            }
+            InlineDelivery::Answered(Ok(Staged { reply, durability })) => {
                 self.commit_later(from, durability);
                 Ok(reply)
             }
-            Delivery::Answered(Err(refusal)) => Err(refusal),
-            Delivery::Unheard(staged) => {
+            InlineDelivery::Answered(Err(refusal)) => Err(refusal),
+            InlineDelivery::Unheard(staged) => {
                 if let Ok(Staged { durability: durability @ (Durability::Policy(_) | Durability::Synced), .. }) = staged
                 {
                     self.commit_later(from, durability);
                 }
-                return Asked::InVain;
+                return ReplyStatus::InVain;
             }
-            Delivery::Lost => return Asked::InVain,
+            InlineDelivery::Lost => return ReplyStatus::InVain,
         };
-        self.held.push(Held { whose, from, answer });
-        Asked::Held
+        self.held.push(HeldReply { whose, from, answer });
+        ReplyStatus::Held
     }
 
     fn commit_later(&mut self, from: NodeId, durability: Durability) {
@@ -115,7 +117,7 @@ impl<T> Round<T> {
             failed.extend(committed.err().map(|refusal| (node, refusal)));
         }
         self.earlier.clear();
-        for Held { whose, from, answer } in self.held.drain(..) {
+        for HeldReply { whose, from, answer } in self.held.drain(..) {
             let failure = failed.iter().find(|(node, _)| *node == from);
             let answer = answer.and_then(|reply| failure.map_or(Ok(reply), |(_, refusal)| Err(refusal.clone())));
             deliver(whose, from, answer);

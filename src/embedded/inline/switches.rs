@@ -20,7 +20,7 @@ use crate::types::{NodeId, Partition};
 
 /// See the module's page.
 #[derive(Clone, Debug, Default)]
-pub struct Switches {
+pub struct InjectedFaults {
     down: BTreeSet<NodeId>,
     returning: BTreeSet<NodeId>,
     partitions: Vec<Partition>,
@@ -42,7 +42,7 @@ pub(super) enum Passage {
     Refused(Refusal),
 }
 
-impl Switches {
+impl InjectedFaults {
     /// Whether `node` is silent.
     pub fn is_down(&self, node: NodeId) -> bool {
         self.down.contains(&node)

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::protocol::message::Origin;
-use crate::protocol::operation::{Hopeless, Outcome, Silence};
-use crate::protocol::ring_change::{Change, Ended, RingChange};
+use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
+use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange};
 use crate::ring::Member;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
@@ -15,20 +15,20 @@ use crate::types::{Stamp, Value};
 
 /// Nodes 1, 2 and so on, each on a disk of its own.
 struct Cluster {
-    inline: Inline,
+    inline: InlineDriver,
     disks: Vec<Arc<FaultyDisk>>,
 }
 
 impl Cluster {
     fn of(nodes: usize) -> Cluster {
-        let mut cluster = Cluster { inline: Inline::new(Arc::new(Topology::empty(3, 16))), disks: Vec::new() };
+        let mut cluster = Cluster { inline: InlineDriver::new(Arc::new(Topology::empty(3, 16))), disks: Vec::new() };
         for _ in 0..nodes {
-            assert!(matches!(cluster.add(), Ended::Complete(_)));
+            assert!(matches!(cluster.add(), ChangeOutcome::Complete(_)));
         }
         cluster
     }
 
-    fn add(&mut self) -> Ended {
+    fn add(&mut self) -> ChangeOutcome {
         let joiner = self.open();
         self.change(Change::Add(joiner)).unwrap()
     }
@@ -48,7 +48,7 @@ impl Cluster {
         Member { id, label: label.into(), vnodes: 16 }
     }
 
-    fn change(&self, change: Change) -> Result<Ended, NodeId> {
+    fn change(&self, change: Change) -> Result<ChangeOutcome, NodeId> {
         let topology = self.inline.topology().clone();
         self.inline.change(RingChange::new(topology, change, self.inline.clock().now()), |_| (), &mut |_, _| ())
     }
@@ -57,19 +57,19 @@ impl Cluster {
         self.disks.iter().map(|disk| disk.steps()).collect()
     }
 
-    fn run_put(&self, key: Key, entry: Entry, level: Level) -> Result<Outcome, Hopeless> {
+    fn run_put(&self, key: Key, entry: Entry, level: Level) -> Result<Outcome, Unavailable> {
         let mut flight = self.inline.start_put(key, entry, level, None)?;
         self.inline.run(std::slice::from_mut(&mut flight));
-        flight.land()
+        flight.into_outcome()
     }
 
-    fn get(&self, name: &str, level: Level) -> Result<Outcome, Hopeless> {
+    fn get(&self, name: &str, level: Level) -> Result<Outcome, Unavailable> {
         let mut flight = self.inline.start_get(key(name), level, None)?;
         self.inline.run(std::slice::from_mut(&mut flight));
-        flight.land()
+        flight.into_outcome()
     }
 
-    fn put(&self, name: &str, level: Level) -> Result<Outcome, Hopeless> {
+    fn put(&self, name: &str, level: Level) -> Result<Outcome, Unavailable> {
         self.run_put(key(name), self.entry(), level)
     }
 
@@ -95,10 +95,10 @@ fn a_batch_commits_each_log_once() {
     let before = cluster.steps();
     let puts =
         (0..100).map(|i| cluster.inline.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum, None));
-    let mut flights: Vec<Flight> = puts.map(Result::unwrap).collect();
+    let mut flights: Vec<RunningOp> = puts.map(Result::unwrap).collect();
     assert_eq!(cluster.steps(), before, "nothing is written before it is run");
     cluster.inline.run(&mut flights);
-    assert!(flights.into_iter().all(|flight| matches!(flight.land(), Ok(Outcome::Stored { .. }))));
+    assert!(flights.into_iter().all(|flight| matches!(flight.into_outcome(), Ok(Outcome::Stored { .. }))));
     let after: Vec<u64> = before.iter().map(|steps| steps + 1).collect();
     assert_eq!(cluster.steps(), after, "100 puts on three logs are three writes");
     assert!((0..100).all(|i| cluster.reads(&format!("key{i}"), Level::All)));
@@ -115,7 +115,7 @@ fn an_acknowledgement_waits_for_its_commit() {
         panic!("acknowledged without a place on any disk");
     };
     assert!(shortfall.acks.is_empty());
-    assert!(shortfall.missing.iter().all(|(_, why)| *why == Silence::ReadOnly), "{shortfall:?}");
+    assert!(shortfall.missing.iter().all(|(_, why)| *why == FailureReason::ReadOnly), "{shortfall:?}");
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn one_failed_log_is_one_vote_less() {
         panic!("all of three, with two");
     };
     assert_eq!((shortfall.needed, shortfall.acks.len()), (3, 2));
-    assert_eq!(shortfall.missing, [(NodeId(2), Silence::ReadOnly)]);
+    assert_eq!(shortfall.missing, [(NodeId(2), FailureReason::ReadOnly)]);
     assert!(cluster.reads("key", Level::Quorum));
 }
 
@@ -136,8 +136,7 @@ fn garbage_of_equal_owners_goes_without_a_comparison() {
     let cluster = Cluster::of(5);
     let tombstone = Entry { value: None, ..cluster.entry() };
     assert!(matches!(cluster.run_put(key("key"), tombstone, Level::All), Ok(Outcome::Stored { .. })));
-    let gc_candidates =
-        || cluster.inline.nodes().iter().map(|replica| replica.store().held_and_gc_candidates().1).sum::<u64>();
+    let gc_candidates = || cluster.inline.nodes().iter().map(|replica| replica.store().gc_counts().1).sum::<u64>();
     assert_eq!(gc_candidates(), 3);
     let change = RingChange::collect_garbage(cluster.inline.topology().clone(), cluster.inline.clock().now(), Time(1));
     let mut asked = Vec::new();
@@ -149,7 +148,7 @@ fn garbage_of_equal_owners_goes_without_a_comparison() {
             other => panic!("{other:?}"),
         });
     });
-    assert!(matches!(ended, Ok(Ended::Complete(_))), "{ended:?}");
+    assert!(matches!(ended, Ok(ChangeOutcome::Complete(_))), "{ended:?}");
     asked.dedup();
     assert_eq!(asked, ["fence", "sync", "raise"]);
     assert_eq!(gc_candidates(), 0);
@@ -163,16 +162,16 @@ fn a_flight_with_an_old_plan_lands_on_the_new_owners() {
     assert!(matches!(cluster.put("other", Level::All), Ok(Outcome::Stored { .. })));
     cluster.add();
     cluster.add();
-    assert!(matches!(cluster.change(Change::Remove(NodeId(1))), Ok(Ended::Complete(_))));
+    assert!(matches!(cluster.change(Change::Remove(NodeId(1))), Ok(ChangeOutcome::Complete(_))));
     assert!(cluster.inline.withdraw(NodeId(1)).is_some());
     cluster.inline.run(std::slice::from_mut(&mut put));
     cluster.inline.run(std::slice::from_mut(&mut get));
-    let landed = put.land();
+    let landed = put.into_outcome();
     let Ok(Outcome::Stored { acks, .. }) = landed else { panic!("{landed:?}") };
     let mut acks: Vec<NodeId> = acks.as_slice().to_vec();
     acks.sort();
     assert_eq!(acks, [NodeId(2), NodeId(3)]);
-    assert!(matches!(get.land(), Ok(Outcome::Found { entry: Some(_), .. })));
+    assert!(matches!(get.into_outcome(), Ok(Outcome::Found { entry: Some(_), .. })));
 }
 
 #[test]
@@ -182,13 +181,13 @@ fn a_ring_that_became_too_small_for_the_level_wants_all_there_are() {
     let mut get = cluster.inline.start_get(key("key"), Level::Three, None).unwrap();
     cluster.change(Change::Remove(NodeId(1))).unwrap();
     cluster.inline.run(std::slice::from_mut(&mut put));
-    let landed = put.land();
+    let landed = put.into_outcome();
     assert!(matches!(&landed, Ok(Outcome::Stored { acks, .. }) if acks.as_slice().len() == 2), "{landed:?}");
     cluster.inline.run(std::slice::from_mut(&mut get));
-    let landed = get.land();
+    let landed = get.into_outcome();
     assert!(matches!(&landed, Ok(Outcome::Found { acks, .. }) if acks.as_slice().len() == 2), "{landed:?}");
     assert!(
-        matches!(cluster.put("key", Level::Three), Err(Hopeless::NoPlan(NoPlan::TooFewReplicas { need: 3, .. }))),
+        matches!(cluster.put("key", Level::Three), Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need: 3, .. }))),
         "begun since"
     );
 }
@@ -216,7 +215,7 @@ fn a_joiner_without_a_disk_aborts_the_change() {
     assert!(matches!(cluster.put("key", Level::All), Ok(Outcome::Stored { .. })));
     cluster.disks[0].fail_syncs(crate::storage::disk::SyncFault::Always);
     let ended = cluster.add();
-    assert!(matches!(ended, Ended::Aborted { silent: NodeId(1) }), "{ended:?}");
+    assert!(matches!(ended, ChangeOutcome::Aborted { silent: NodeId(1) }), "{ended:?}");
     assert_eq!(cluster.inline.topology().record().members.len(), 2);
     assert!(cluster.inline.topology().stage().is_none());
 }
@@ -249,7 +248,7 @@ fn a_fence_shuts_out_older_plans() {
     record.members.clear();
     cluster.inline.fence(&Arc::new(Topology::new(record))).unwrap();
     cluster.inline.run(std::slice::from_mut(&mut put));
-    assert!(matches!(put.land(), Err(Hopeless::NoPlan(NoPlan::NoNodes))));
+    assert!(matches!(put.into_outcome(), Err(Unavailable::NoPlan(NoPlan::NoNodes))));
     assert!(cluster.inline.nodes().iter().all(|replica| replica.store().stats().keys == 0));
 }
 
@@ -274,7 +273,7 @@ fn a_put_that_a_clearing_overtook_begins_again() {
     clear_elsewhere(&cluster);
     cluster.inline.run(&mut flights);
     let [flight] = flights;
-    assert!(matches!(flight.land(), Ok(Outcome::Stored { .. })));
+    assert!(matches!(flight.into_outcome(), Ok(Outcome::Stored { .. })));
     assert!(cluster.reads("key", Level::All));
 }
 
@@ -285,10 +284,10 @@ fn a_put_that_stood_still_is_judged_by_the_time_of_its_new_stamp() {
     let entry = Entry { stamp: Stamp { time: old, ..Stamp::ZERO }, ..cluster.entry() };
     let mut flights = [cluster.inline.start_put(key("key"), entry.clone(), Level::Quorum, None).unwrap()];
     let clear = cluster.change(Change::Clear(cluster.inline.clock().stamp()));
-    assert!(matches!(clear, Ok(Ended::Complete(_))));
+    assert!(matches!(clear, Ok(ChangeOutcome::Complete(_))));
     cluster.inline.run(&mut flights);
     let [flight] = flights;
-    assert!(matches!(flight.land(), Ok(Outcome::Stored { .. })));
+    assert!(matches!(flight.into_outcome(), Ok(Outcome::Stored { .. })));
     // So does one that takes its plan only after the clearing.
     assert!(matches!(cluster.run_put(key("other"), entry, Level::Quorum), Ok(Outcome::Stored { .. })));
     assert!(cluster.reads("key", Level::All) && cluster.reads("other", Level::All));

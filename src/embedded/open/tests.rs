@@ -73,26 +73,26 @@ fn live(store: &KeyValueStore) -> Expected {
     expected
 }
 
-fn options(sync: SyncPolicy) -> Options {
-    Options { tokens: 8, sync, boot: Some(1), ..Options::default() }
+fn options(sync: SyncPolicy) -> StoreSettings {
+    StoreSettings { tokens: 8, sync, boot: Some(1), ..StoreSettings::default() }
 }
 
 fn store_on(disk: Arc<dyn Disk>, sync: SyncPolicy) -> KeyValueStore {
     store_with(disk, options(sync))
 }
 
-fn store_with(disk: Arc<dyn Disk>, options: Options) -> KeyValueStore {
+fn store_with(disk: Arc<dyn Disk>, options: StoreSettings) -> KeyValueStore {
     let topology = Arc::new(Topology::empty(options.copies, 8));
-    KeyValueStore::start(Shared::new(Inline::new(topology), options, Home::Memory(disk)))
+    KeyValueStore::start(StoreInner::new(InlineDriver::new(topology), options, StoreLocation::Memory(disk)))
 }
 
 fn reopen(disk: Arc<dyn Disk>, sync: SyncPolicy) -> Result<KeyValueStore, Error> {
     reopen_with(disk, options(sync))
 }
 
-fn reopen_with(disk: Arc<dyn Disk>, options: Options) -> Result<KeyValueStore, Error> {
+fn reopen_with(disk: Arc<dyn Disk>, options: StoreSettings) -> Result<KeyValueStore, Error> {
     let labels: Vec<String> = disk.list("").unwrap().iter().map(|name| name.trim_end_matches('/').to_owned()).collect();
-    recover(Home::Memory(disk), &labels, options).map(KeyValueStore::start)
+    recover(StoreLocation::Memory(disk), &labels, options).map(KeyValueStore::start)
 }
 
 /// Runs the story with a crash at every `stride`th step, and opens what `image` leaves of the files.
@@ -119,7 +119,7 @@ fn crash_everywhere_and_boot(sync: SyncPolicy, stride: usize, boot: u128, image:
         let when = format!("{sync:?}, crash at step {step}, {effect:?}");
         let left = image(&memory);
         for again in ["opened", "opened again"] {
-            let options = Options { boot: Some(boot), ..options(sync) };
+            let options = StoreSettings { boot: Some(boot), ..options(sync) };
             let store = reopen_with(Arc::new(left.clone()), options).unwrap_or_else(|error| panic!("{when}: {error}"));
             expected.check(&store, &format!("{when}, {again}"));
             let mut directories = left.list("").unwrap();
@@ -152,7 +152,7 @@ fn a_machine_that_goes_down_at_any_step_leaves_what_was_acknowledged_and_written
 
 #[test]
 fn a_crash_while_servers_are_removed_leaves_all_or_nothing() {
-    let small = |sync| Options { segment_bytes: 400, ..options(sync) };
+    let small = |sync| StoreSettings { segment_bytes: 400, ..options(sync) };
     let set_up = |disk: Arc<dyn Disk>, servers: &[&str]| {
         let store = store_with(disk, small(SyncPolicy::Always));
         servers.iter().for_each(|label| assert!(store.add_server(label).unwrap()));
@@ -246,7 +246,7 @@ fn a_join_that_no_log_could_abort_is_sorted_out_by_the_next_opening() {
 #[test]
 fn a_node_with_keys_that_are_no_longer_its_own_hands_them_over() {
     let memory = MemoryDisk::new();
-    let two_copies = || Options { copies: 2, ..options(SyncPolicy::Never) };
+    let two_copies = || StoreSettings { copies: 2, ..options(SyncPolicy::Never) };
     let store = store_with(Arc::new(memory.clone()), two_copies());
     ["a", "b", "c", "d"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
     (0..20).for_each(|key| store.set(format!("key{key}"), "old").unwrap());
@@ -262,7 +262,7 @@ fn a_node_with_keys_that_are_no_longer_its_own_hands_them_over() {
     }
     drop(store);
     let store = reopen_with(Arc::new(memory.after_kill()), two_copies()).unwrap();
-    assert!(store.shared().inline.nodes().iter().all(|replica| !replica.is_owing()), "all was handed over");
+    assert!(store.shared().inline.nodes().iter().all(|replica| !replica.has_foreign_data()), "all was handed over");
     for key in (0..40).map(|number| format!("key{number}")) {
         assert_eq!(store.get(&key).unwrap().as_deref(), Some(&b"new"[..]), "{key}");
         let holders = store
@@ -291,8 +291,8 @@ fn half_lost() -> MemoryDisk {
     lost
 }
 
-fn in_boot(boot: u128) -> Options {
-    Options { boot: Some(boot), ..options(SyncPolicy::Never) }
+fn in_boot(boot: u128) -> StoreSettings {
+    StoreSettings { boot: Some(boot), ..options(SyncPolicy::Never) }
 }
 
 fn holders(store: &KeyValueStore, key: &str) -> Vec<String> {
@@ -356,7 +356,7 @@ fn a_killed_process_a_synced_write_and_a_clean_end_need_no_merge() {
         let killed = memory.after_kill();
         drop(store);
         let left = if is_clean { memory.after_kill() } else { killed };
-        let store = reopen_with(Arc::new(left), Options { boot: Some(boot), ..options(sync) }).unwrap();
+        let store = reopen_with(Arc::new(left), StoreSettings { boot: Some(boot), ..options(sync) }).unwrap();
         assert_eq!(!store.recovery_notes().is_empty(), is_merged, "{sync:?}, boot {boot}, clean {is_clean}");
         assert_eq!(store.get("key").unwrap().as_deref(), Some(&b"x"[..]));
     }
@@ -473,12 +473,12 @@ fn a_node_that_is_missing_or_damaged_is_refused_and_nothing_is_removed() {
 
 /// As [`on_disk`], on a disk that nobody else has.
 fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
-    let fresh = Format { clock: ClockKind::Wall, copies: 3, vnodes: 8, cluster_uid: 1 };
+    let fresh = Manifest { clock: ClockKind::Wall, copies: 3, vnodes: 8, cluster_uid: 1 };
     let (directory, labels) = Directory::on_disk(disk, &fresh)?;
     if directory.is_new {
-        directory.found()?;
+        directory.finish_creation()?;
     }
-    recover(Home::Directory(directory), &labels, options(SyncPolicy::Never)).map(KeyValueStore::start)
+    recover(StoreLocation::Directory(directory), &labels, options(SyncPolicy::Never)).map(KeyValueStore::start)
 }
 
 /// Servers come to an empty store, and go until it is empty, in both ways.

@@ -1,5 +1,5 @@
 use crate::embedded::KeyValueStore;
-use crate::embedded::inline::Switches;
+use crate::embedded::inline::InjectedFaults;
 
 fn store() -> KeyValueStore {
     let store = KeyValueStore::builder().tokens(8).build().unwrap();
@@ -12,7 +12,7 @@ fn store() -> KeyValueStore {
 
 /// How many versions each server holds.
 fn held(store: &KeyValueStore) -> Vec<u64> {
-    store.shared().inline.nodes().iter().map(|replica| replica.store().held_and_gc_candidates().0).collect()
+    store.shared().inline.nodes().iter().map(|replica| replica.store().gc_counts().0).collect()
 }
 
 #[test]
@@ -25,10 +25,10 @@ fn a_write_that_missed_a_server_is_brought_there_before_garbage_goes() {
 
     // It is back without anybody's having made it equal.
     let node3 = shared.member(&shared.inline.topology(), "node3").unwrap().id;
-    shared.inline.switch(|switches| assert!(switches.kill(node3)));
+    shared.inline.change_faults(|switches| assert!(switches.kill(node3)));
     assert_eq!(shared.collect_garbage(equal).unwrap(), None, "one is down");
     store.set("pear", "green").unwrap();
-    shared.inline.switch(|switches| *switches = Switches::default());
+    shared.inline.change_faults(|switches| *switches = InjectedFaults::default());
     assert_eq!(held(&store), [2, 2, 1]);
 
     let again = shared.collect_garbage(equal).unwrap();

@@ -144,7 +144,7 @@ fn who_is_back_has_what_it_missed_before_it_is_read() {
     store.remove(name(0)).unwrap();
     store.set("young", "new").unwrap();
     store.restart("node1").unwrap().unwrap();
-    assert!(!store.switches().is_returning(NodeId(1)));
+    assert!(!store.faults().is_returning(NodeId(1)));
     assert_eq!(holds(&store, "node1", "key0"), None);
     assert_eq!(holds(&store, "node1", "key1").as_deref(), Some(&b"new"[..]));
     assert_eq!(holds(&store, "node1", "young").as_deref(), Some(&b"new"[..]));
@@ -272,14 +272,14 @@ fn who_is_down_is_removed_by_force_alone() {
     let refused = store.leave(&["node2"], false, &mut |_, _| ()).unwrap_err();
     assert!(refused.to_string().ends_with("or copy from the survivors (removenode node2 --force)"), "{refused}");
     assert!(
-        matches!(store.leave(&["node2", "node3"], true, &mut |_, _| ()), Err(Error::LeaverUp { label }) if label == "node3")
+        matches!(store.leave(&["node2", "node3"], true, &mut |_, _| ()), Err(Error::LeavingNodeUp { label }) if label == "node3")
     );
     store.kill("node3").unwrap();
     let refused = store.leave(&["node2"], true, &mut |_, _| ()).unwrap_err();
     assert!(refused.to_string().contains("removenode node2 node3 --force"), "{refused}");
     store.leave(&["node2", "node3"], true, &mut |_, _| ()).unwrap();
     assert_eq!(store.servers(), ["node1", "node4", "node5"]);
-    assert!(store.shared().inline.nodes().switches().is_none(), "who is gone is not remembered as down");
+    assert!(store.shared().inline.nodes().faults().is_none(), "who is gone is not remembered as down");
     assert_eq!(store.len() as u32, KEYS);
     assert!((0..KEYS).all(|key| store.get(name(key)).unwrap().as_deref() == Some(b"old")));
     assert_equal(&store);
@@ -312,7 +312,7 @@ fn switches_say_what_they_cannot_do() {
     assert_eq!(store.partition(&sides(&[&["node1"], &["node9"]]), false).unwrap_err().code(), "KV-E133");
     let twice = store.partition(&sides(&[&["node1"], &["node2", "node1"]]), false).unwrap_err();
     assert!(matches!(twice, Error::TwoSides { label } if label == "node1"));
-    assert!(store.switches().partitions().is_empty());
+    assert!(store.faults().partitions().is_empty());
 }
 
 /// Kills servers when a join reads from both rings: it can neither go on nor be called off.
@@ -329,7 +329,7 @@ fn a_change_that_is_held_up_goes_on_when_they_are_back() {
         shared.inline.change(
             change,
             |change| {
-                if change.stage() == Some(crate::topology::Stage::ReadBoth) && !store.switches().is_down(NodeId(1)) {
+                if change.stage() == Some(crate::topology::Stage::ReadBoth) && !store.faults().is_down(NodeId(1)) {
                     store.kill("node1").unwrap();
                     store.kill("node2").unwrap();
                 }
@@ -359,7 +359,7 @@ fn unequal_copies_are_counted_as_one_key_by_their_newest_version() {
         // Some are refused, for lack of a quorum.
         let _ = if key % 2 == 0 { store.remove(name(key)).map(drop) } else { store.set(name(KEYS + key), "new") };
     }
-    let (stats, naive): (_, Vec<_>) = (store.stats(), store.held().collect());
+    let (stats, naive): (_, Vec<_>) = (store.stats(), store.key_holders().collect());
     assert_ne!(stats.copies, 3 * stats.keys, "the copies are equal");
     assert_eq!((store.len(), stats.keys), (naive.len(), naive.len() as u64));
     let shared = store.shared();

@@ -9,7 +9,7 @@ fn replica() -> Replica {
     open(&MemoryDisk::new()).0
 }
 
-fn open(disk: &MemoryDisk) -> (Replica, Restored) {
+fn open(disk: &MemoryDisk) -> (Replica, RecoveredState) {
     let options = StoreOptions { log: LogOptions::default(), cache_entries: 8, shards: 1 };
     let topology = Arc::new(Topology::empty(3, 8));
     Replica::open(Arc::new(disk.clone()), NodeId(1), "node1", 1, options, topology).unwrap()
@@ -139,22 +139,22 @@ fn foreign_data_is_kept_and_reported_until_it_is_discarded() {
     replica.absorb(Epoch(1), &[], &[version("apple", Some("red"), 1)]).unwrap();
     for (epoch, stage) in [(2, None), (3, Some(Stage::Fencing)), (4, None)] {
         replica.fence(&topology(epoch, 2, stage)).unwrap();
-        assert!(replica.is_owing() && replica.store.stats().keys == 1, "epoch {epoch}");
+        assert!(replica.has_foreign_data() && replica.store.stats().keys == 1, "epoch {epoch}");
     }
     replica.discard(Epoch(4), &[TokenRange::ALL]).unwrap();
-    assert!(!replica.is_owing());
+    assert!(!replica.has_foreign_data());
 }
 
 #[test]
 fn only_a_lost_vote_is_replaced() {
-    let ballot = |term, vote| Ballot { term, vote: Some(NodeId(vote)), accepted: None }.encode();
-    for (before, after) in [(ballot(3, 2), ballot(3, 2)), (FORGOTTEN.to_vec(), ballot(7, 1))] {
+    let ballot = |term, vote| HardState { term, vote: Some(NodeId(vote)), accepted: None }.encode();
+    for (before, after) in [(ballot(3, 2), ballot(3, 2)), (LOST_VOTE.to_vec(), ballot(7, 1))] {
         let disk = MemoryDisk::new();
         let (first, _) = open(&disk);
-        first.store.note_ballot(&before).unwrap();
+        first.store.log_ballot(&before).unwrap();
         first.store.sync().unwrap();
         let (second, mut restored) = open(&disk);
-        second.spend_forgotten_vote(&mut restored, 7).unwrap();
+        second.replace_lost_vote(&mut restored, 7).unwrap();
         assert_eq!(restored.ballot, Some(after));
         assert_eq!(open(&disk).1.ballot, restored.ballot);
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::{Durability, Replica};
 use crate::protocol::message::{Refusal, Reply};
-use crate::storage::store::{Applied, StoreRefusal};
+use crate::storage::store::{PutResult, StoreRefusal};
 use crate::sync::atomic::Ordering;
 use crate::sync::{Arc, MutexGuard, PoisonError};
 use crate::types::{Entry, Epoch, Key, RangeFloor, Stamp, Time, TokenRange};
@@ -65,12 +65,12 @@ impl Replica {
         for (key, entry) in entries {
             self.check_replica(epoch, key)?;
             let known = match self.store.absorb(epoch, key, entry) {
-                Ok(Applied::Yes { position, known }) => {
+                Ok(PutResult::Applied { position, known }) => {
                     durability = durability.max(Durability::Policy(position));
                     applied += 1;
                     known
                 }
-                Ok(Applied::No { staged, .. }) => {
+                Ok(PutResult::Superseded { staged, .. }) => {
                     durability = durability.max(staged.map_or(Durability::None, Durability::Policy));
                     true
                 }
@@ -132,7 +132,7 @@ impl Replica {
     pub(super) fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> Result<(Reply, Durability), Refusal> {
         self.check_epoch(epoch)?;
         self.store.discard(epoch, ranges).map_err(|refusal| self.refusal(epoch, refusal))?;
-        if self.is_owing() {
+        if self.has_foreign_data() {
             self.look_for_strays();
         }
         Ok((Reply::Done, Durability::Synced))

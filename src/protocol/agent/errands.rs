@@ -13,51 +13,52 @@ use std::sync::Arc;
 
 use super::super::election::ELECTION_BOUND;
 use super::super::ring_change::{Change, RingChange};
-use super::{Agent, Event, Outbox};
+use super::{Agent, AgentEvent, AgentOutbox};
 use crate::topology::Topology;
 use crate::types::{Level, NodeId, Time};
 
 /// Something that a leader sees to by itself.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Errand {
+pub enum LeaderTask {
     /// The ring wants other voters.
-    SeatVoters,
+    ReplaceVoters,
     /// The node hands over what it holds outside its own ranges.
-    Return(NodeId),
+    HandOff(NodeId),
     /// The node gets back what it lost.
     Restore(NodeId),
     /// The replicas of all ranges are made equal.
     Repair,
 }
 
-impl Errand {
+impl LeaderTask {
     /// Whether it is for that node's sake.
     pub fn is_for(&self, node: NodeId) -> bool {
-        matches!(self, Errand::Return(subject) | Errand::Restore(subject) if *subject == node)
+        matches!(self, LeaderTask::HandOff(subject) | LeaderTask::Restore(subject) if *subject == node)
     }
 }
 
 /// Errands that were seen to a short time ago: until when they rest, and in which incarnation of the node.
-pub(super) type Rests = BTreeMap<Errand, (u64, Time)>;
+pub(super) type Rests = BTreeMap<LeaderTask, (u64, Time)>;
 
 impl Agent {
     /// What there is to see to next because something is amiss, as far as this node knows. O(members), and O(ranges) for
     /// each that lost data.
-    pub fn errand(&self, now: Time) -> Option<Errand> {
+    pub fn next_task(&self, now: Time) -> Option<LeaderTask> {
         let settled = self.election.committed();
         if settled.stage().is_some() {
             return None;
         }
         let is_up = |node| self.membership.is_up(node);
-        let is_forgetful = |node| self.membership.said(node).condition.forgetful;
-        let seats = settled.record().next_voters(&is_up, &is_forgetful).map(|_| Errand::SeatVoters);
+        let is_forgetful = |node| self.membership.self_report(node).condition.lost_vote;
+        let seats = settled.record().next_voters(&is_up, &is_forgetful).map(|_| LeaderTask::ReplaceVoters);
         let members = || settled.record().members.iter().map(|member| member.id).filter(|node| is_up(*node));
-        let owing = members().filter(|node| self.membership.said(*node).condition.owing);
+        let owing = members().filter(|node| self.membership.self_report(*node).condition.has_foreign_data);
         let recovering = members().filter(|node| self.is_recovering(*node));
-        let errands = seats.into_iter().chain(owing.map(Errand::Return)).chain(recovering.map(Errand::Restore));
-        let is_possible = |errand: &Errand| match errand {
-            Errand::Restore(node) => self.awaited_by(*node).is_empty(),
-            Errand::SeatVoters | Errand::Return(_) | Errand::Repair => true,
+        let errands =
+            seats.into_iter().chain(owing.map(LeaderTask::HandOff)).chain(recovering.map(LeaderTask::Restore));
+        let is_possible = |errand: &LeaderTask| match errand {
+            LeaderTask::Restore(node) => self.awaited_by(*node).is_empty(),
+            LeaderTask::ReplaceVoters | LeaderTask::HandOff(_) | LeaderTask::Repair => true,
         };
         errands.into_iter().find(|errand| !self.rests(*errand, now) && is_possible(errand))
     }
@@ -69,54 +70,54 @@ impl Agent {
     }
 
     /// Whether `node` forgot what it promised, and does not vote, as far as the agent knows.
-    pub fn is_forgetful(&self, node: NodeId) -> bool {
-        self.membership.said(node).condition.forgetful
+    pub fn has_lost_vote(&self, node: NodeId) -> bool {
+        self.membership.self_report(node).condition.lost_vote
     }
 
     /// As a leader with nothing in hand: begins what there is to see to.
-    pub(super) fn see_to_errands(&mut self, now: Time, out: &mut Outbox) {
-        let leads = self.election.is_ready_to_propose() && self.leads_since == Some(self.election.ballot().term);
-        if !leads || self.led.is_some() {
+    pub(super) fn start_due_task(&mut self, now: Time, out: &mut AgentOutbox) {
+        let leads = self.election.is_ready_to_propose() && self.leads_since == Some(self.election.hard_state().term);
+        if !leads || self.active.is_some() {
             return;
         }
-        let Some(errand) = self.errand(now).or_else(|| self.repair_due(now)) else { return };
+        let Some(errand) = self.next_task(now).or_else(|| self.repair_due(now)) else { return };
         let settled = Arc::clone(self.election.committed());
         let machine = match errand {
-            Errand::SeatVoters => RingChange::reseat(settled, now),
-            Errand::Return(node) => RingChange::new(settled, Change::Return(node), now),
-            Errand::Restore(node) => RingChange::restore_patiently(settled, node, now),
-            Errand::Repair => RingChange::new(settled, Change::Repair, now),
+            LeaderTask::ReplaceVoters => RingChange::replace_voters(settled, now),
+            LeaderTask::HandOff(node) => RingChange::new(settled, Change::HandOff(node), now),
+            LeaderTask::Restore(node) => RingChange::restore_or_abort(settled, node, now),
+            LeaderTask::Repair => RingChange::new(settled, Change::Repair, now),
         };
-        out.events.push(Event::ChangeBegun { change: self.next_change(), errand });
+        out.events.push(AgentEvent::ChangeBegun { change: self.next_change(), task: errand });
         self.carry_out(now, machine, Some(errand), out);
     }
 
     /// One node is equal to itself.
-    fn repair_due(&self, now: Time) -> Option<Errand> {
+    fn repair_due(&self, now: Time) -> Option<LeaderTask> {
         let settled = self.election.committed();
         let is_due = now >= self.repair_at && settled.stage().is_none() && settled.record().members.len() > 1;
-        (is_due && !planted!(L20)).then_some(Errand::Repair)
+        (is_due && !planted!(L20)).then_some(LeaderTask::Repair)
     }
 
-    pub(super) fn let_rest(&mut self, errand: Errand, now: Time) {
-        self.rests.insert(errand, (self.life_in_question(errand), now.plus(REST)));
+    pub(super) fn let_rest(&mut self, errand: LeaderTask, now: Time) {
+        self.rests.insert(errand, (self.life_in_question(errand), now.plus(BACKOFF)));
     }
 
-    fn rests(&self, errand: Errand, now: Time) -> bool {
+    fn rests(&self, errand: LeaderTask, now: Time) -> bool {
         let rest = self.rests.get(&errand);
         rest.is_some_and(|(life, until)| now < *until && *life == self.life_in_question(errand))
     }
 
-    fn life_in_question(&self, errand: Errand) -> u64 {
+    fn life_in_question(&self, errand: LeaderTask) -> u64 {
         match errand {
-            Errand::SeatVoters | Errand::Repair => 0,
-            Errand::Return(node) | Errand::Restore(node) => self.membership.said(node).incarnation,
+            LeaderTask::ReplaceVoters | LeaderTask::Repair => 0,
+            LeaderTask::HandOff(node) | LeaderTask::Restore(node) => self.membership.self_report(node).incarnation,
         }
     }
 
     /// Whether `node` lost data and has yet to get it back, as far as the agent knows.
     pub fn is_recovering(&self, node: NodeId) -> bool {
-        self.membership.said(node).condition.recovering
+        self.membership.self_report(node).condition.recovering
     }
 }
 
@@ -141,4 +142,4 @@ fn awaited_by(
 }
 
 /// How long an errand rests that was seen to, or came to nothing: as long as a leader's absence is borne.
-pub(super) const REST: Time = ELECTION_BOUND;
+pub(super) const BACKOFF: Time = ELECTION_BOUND;

@@ -6,7 +6,7 @@ mod errands;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::*;
-use crate::protocol::membership::Condition;
+use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Reply, Request};
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
@@ -18,14 +18,14 @@ struct World {
     now: Time,
     agents: BTreeMap<NodeId, Agent>,
     mail: VecDeque<(NodeId, NodeId, Mail)>,
-    events: Vec<(NodeId, Event)>,
+    events: Vec<(NodeId, AgentEvent)>,
     dice: u64,
     /// Who neither hears nor is heard.
     cut: Option<NodeId>,
 }
 
 enum Mail {
-    Message(Message),
+    Message(AgentMessage),
     Asked(ChangeRequest),
     Answer(ChangeId, u64, Reply),
 }
@@ -51,24 +51,24 @@ impl World {
     fn start(&mut self, node: NodeId, topology: &Arc<Topology>) {
         let (label, mut dice) = (Arc::from(format!("node{}", node.0)), self.dice + u64::from(node.0));
         let random = &mut || roll(&mut dice);
-        let new = Remembered { ballot: Some(Ballot::default()), incarnation: 0 };
+        let new = DurableState { ballot: Some(HardState::default()), incarnation: 0 };
         let options = AgentOptions::default();
         let agent = Agent::new(node, label, new, Arc::clone(topology), None, options, self.now, random);
         self.agents.insert(node, agent);
     }
 
-    fn with(&mut self, node: NodeId, call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut Outbox)) {
+    fn with(&mut self, node: NodeId, call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut AgentOutbox)) {
         let Some(agent) = self.agents.get_mut(&node) else { return };
-        let (mut out, dice) = (Outbox::default(), &mut self.dice);
+        let (mut out, dice) = (AgentOutbox::default(), &mut self.dice);
         call(agent, self.now, &mut || roll(dice), &mut out);
         // Its disk syncs at once, and its replica adopts at once what is committed.
         let mut seen = 0;
-        while !out.promises.is_empty() || seen < out.events.len() {
-            for promise in std::mem::take(&mut out.promises) {
+        while !out.writes.is_empty() || seen < out.events.len() {
+            for promise in std::mem::take(&mut out.writes) {
                 agent.on_durable(self.now, &promise, &mut out);
             }
             for event in out.events.split_off(seen) {
-                if let Event::Committed(topology) = &event {
+                if let AgentEvent::Committed(topology) = &event {
                     agent.on_adopted(self.now, topology, &mut || roll(dice), &mut out);
                 }
                 out.events.insert(seen, event);
@@ -143,9 +143,9 @@ impl World {
         self.agents[&node].election().committed().stage() == Some(stage)
     }
 
-    fn ended(&self, change: ChangeId) -> Option<&Ended> {
+    fn ended(&self, change: ChangeId) -> Option<&ChangeOutcome> {
         self.events.iter().find_map(|(_, event)| match event {
-            Event::ChangeEnded { change: ended, ended: how } if *ended == change => Some(how),
+            AgentEvent::ChangeEnded { change: ended, ended: how } if *ended == change => Some(how),
             _ => None,
         })
     }
@@ -169,7 +169,7 @@ fn founded(nodes: u32) -> Topology {
 /// What a replica answers that holds nothing.
 fn empty_replica(request: Request) -> Reply {
     match request {
-        Request::Fence { topology } => Reply::Fenced { epoch: topology.epoch(), condition: Condition::default() },
+        Request::Fence { topology } => Reply::Fenced { epoch: topology.epoch(), condition: DataHealth::default() },
         Request::Page { values: true, .. } => Reply::Page { entries: Vec::new(), more: false, floors: Vec::new() },
         Request::Page { .. } => Reply::Versions { versions: Vec::new(), more: false },
         Request::Digest { groups, .. } => {
@@ -180,8 +180,8 @@ fn empty_replica(request: Request) -> Reply {
 }
 
 /// What a replica's data is like when it has done this, if that is another matter then.
-fn after(request: &Request) -> Option<Condition> {
-    matches!(request, Request::Discard { .. } | Request::Restored { .. }).then(Condition::default)
+fn after(request: &Request) -> Option<DataHealth> {
+    matches!(request, Request::Discard { .. } | Request::Restored { .. }).then(DataHealth::default)
 }
 
 #[test]
@@ -191,12 +191,14 @@ fn a_leader_carries_a_change_out_stage_by_stage_as_it_is_agreed_on() {
     let leaver = (1..=4).map(NodeId).find(|node| *node != leader).unwrap();
     let change = world.remove(leader, leaver);
     world.until(|world| world.ended(change).is_some());
-    assert!(matches!(world.ended(change), Some(Ended::Complete(_))));
+    assert!(matches!(world.ended(change), Some(ChangeOutcome::Complete(_))));
     let stages: Vec<Option<Stage>> = world
         .events
         .iter()
         .filter(|(node, _)| *node == leader)
-        .filter_map(|(_, event)| if let Event::Committed(topology) = event { Some(topology.stage()) } else { None })
+        .filter_map(
+            |(_, event)| if let AgentEvent::Committed(topology) = event { Some(topology.stage()) } else { None },
+        )
         .collect();
     assert_eq!(
         stages[..5],
@@ -220,7 +222,7 @@ fn the_next_leader_goes_on_with_what_a_majority_has_agreed_on() {
         world.until(|world| world.ready().is_some_and(|leader| leader != old));
         // It was told nothing of the change but what it voted for.
         let resumed = world.events.iter().rev().find_map(|(node, event)| match event {
-            Event::Leads { resumed, .. } if *node != old => Some(*resumed),
+            AgentEvent::Leads { resumed, .. } if *node != old => Some(*resumed),
             _ => None,
         });
         let resumed = resumed.unwrap().unwrap_or_else(|| panic!("{stage:?}: there is a change to go on with"));
@@ -228,11 +230,11 @@ fn the_next_leader_goes_on_with_what_a_majority_has_agreed_on() {
         world.until(|world| world.ended(resumed).is_some());
         let ended = world.ended(resumed).unwrap().clone();
         // Before ReadBoth it may find the silent one needed, and call the change off: whole, either way.
-        assert!(stage < Stage::ReadBoth || matches!(ended, Ended::Complete(_)), "{stage:?}: {ended:?}");
+        assert!(stage < Stage::ReadBoth || matches!(ended, ChangeOutcome::Complete(_)), "{stage:?}: {ended:?}");
         // The old one steps down, for nobody answers, and leaves it.
         world.until(|world| {
-            let left = |(node, event): &(NodeId, Event)| {
-                *node == old && matches!(event, Event::ChangeLeft { change: left, .. } if *left == change)
+            let left = |(node, event): &(NodeId, AgentEvent)| {
+                *node == old && matches!(event, AgentEvent::ChangeAbandoned { change: left, .. } if *left == change)
             };
             world.events.iter().any(left)
         });
@@ -246,7 +248,7 @@ fn a_leader_that_votes_itself_out_still_tells_it() {
     let leader = world.leader();
     let change = world.remove(leader, leader);
     world.until(|world| world.ended(change).is_some());
-    assert!(matches!(world.ended(change), Some(Ended::Complete(_))));
+    assert!(matches!(world.ended(change), Some(ChangeOutcome::Complete(_))));
     let told = |(node, agent): (&NodeId, &Agent)| *node == leader || agent.adopted().label(leader).is_none();
     assert!(world.agents.iter().all(told), "told before it is over");
     assert!(!world.agents[&leader].election().is_leader());
@@ -264,7 +266,7 @@ fn answers_to_another_change_mean_nothing() {
     let open = world.mail.len();
     for other in late {
         for (id, node) in [(0, 1), (1, 2), (2, 3)] {
-            let fenced = Ok(Reply::Fenced { epoch: Epoch(u64::MAX), condition: Condition::default() });
+            let fenced = Ok(Reply::Fenced { epoch: Epoch(u64::MAX), condition: DataHealth::default() });
             world.with(leader, |agent, now, _, out| agent.on_answer(now, NodeId(node), (other, id), fenced, out));
         }
     }
@@ -286,11 +288,11 @@ fn what_names_no_stage_is_left_with_its_leader() {
     let left = world
         .events
         .iter()
-        .any(|(_, event)| matches!(event, Event::ChangeLeft { change: left, .. } if *left == change));
+        .any(|(_, event)| matches!(event, AgentEvent::ChangeAbandoned { change: left, .. } if *left == change));
     let ended = world.ended(change);
-    assert!(left || matches!(ended, Some(Ended::Aborted { .. })), "{ended:?}");
+    assert!(left || matches!(ended, Some(ChangeOutcome::Aborted { .. })), "{ended:?}");
     let resumed = world.events.iter().rev().find_map(|(_, event)| match event {
-        Event::Leads { resumed, .. } => Some(*resumed),
+        AgentEvent::Leads { resumed, .. } => Some(*resumed),
         _ => None,
     });
     assert_eq!(resumed, Some(None));
@@ -309,7 +311,7 @@ fn the_farewell_of_a_removed_node_brings_it_into_no_view() {
     world.with(NodeId(3), |agent, now, dice, out| agent.leave(now, dice, out));
     let farewells = std::mem::take(&mut world.mail);
     let farewell = farewells.into_iter().find_map(|(from, _, mail)| match mail {
-        Mail::Message(message @ Message::Gossip { .. }) if from == NodeId(3) => Some(message),
+        Mail::Message(message @ AgentMessage::Gossip { .. }) if from == NodeId(3) => Some(message),
         _ => None,
     });
     world.start(NodeId(1), &after);
@@ -317,7 +319,7 @@ fn the_farewell_of_a_removed_node_brings_it_into_no_view() {
     world.with(NodeId(1), |agent, now, dice, out| agent.on_message(now, NodeId(3), farewell.unwrap(), dice, out));
     assert!(world.agents[&NodeId(1)].view(world.now).iter().all(|member| member.node != NodeId(3)));
     assert!(world.agents[&NodeId(1)].membership().is_removed(NodeId(3)));
-    let told = |event: &Event| matches!(event, Event::Membership(MembershipEvent::Left { .. }));
+    let told = |event: &AgentEvent| matches!(event, AgentEvent::Membership(MembershipEvent::Left { .. }));
     assert!(!world.events[seen..].iter().any(|(_, event)| told(event)), "nobody is told of who is out for good");
 }
 
@@ -337,7 +339,7 @@ fn every_node_learns_the_leader_even_without_a_vote() {
 #[test]
 fn other_election_timeouts_are_not_the_usual_options() {
     let mut options = AgentOptions::default();
-    assert!(options.is_usual());
+    assert!(options.is_default());
     options.election.longest_timeout.0 *= 2;
-    assert!(!options.is_usual());
+    assert!(!options.is_default());
 }

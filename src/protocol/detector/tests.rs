@@ -12,7 +12,7 @@ const OPTIONS: DetectorOptions = DetectorOptions {
 };
 
 /// The first microsecond after `last` at which `arrivals` convicts.
-fn conviction(arrivals: &Arrivals, last: Time, options: &DetectorOptions) -> Time {
+fn conviction(arrivals: &ArrivalWindow, last: Time, options: &DetectorOptions) -> Time {
     let (mut before, mut after) = (0, 10_000_000_000);
     while after - before > 1 {
         let middle = (before + after) / 2;
@@ -22,10 +22,10 @@ fn conviction(arrivals: &Arrivals, last: Time, options: &DetectorOptions) -> Tim
     Time(after)
 }
 
-fn regular(interval: u64, beats: u64) -> (Arrivals, Time) {
-    let mut arrivals = Arrivals::new(Time(0));
+fn regular(interval: u64, beats: u64) -> (ArrivalWindow, Time) {
+    let mut arrivals = ArrivalWindow::new(Time(0));
     for beat in 1..=beats {
-        arrivals.heard(Time(beat * interval), &OPTIONS);
+        arrivals.record(Time(beat * interval), &OPTIONS);
     }
     (arrivals, Time(beats * interval))
 }
@@ -49,11 +49,11 @@ fn the_formula_is_the_conviction() {
 
 #[test]
 fn irregular_heartbeats_are_judged_by_their_mean() {
-    let mut arrivals = Arrivals::new(Time(0));
+    let mut arrivals = ArrivalWindow::new(Time(0));
     let mut now = Time(0);
     for beat in 0..128 {
         now = now.plus(Time(if beat % 2 == 0 { 20_000 } else { 180_000 }));
-        arrivals.heard(now, &OPTIONS);
+        arrivals.record(now, &OPTIONS);
     }
     let means = conviction(&arrivals, now, &OPTIONS).0 as f64 / 100_000.0;
     assert!((means - 18.420_68).abs() < 0.02, "{means}");
@@ -61,16 +61,16 @@ fn irregular_heartbeats_are_judged_by_their_mean() {
 
 #[test]
 fn a_peer_heard_once_is_judged_by_the_first_interval() {
-    let arrivals = Arrivals::new(Time(5));
+    let arrivals = ArrivalWindow::new(Time(5));
     let silence = conviction(&arrivals, Time(5), &OPTIONS);
     assert!(silence.0.abs_diff(1_842_068) <= 1, "{silence:?}");
 }
 
 #[test]
 fn a_burst_does_not_make_it_hysterical() {
-    let mut arrivals = Arrivals::new(Time(0));
+    let mut arrivals = ArrivalWindow::new(Time(0));
     for _ in 0..1_000 {
-        arrivals.heard(Time(7), &OPTIONS);
+        arrivals.record(Time(7), &OPTIONS);
     }
     assert!(conviction(&arrivals, Time(7), &OPTIONS) >= Time(18_420));
 }
@@ -79,7 +79,7 @@ fn a_burst_does_not_make_it_hysterical() {
 fn the_silence_of_a_partition_is_no_rhythm() {
     let (mut arrivals, last) = regular(100_000, 64);
     let healed = last.plus(Time(3_600_000_000));
-    arrivals.heard(healed, &OPTIONS);
+    arrivals.record(healed, &OPTIONS);
     let means = conviction(&arrivals, healed, &OPTIONS).0 as f64 / 100_000.0;
     assert!(means < 18.42 * 1.15, "{means}");
 }
@@ -120,12 +120,12 @@ proptest! {
         intervals in prop::collection::vec(prop_oneof![0..300_000u64, 0..5_000_000u64], 0..300),
         silence in 0..20_000_000u64,
     ) {
-        let mut arrivals = Arrivals::new(Time(0));
+        let mut arrivals = ArrivalWindow::new(Time(0));
         let mut window = VecDeque::new();
         let mut now = Time(0);
         for interval in intervals {
             now = now.plus(Time(interval));
-            arrivals.heard(now, &OPTIONS);
+            arrivals.record(now, &OPTIONS);
             window.push_back(interval.min(1_000_000));
             if window.len() > WINDOW {
                 window.pop_front();
@@ -143,9 +143,9 @@ proptest! {
     /// Longer silence is never less suspicious, and a clock that runs back does no harm.
     #[test]
     fn phi_rises_with_silence(times in prop::collection::vec(0..10_000_000u64, 0..100), a: u32, b: u32) {
-        let mut arrivals = Arrivals::new(Time(0));
+        let mut arrivals = ArrivalWindow::new(Time(0));
         for time in times {
-            arrivals.heard(Time(time), &OPTIONS);
+            arrivals.record(Time(time), &OPTIONS);
         }
         let (early, late) = (a.min(b), a.max(b));
         let [early, late] = [early, late].map(|time| arrivals.phi(Time(u64::from(time)), &OPTIONS));

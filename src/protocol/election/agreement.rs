@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::outbox::{Event, Outbox};
-use super::{Accepted, Election, Leadership, Message, Position, Role};
+use super::outbox::{ElectionEvent, ElectionOutbox};
+use super::{AcceptedTopology, Election, ElectionMessage, Leadership, Role, TopologyOrder};
 use crate::protocol::quorum::Verdict;
 use crate::topology::Topology;
 use crate::types::{Epoch, NodeId, Time};
@@ -11,9 +11,9 @@ use crate::types::{Epoch, NodeId, Time};
 impl Election {
     /// Takes office: proposes the newest topology again. One of an older term may be on a majority or not; only once a
     /// majority has it under this term can no other follow.
-    pub(super) fn lead(&mut self, now: Time, out: &mut Outbox) {
+    pub(super) fn lead(&mut self, now: Time, out: &mut ElectionOutbox) {
         self.leader = Some(self.me);
-        let (topology, former) = match &self.ballot.accepted {
+        let (topology, former) = match &self.hard_state.accepted {
             Some(accepted) if accepted.topology.epoch() > self.committed.epoch() => {
                 (Arc::clone(&accepted.topology), accepted.former.clone())
             }
@@ -23,9 +23,15 @@ impl Election {
     }
 
     /// Accepts `topology` itself and asks the others to.
-    pub(super) fn start_proposal(&mut self, now: Time, topology: Arc<Topology>, former: Vec<NodeId>, out: &mut Outbox) {
-        let term = self.ballot.term;
-        self.ballot.accepted = Some(Accepted { term, topology, former });
+    pub(super) fn start_proposal(
+        &mut self,
+        now: Time,
+        topology: Arc<Topology>,
+        former: Vec<NodeId>,
+        out: &mut ElectionOutbox,
+    ) {
+        let term = self.hard_state.term;
+        self.hard_state.accepted = Some(AcceptedTopology { term, topology, former });
         self.persist(out);
         let acks = self.electorate().tally();
         let mut leadership =
@@ -42,7 +48,7 @@ impl Election {
     }
 
     /// Once a heartbeat: steps down if no majority answers, else says that it is there.
-    pub(super) fn beat(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut Outbox) {
+    pub(super) fn beat(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         let mut alive = self.electorate().tally();
         alive.ack(self.me);
         if let Role::Leader(leadership) = &mut self.role {
@@ -58,11 +64,12 @@ impl Election {
         }
     }
 
-    pub(super) fn on_heartbeat(&mut self, from: NodeId, committed: Option<Epoch>, out: &mut Outbox) {
-        let term = self.ballot.term;
-        let accepted = self.ballot.accepted.as_ref();
-        let is_mine =
-            |accepted: &&Accepted| committed.is_some_and(|epoch| accepted.position() == Position { term, epoch });
+    pub(super) fn on_heartbeat(&mut self, from: NodeId, committed: Option<Epoch>, out: &mut ElectionOutbox) {
+        let term = self.hard_state.term;
+        let accepted = self.hard_state.accepted.as_ref();
+        let is_mine = |accepted: &&AcceptedTopology| {
+            committed.is_some_and(|epoch| accepted.position() == TopologyOrder { term, epoch })
+        };
         if let Some(accepted) = accepted.filter(is_mine) {
             let topology = Arc::clone(&accepted.topology);
             self.commit(topology, out);
@@ -70,24 +77,31 @@ impl Election {
         self.report(from, out);
     }
 
-    pub(super) fn on_propose(&mut self, from: NodeId, proposal: Accepted, out: &mut Outbox) {
+    pub(super) fn on_propose(&mut self, from: NodeId, proposal: AcceptedTopology, out: &mut ElectionOutbox) {
         let position = proposal.position();
         // What is committed is never left. Only an operator's `--force` gets ahead of a leader.
         let is_behind = proposal.topology.epoch() < self.committed.epoch();
-        if !is_behind && position > self.ballot.newest(&self.committed) {
-            self.ballot.accepted = Some(proposal);
+        if !is_behind && position > self.hard_state.newest(&self.committed) {
+            self.hard_state.accepted = Some(proposal);
             self.persist(out);
         }
         // Durable before the answer: it may be the one that makes the majority.
-        let (term, newest) = (self.ballot.term, self.ballot.newest(&self.committed));
-        self.waiting.send(from, Message::Progress { term, newest }, out);
+        let (term, newest) = (self.hard_state.term, self.hard_state.newest(&self.committed));
+        self.waiting.send(from, ElectionMessage::Progress { term, newest }, out);
     }
 
-    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, term: u64, newest: Position, out: &mut Outbox) {
-        let proposed = self.ballot.newest(&self.committed);
+    pub(super) fn on_progress(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        term: u64,
+        newest: TopologyOrder,
+        out: &mut ElectionOutbox,
+    ) {
+        let proposed = self.hard_state.newest(&self.committed);
         let is_peer = self.electorate().contains(from);
         let Role::Leader(leadership) = &mut self.role else { return };
-        if term < self.ballot.term || !is_peer {
+        if term < self.hard_state.term || !is_peer {
             return;
         }
         leadership.heard.insert(from, now);
@@ -99,13 +113,13 @@ impl Election {
         }
     }
 
-    pub(super) fn count_acks(&mut self, out: &mut Outbox) {
+    pub(super) fn count_acks(&mut self, out: &mut ElectionOutbox) {
         let Role::Leader(leadership) = &mut self.role else { return };
         if leadership.settled || leadership.acks.verdict() != Verdict::Won {
             return;
         }
         leadership.settled = true;
-        let Some(accepted) = &self.ballot.accepted else { return };
+        let Some(accepted) = &self.hard_state.accepted else { return };
         let topology = Arc::clone(&accepted.topology);
         // Who votes no longer has to hear it too.
         let peers = self.peers();
@@ -117,29 +131,30 @@ impl Election {
     }
 
     /// How far this node is, by its disk.
-    pub(super) fn report(&mut self, to: NodeId, out: &mut Outbox) {
-        out.messages.push((to, Message::Progress { term: self.ballot.term, newest: self.waiting.newest() }));
+    pub(super) fn report(&mut self, to: NodeId, out: &mut ElectionOutbox) {
+        out.messages
+            .push((to, ElectionMessage::Progress { term: self.hard_state.term, newest: self.waiting.newest() }));
     }
 
-    fn commit(&mut self, topology: Arc<Topology>, out: &mut Outbox) {
+    fn commit(&mut self, topology: Arc<Topology>, out: &mut ElectionOutbox) {
         if topology.epoch() > self.committed.epoch() {
             self.committed = Arc::clone(&topology);
-            out.events.push(Event::Committed(topology));
+            out.events.push(ElectionEvent::Committed(topology));
         }
     }
 
-    fn send_proposal(&self, to: NodeId, out: &mut Outbox) {
-        if let Some(Accepted { term, topology, former }) = &self.ballot.accepted {
+    fn send_proposal(&self, to: NodeId, out: &mut ElectionOutbox) {
+        if let Some(AcceptedTopology { term, topology, former }) = &self.hard_state.accepted {
             let (topology, former) = (Arc::clone(topology), former.clone());
-            out.messages.push((to, Message::Propose { term: *term, topology, former }));
+            out.messages.push((to, ElectionMessage::Propose { term: *term, topology, former }));
         }
     }
 
-    fn send_heartbeats(&self, peers: Vec<NodeId>, out: &mut Outbox) {
+    fn send_heartbeats(&self, peers: Vec<NodeId>, out: &mut ElectionOutbox) {
         let settled = self.is_ready_to_propose();
         // While a proposal is under way, it is what counts: who accepted it has left the one before.
         let committed = settled.then(|| self.committed.epoch());
-        let heartbeat = Message::Heartbeat { term: self.ballot.term, committed };
+        let heartbeat = ElectionMessage::Heartbeat { term: self.hard_state.term, committed };
         out.messages.extend(peers.into_iter().map(|peer| (peer, heartbeat.clone())));
     }
 }

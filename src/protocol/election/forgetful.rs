@@ -11,24 +11,24 @@
 //! Caveat: where so many voters have forgotten that the others are no majority, a sole one too, nobody is elected until
 //! somebody who knows that no vote is under way gives them a ballot, or appoints other voters.
 
-use super::{Ballot, Election};
+use super::{Election, HardState};
 
 impl Election {
     /// Whether this node no longer knows what it promised, and therefore does not vote.
-    pub fn is_forgetful(&self) -> bool {
+    pub fn has_lost_vote(&self) -> bool {
         self.is_forgetful
     }
 }
 
-impl Ballot {
+impl HardState {
     /// The ballot that a log has: none was promised yet where there is none in it; `None` if it is forgotten.
-    pub fn remembered(noted: Option<&[u8]>) -> Option<Ballot> {
+    pub fn from_log(noted: Option<&[u8]>) -> Option<HardState> {
         match noted {
-            None => Some(Ballot::default()),
-            Some(noted) => Ballot::decode(noted),
+            None => Some(HardState::default()),
+            Some(noted) => HardState::decode(noted),
         }
     }
 }
 
 /// What a log notes in place of the ballot that it has lost.
-pub const FORGOTTEN: &[u8] = &[];
+pub const LOST_VOTE: &[u8] = &[];

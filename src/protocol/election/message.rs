@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::Position;
+use super::TopologyOrder;
 use crate::topology::Topology;
 use crate::types::{Epoch, NodeId};
 
 /// One message. `term` is the sender's; a receiver in an older one enters it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Message {
+pub enum ElectionMessage {
     /// From a voter that has heard no leader for its timeout, to the others: would you vote for me in term
     /// `prospective`? Nobody's term changes by it. Lost: the answer is missing; the voter asks all again after another
     /// timeout.
@@ -20,7 +20,7 @@ pub enum Message {
         /// The term it would stand in.
         prospective: u64,
         /// The newest topology it has accepted.
-        newest: Position,
+        newest: TopologyOrder,
     },
     /// The answer to a `PreVoteRequest`; it binds nobody. Lost: as if the request was.
     PreVoteAnswer {
@@ -37,7 +37,7 @@ pub enum Message {
         /// The term to be led.
         term: u64,
         /// The newest topology the candidate has accepted.
-        newest: Position,
+        newest: TopologyOrder,
     },
     /// The answer to a `VoteRequest`, from any node. A vote is durable before it leaves, and the only one of its sender in
     /// this term. Lost: as if the request was.
@@ -62,7 +62,7 @@ pub enum Message {
         term: u64,
         /// The topology.
         topology: Arc<Topology>,
-        /// As in [`Accepted`](super::Accepted).
+        /// As in [`AcceptedTopology`](super::AcceptedTopology).
         former: Vec<NodeId>,
     },
     /// From a voter to the leader, the answer to `Heartbeat` and `Propose`: so far am I. It says what is durable, so it is
@@ -72,21 +72,21 @@ pub enum Message {
         /// The sender's term.
         term: u64,
         /// The newest topology it has durably accepted.
-        newest: Position,
+        newest: TopologyOrder,
     },
 }
 
-impl Message {
+impl ElectionMessage {
     /// The sender's term.
     pub fn term(&self) -> u64 {
         match self {
-            Message::PreVoteRequest { term, .. }
-            | Message::PreVoteAnswer { term, .. }
-            | Message::VoteRequest { term, .. }
-            | Message::VoteAnswer { term, .. }
-            | Message::Heartbeat { term, .. }
-            | Message::Propose { term, .. }
-            | Message::Progress { term, .. } => *term,
+            ElectionMessage::PreVoteRequest { term, .. }
+            | ElectionMessage::PreVoteAnswer { term, .. }
+            | ElectionMessage::VoteRequest { term, .. }
+            | ElectionMessage::VoteAnswer { term, .. }
+            | ElectionMessage::Heartbeat { term, .. }
+            | ElectionMessage::Propose { term, .. }
+            | ElectionMessage::Progress { term, .. } => *term,
         }
     }
 }

@@ -6,8 +6,8 @@
 //! leader within [`ELECTION_BOUND`] (ELECT-3), and a node that is cut off, be it in one direction only, does not raise
 //! the term of the others.
 //!
-//! **How it works.** What a voter promised is its [`Ballot`]: term, vote, and the newest topology it accepted. Topologies
-//! are ordered by [`Position`], term first, then epoch, and a voter refuses a candidate whose newest one is behind its
+//! **How it works.** What a voter promised is its [`HardState`]: term, vote, and the newest topology it accepted. Topologies
+//! are ordered by [`TopologyOrder`], term first, then epoch, and a voter refuses a candidate whose newest one is behind its
 //! own. A new leader proposes the newest topology it knows again, under its own term, and does nothing else until that
 //! is committed. Then it takes proposals, one at a time, each with the next epoch. Its heartbeats say what is committed;
 //! the answers say how far each voter is, and who lags is sent the proposal again. So every message may be lost.
@@ -20,12 +20,12 @@
 //!   section 6). Therefore an accepted topology carries the voters before it.
 //!
 //! Nothing here has a clock, dice, a disk or a network: time and randomness are arguments, effects go into an
-//! [`Outbox`]. A changed ballot is handed out to be synced under every policy; what rests on it waits inside until
+//! [`ElectionOutbox`]. A changed ballot is handed out to be synced under every policy; what rests on it waits inside until
 //! [`Election::on_durable`].
 //!
 //! Caveats: `now` must not run backwards on one node (a skewed clock is fine, nothing is compared between nodes). Nodes
 //! are believed. Who is no voter learns committed topologies and the leader by gossip: [`Election::learn`],
-//! [`Election::hear_of`]. `learn` is also how an operator's `--force` gets in: what it says counts as committed.
+//! [`Election::learn_leader`]. `learn` is also how an operator's `--force` gets in: what it says counts as committed.
 
 mod agreement;
 mod ballot;
@@ -40,14 +40,14 @@ use std::sync::Arc;
 use super::quorum::Tally;
 use crate::topology::Topology;
 use crate::types::{NodeId, Time};
-use ballot::Electorate;
+use ballot::JointVoters;
 
-pub use ballot::{Accepted, Ballot, Position};
-pub use forgetful::FORGOTTEN;
-pub use message::Message;
-pub use outbox::{Event, Outbox};
+pub use ballot::{AcceptedTopology, HardState, TopologyOrder};
+pub use forgetful::LOST_VOTE;
+pub use message::ElectionMessage;
+pub use outbox::{ElectionEvent, ElectionOutbox};
 
-use outbox::Waiting;
+use outbox::PendingSync;
 
 /// How patient the machine is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -124,7 +124,7 @@ pub enum NotReady {
 pub struct Election {
     me: NodeId,
     options: ElectionOptions,
-    ballot: Ballot,
+    hard_state: HardState,
     /// The newest topology known to be committed.
     committed: Arc<Topology>,
     is_forgetful: bool,
@@ -137,7 +137,7 @@ pub struct Election {
     deadline: Time,
     /// A leader known by gossip, and its term.
     rumour: Option<(u64, NodeId)>,
-    waiting: Waiting,
+    waiting: PendingSync,
 }
 
 /// What the node is at in its term.
@@ -167,11 +167,11 @@ struct Leadership {
 }
 
 impl Election {
-    /// The machine of `me`, at its first start or after a restart: `ballot` is the one its disk has ([`Ballot::remembered`]),
+    /// The machine of `me`, at its first start or after a restart: `ballot` is the one its disk has ([`HardState::from_log`]),
     /// `committed` the newest topology that it knows to be committed. `random` gives 64 random bits a call.
     pub fn new(
         me: NodeId,
-        ballot: Option<Ballot>,
+        ballot: Option<HardState>,
         committed: Arc<Topology>,
         options: ElectionOptions,
         now: Time,
@@ -183,7 +183,7 @@ impl Election {
         let mut election = Election {
             me,
             options,
-            ballot,
+            hard_state: ballot,
             committed,
             is_forgetful,
             role: Role::Follower,
@@ -191,7 +191,7 @@ impl Election {
             heard: now,
             deadline: now,
             rumour: None,
-            waiting: Waiting::new(newest),
+            waiting: PendingSync::new(newest),
         };
         election.start(now, random);
         election
@@ -202,43 +202,45 @@ impl Election {
         &mut self,
         now: Time,
         from: NodeId,
-        message: Message,
+        message: ElectionMessage,
         random: &mut dyn FnMut() -> u64,
-        out: &mut Outbox,
+        out: &mut ElectionOutbox,
     ) {
         if self.is_forgetful {
             return;
         }
-        if message.term() > self.ballot.term {
+        if message.term() > self.hard_state.term {
             self.adopt(now, message.term(), random, out);
         }
         match message {
-            Message::PreVoteRequest { prospective, newest, .. } => {
+            ElectionMessage::PreVoteRequest { prospective, newest, .. } => {
                 self.on_pre_vote_request(now, from, prospective, newest, out);
             }
-            Message::PreVoteAnswer { prospective, granted, .. } => {
+            ElectionMessage::PreVoteAnswer { prospective, granted, .. } => {
                 self.on_pre_vote_answer(now, from, prospective, granted, random, out);
             }
-            Message::VoteRequest { term, newest } => self.on_vote_request(now, from, term, newest, random, out),
-            Message::VoteAnswer { term, granted } => self.on_vote_answer(now, from, term, granted, out),
-            Message::Heartbeat { .. } | Message::Propose { .. } if message.term() < self.ballot.term => {
+            ElectionMessage::VoteRequest { term, newest } => self.on_vote_request(now, from, term, newest, random, out),
+            ElectionMessage::VoteAnswer { term, granted } => self.on_vote_answer(now, from, term, granted, out),
+            ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. }
+                if message.term() < self.hard_state.term =>
+            {
                 // It learns the term from the answer and steps down.
                 self.report(from, out);
             }
-            Message::Heartbeat { committed, .. } => {
+            ElectionMessage::Heartbeat { committed, .. } => {
                 self.follow(now, from, random);
                 self.on_heartbeat(from, committed, out);
             }
-            Message::Propose { term, topology, former } => {
+            ElectionMessage::Propose { term, topology, former } => {
                 self.follow(now, from, random);
-                self.on_propose(from, Accepted { term, topology, former }, out);
+                self.on_propose(from, AcceptedTopology { term, topology, former }, out);
             }
-            Message::Progress { term, newest } => self.on_progress(now, from, term, newest, out),
+            ElectionMessage::Progress { term, newest } => self.on_progress(now, from, term, newest, out),
         }
     }
 
     /// Time has passed: heartbeats, or a campaign.
-    pub fn on_time(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut Outbox) {
+    pub fn on_time(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         if now < self.wake_at() {
             return;
         }
@@ -262,8 +264,8 @@ impl Election {
     }
 
     /// The ballot handed out with `serial` is synced, and with it all that were handed out before.
-    pub fn on_durable(&mut self, now: Time, serial: u64, out: &mut Outbox) {
-        out.messages.extend(self.waiting.on_durable(serial, self.ballot.newest(&self.committed)));
+    pub fn on_durable(&mut self, now: Time, serial: u64, out: &mut ElectionOutbox) {
+        out.messages.extend(self.waiting.on_durable(serial, self.hard_state.newest(&self.committed)));
         if !self.waiting.is_idle() {
             return;
         }
@@ -283,7 +285,7 @@ impl Election {
 
     /// Starts the agreement on `topology`, made from the newest one ([`Election::committed`]). It is committed when the
     /// event says so; until then it may come to nothing, even if this node crashes and another leads.
-    pub fn propose(&mut self, now: Time, topology: Arc<Topology>, out: &mut Outbox) -> Result<(), NotReady> {
+    pub fn propose(&mut self, now: Time, topology: Arc<Topology>, out: &mut ElectionOutbox) -> Result<(), NotReady> {
         let Role::Leader(leadership) = &self.role else {
             return Err(NotReady::NotLeader);
         };
@@ -304,7 +306,13 @@ impl Election {
     }
 
     /// Takes note of a topology that is committed, heard of by other means. Older ones change nothing.
-    pub fn learn(&mut self, now: Time, committed: Arc<Topology>, random: &mut dyn FnMut() -> u64, out: &mut Outbox) {
+    pub fn learn(
+        &mut self,
+        now: Time,
+        committed: Arc<Topology>,
+        random: &mut dyn FnMut() -> u64,
+        out: &mut ElectionOutbox,
+    ) {
         if committed.epoch() <= self.committed.epoch() {
             return;
         }
@@ -318,9 +326,9 @@ impl Election {
     /// as a voter when those who know are dead, it must not stand in a term that was led. A voter changes nothing but
     /// what [`Election::leader`] and [`Election::term`] say: it hears of terms from the others who vote, and forgets the
     /// rumour when it misses the leader itself.
-    pub fn hear_of(&mut self, term: u64, leader: NodeId, out: &mut Outbox) {
+    pub fn learn_leader(&mut self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
         self.rumour = self.rumour.max(Some((term, leader)));
-        if term > self.ballot.term && !self.is_forgetful && !self.electorate().contains(self.me) {
+        if term > self.hard_state.term && !self.is_forgetful && !self.electorate().contains(self.me) {
             self.enter_term(term, None, out);
         }
     }
@@ -333,15 +341,15 @@ impl Election {
     /// Who leads, as far as this node knows.
     pub fn leader(&self) -> Option<NodeId> {
         match self.rumour {
-            Some((term, leader)) if term > self.ballot.term => Some(leader),
-            Some((term, leader)) if term == self.ballot.term => self.leader.or(Some(leader)),
+            Some((term, leader)) if term > self.hard_state.term => Some(leader),
+            Some((term, leader)) if term == self.hard_state.term => self.leader.or(Some(leader)),
             _ => self.leader,
         }
     }
 
     /// The newest term this node knows of.
     pub fn term(&self) -> u64 {
-        self.rumour.map_or(0, |(term, _)| term).max(self.ballot.term)
+        self.rumour.map_or(0, |(term, _)| term).max(self.hard_state.term)
     }
 
     /// Whether this node leads.
@@ -360,12 +368,12 @@ impl Election {
     }
 
     /// What this node has promised, on the disk or on its way there.
-    pub fn ballot(&self) -> &Ballot {
-        &self.ballot
+    pub fn hard_state(&self) -> &HardState {
+        &self.hard_state
     }
 
     /// Enters a newer term, in which this node has promised nothing yet.
-    fn adopt(&mut self, now: Time, term: u64, random: &mut dyn FnMut() -> u64, out: &mut Outbox) {
+    fn adopt(&mut self, now: Time, term: u64, random: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         let led = self.is_leader();
         self.step_down(out);
         if led {
@@ -374,20 +382,20 @@ impl Election {
         self.enter_term(term, None, out);
     }
 
-    fn enter_term(&mut self, term: u64, vote: Option<NodeId>, out: &mut Outbox) {
-        debug_assert!(term > self.ballot.term, "terms only rise");
+    fn enter_term(&mut self, term: u64, vote: Option<NodeId>, out: &mut ElectionOutbox) {
+        debug_assert!(term > self.hard_state.term, "terms only rise");
         self.leader = None;
-        self.ballot.term = term;
-        self.ballot.vote = vote;
+        self.hard_state.term = term;
+        self.hard_state.vote = vote;
         // Answers of the old term would be refused as stale.
         self.waiting.clear();
         self.persist(out);
     }
 
     /// Leads no longer, or gives up a campaign.
-    fn step_down(&mut self, out: &mut Outbox) {
+    fn step_down(&mut self, out: &mut ElectionOutbox) {
         if self.is_leader() {
-            out.events.push(Event::Deposed { term: self.ballot.term });
+            out.events.push(ElectionEvent::Deposed { term: self.hard_state.term });
             self.leader = None;
         }
         self.role = Role::Follower;
@@ -418,13 +426,13 @@ impl Election {
     }
 
     /// Hands the ballot out to be synced.
-    fn persist(&mut self, out: &mut Outbox) {
-        out.persist = Some((self.waiting.next_serial(), self.ballot.clone()));
+    fn persist(&mut self, out: &mut ElectionOutbox) {
+        out.persist = Some((self.waiting.next_serial(), self.hard_state.clone()));
     }
 
     /// Who has to vote for a leader and accept a proposal, as far as this node knows.
-    fn electorate(&self) -> Electorate<'_> {
-        self.ballot.electorate(&self.committed)
+    fn electorate(&self) -> JointVoters<'_> {
+        self.hard_state.electorate(&self.committed)
     }
 
     /// The electorate but this node.

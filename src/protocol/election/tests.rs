@@ -52,7 +52,7 @@ fn a_sole_voter_elects_itself_at_once() {
     assert_eq!(world.election(2).leader(), None, "who does not vote is told by gossip");
     world.gossip(NodeId(1), NodeId(2));
     assert_eq!((world.election(2).leader(), world.election(2).term()), (Some(NodeId(1)), 1));
-    let ballot = world.election(2).ballot();
+    let ballot = world.election(2).hard_state();
     assert_eq!((ballot.term, ballot.vote), (1, None), "it enters the term, and promises nobody a vote");
 }
 
@@ -69,9 +69,9 @@ fn without_voters_there_is_no_leader_and_nothing_to_wait_for() {
     let mut random = || 0;
     let empty = Arc::new(Topology::empty(3, 8));
     let mut election =
-        Election::new(NodeId(1), Some(Ballot::default()), empty, ElectionOptions::default(), Time(0), &mut random);
+        Election::new(NodeId(1), Some(HardState::default()), empty, ElectionOptions::default(), Time(0), &mut random);
     assert_eq!(election.wake_at(), Time::NEVER);
-    let mut out = Outbox::default();
+    let mut out = ElectionOutbox::default();
     election.on_time(Time(1 << 40), &mut random, &mut out);
     assert!(out.messages.is_empty() && out.persist.is_none());
     assert_eq!(election.leader(), None);
@@ -100,7 +100,7 @@ fn a_proposal_must_follow_and_have_voters() {
     let tried = |epoch: u64, voters: &[u32]| {
         let voters = voters.iter().copied().map(NodeId).collect();
         let topology = Topology::new(TopologyRecord { epoch: Epoch(epoch), voters, ..record.clone() });
-        election.clone().propose(Time(0), Arc::new(topology), &mut Outbox::default())
+        election.clone().propose(Time(0), Arc::new(topology), &mut ElectionOutbox::default())
     };
     assert_eq!(tried(1, &[1, 2, 3, 4, 5]), Err(NotReady::Epoch));
     assert_eq!(tried(3, &[1, 2, 3, 4, 5]), Err(NotReady::Epoch));
@@ -249,31 +249,31 @@ fn stale_terms_change_nothing() {
     assert!(world.run_until(ELECTION_BOUND.0, |world| world.ready().is_some()));
     let node = world.nodes.get_mut(&stale).unwrap();
     let election = node.election.as_mut().unwrap();
-    let before = (election.ballot().term, election.is_leader(), election.committed().epoch());
-    let accepted = election.ballot().accepted.as_ref().map(Accepted::position);
+    let before = (election.hard_state().term, election.is_leader(), election.committed().epoch());
+    let accepted = election.hard_state().accepted.as_ref().map(AcceptedTopology::position);
     let record = TopologyRecord { epoch: Epoch(9), ..election.committed().record().clone() };
-    let (term, newest) = (before.0 - 1, Position { term: 99, epoch: Epoch(99) });
+    let (term, newest) = (before.0 - 1, TopologyOrder { term: 99, epoch: Epoch(99) });
     for message in [
-        Message::PreVoteAnswer { term, prospective: term + 1, granted: true },
-        Message::VoteRequest { term, newest },
-        Message::VoteAnswer { term, granted: true },
-        Message::Heartbeat { term, committed: Some(Epoch(9)) },
-        Message::Propose { term, topology: Arc::new(Topology::new(record)), former: Vec::new() },
-        Message::Progress { term, newest },
+        ElectionMessage::PreVoteAnswer { term, prospective: term + 1, granted: true },
+        ElectionMessage::VoteRequest { term, newest },
+        ElectionMessage::VoteAnswer { term, granted: true },
+        ElectionMessage::Heartbeat { term, committed: Some(Epoch(9)) },
+        ElectionMessage::Propose { term, topology: Arc::new(Topology::new(record)), former: Vec::new() },
+        ElectionMessage::Progress { term, newest },
     ] {
-        let mut out = Outbox::default();
+        let mut out = ElectionOutbox::default();
         election.on_message(world.now, leader, message.clone(), &mut || 0, &mut out);
         assert!(out.persist.is_none() && out.events.is_empty(), "{message:?}");
         let answers = out.messages.iter().map(|(_, answer)| answer);
         assert!(
             answers.clone().all(|answer| answer.term() == before.0
-                && !matches!(answer, Message::VoteAnswer { granted: true, .. })),
+                && !matches!(answer, ElectionMessage::VoteAnswer { granted: true, .. })),
             "{message:?}: {:?}",
             out.messages
         );
     }
-    assert_eq!((election.ballot().term, election.is_leader(), election.committed().epoch()), before);
-    assert_eq!(election.ballot().accepted.as_ref().map(Accepted::position), accepted);
+    assert_eq!((election.hard_state().term, election.is_leader(), election.committed().epoch()), before);
+    assert_eq!(election.hard_state().accepted.as_ref().map(AcceptedTopology::position), accepted);
 }
 
 /// `--force`: what an operator declares counts, and the next leader goes on from there.
@@ -291,7 +291,7 @@ fn a_decree_wins_over_what_was_under_way() {
     let mut record = election.committed().record().clone();
     record.epoch = Epoch(2);
     record.voters = vec![survivor];
-    let mut out = Outbox::default();
+    let mut out = ElectionOutbox::default();
     election.learn(world.now, Arc::new(Topology::new(record.clone())), &mut || 0, &mut out);
     world.checker.committed.insert(Epoch(2), record);
     assert!(world.run_until(SECOND, |world| world.ready() == Some(survivor)));
@@ -315,11 +315,14 @@ fn a_voter_that_is_cut_off_names_no_leader() {
 
 #[test]
 fn a_vote_that_waits_for_the_disk_is_not_sent_in_a_later_term() {
-    let (mut election, mut out) = (World::new(1, 3, CALM).election(1).clone(), Outbox::default());
+    let (mut election, mut out) = (World::new(1, 3, CALM).election(1).clone(), ElectionOutbox::default());
     for (from, term) in [(2, 5), (3, 6)] {
-        let request = Message::VoteRequest { term, newest: Position { term: 4, epoch: Epoch(1) } };
+        let request = ElectionMessage::VoteRequest { term, newest: TopologyOrder { term: 4, epoch: Epoch(1) } };
         election.on_message(Time(0), NodeId(from), request, &mut || 0, &mut out);
     }
     election.on_durable(Time(0), out.persist.take().unwrap().0, &mut out);
-    assert!(matches!(out.messages[..], [(NodeId(3), Message::VoteAnswer { term: 6, granted: true })]), "{out:?}");
+    assert!(
+        matches!(out.messages[..], [(NodeId(3), ElectionMessage::VoteAnswer { term: 6, granted: true })]),
+        "{out:?}"
+    );
 }

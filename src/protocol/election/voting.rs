@@ -1,26 +1,26 @@
 //! Campaigns: pre-vote, vote, and what is answered to them.
 
-use super::outbox::{Event, Outbox};
-use super::{Election, Message, Position, Role};
+use super::outbox::{ElectionEvent, ElectionOutbox};
+use super::{Election, ElectionMessage, Role, TopologyOrder};
 use crate::protocol::quorum::Verdict;
 use crate::types::{NodeId, Time};
 
 impl Election {
     /// No leader was heard for a timeout: asks whether there would be a majority.
-    pub(super) fn canvass(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut Outbox) {
+    pub(super) fn canvass(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         let mut votes = self.electorate().tally();
         votes.ack(self.me);
         let would_win = votes.verdict() == Verdict::Won;
         self.leader = None;
-        self.rumour.take_if(|(term, _)| *term <= self.ballot.term);
+        self.rumour.take_if(|(term, _)| *term <= self.hard_state.term);
         self.role = Role::Canvassing { votes };
         self.arm(now, random);
         if would_win {
             return self.stand(now, random, out);
         }
-        let term = self.ballot.term;
-        let newest = self.ballot.newest(&self.committed);
-        let request = Message::PreVoteRequest { term, prospective: self.next_term(), newest };
+        let term = self.hard_state.term;
+        let newest = self.hard_state.newest(&self.committed);
+        let request = ElectionMessage::PreVoteRequest { term, prospective: self.next_term(), newest };
         out.messages.extend(self.peers().into_iter().map(|peer| (peer, request.clone())));
     }
 
@@ -29,13 +29,14 @@ impl Election {
         now: Time,
         from: NodeId,
         prospective: u64,
-        newest: Position,
-        out: &mut Outbox,
+        newest: TopologyOrder,
+        out: &mut ElectionOutbox,
     ) {
         let hears_leader =
             self.leader.is_some() && (self.is_leader() || now.since(self.heard) < self.options.shortest_timeout);
-        let granted = prospective > self.ballot.term && newest >= self.ballot.newest(&self.committed) && !hears_leader;
-        out.messages.push((from, Message::PreVoteAnswer { term: self.ballot.term, prospective, granted }));
+        let granted =
+            prospective > self.hard_state.term && newest >= self.hard_state.newest(&self.committed) && !hears_leader;
+        out.messages.push((from, ElectionMessage::PreVoteAnswer { term: self.hard_state.term, prospective, granted }));
     }
 
     pub(super) fn on_pre_vote_answer(
@@ -45,7 +46,7 @@ impl Election {
         prospective: u64,
         granted: bool,
         random: &mut dyn FnMut() -> u64,
-        out: &mut Outbox,
+        out: &mut ElectionOutbox,
     ) {
         let next = self.next_term();
         let Role::Canvassing { votes } = &mut self.role else { return };
@@ -69,12 +70,15 @@ impl Election {
     }
 
     /// Stands for election in the next term.
-    pub(super) fn stand(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut Outbox) {
+    pub(super) fn stand(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         self.enter_term(self.next_term(), Some(self.me), out);
         // Its own vote counts when the disk has it.
         self.role = Role::Candidate { votes: self.electorate().tally() };
         self.arm(now, random);
-        let request = Message::VoteRequest { term: self.ballot.term, newest: self.ballot.newest(&self.committed) };
+        let request = ElectionMessage::VoteRequest {
+            term: self.hard_state.term,
+            newest: self.hard_state.newest(&self.committed),
+        };
         for peer in self.peers() {
             // Durable first: after a crash it must not stand in this term again with less than it claims here.
             self.waiting.send(peer, request.clone(), out);
@@ -86,17 +90,17 @@ impl Election {
         now: Time,
         from: NodeId,
         term: u64,
-        newest: Position,
+        newest: TopologyOrder,
         random: &mut dyn FnMut() -> u64,
-        out: &mut Outbox,
+        out: &mut ElectionOutbox,
     ) {
-        let free = self.ballot.vote.is_none_or(|vote| vote == from);
-        if term < self.ballot.term || !free || newest < self.ballot.newest(&self.committed) {
-            out.messages.push((from, Message::VoteAnswer { term: self.ballot.term, granted: false }));
+        let free = self.hard_state.vote.is_none_or(|vote| vote == from);
+        if term < self.hard_state.term || !free || newest < self.hard_state.newest(&self.committed) {
+            out.messages.push((from, ElectionMessage::VoteAnswer { term: self.hard_state.term, granted: false }));
             return;
         }
-        if self.ballot.vote.is_none() {
-            self.ballot.vote = Some(from);
+        if self.hard_state.vote.is_none() {
+            self.hard_state.vote = Some(from);
             self.role = Role::Follower;
             self.arm(now, random);
             if !planted!(B33) {
@@ -104,12 +108,19 @@ impl Election {
             }
         }
         // Durable before the answer (ELECT-1): after a crash it must not vote again in this term.
-        self.waiting.send(from, Message::VoteAnswer { term, granted: true }, out);
+        self.waiting.send(from, ElectionMessage::VoteAnswer { term, granted: true }, out);
     }
 
-    pub(super) fn on_vote_answer(&mut self, now: Time, from: NodeId, term: u64, granted: bool, out: &mut Outbox) {
+    pub(super) fn on_vote_answer(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        term: u64,
+        granted: bool,
+        out: &mut ElectionOutbox,
+    ) {
         let Role::Candidate { votes } = &mut self.role else { return };
-        if term < self.ballot.term {
+        if term < self.hard_state.term {
             return;
         }
         if granted {
@@ -120,12 +131,12 @@ impl Election {
         self.count_votes(now, out);
     }
 
-    pub(super) fn count_votes(&mut self, now: Time, out: &mut Outbox) {
+    pub(super) fn count_votes(&mut self, now: Time, out: &mut ElectionOutbox) {
         let Role::Candidate { votes } = &self.role else { return };
         match votes.verdict() {
             // A candidate whose own vote the disk lacks leads when it has it.
             Verdict::Won if self.waiting.is_idle() => {
-                out.events.push(Event::Elected { term: self.ballot.term });
+                out.events.push(ElectionEvent::Elected { term: self.hard_state.term });
                 self.lead(now, out);
             }
             Verdict::Lost => self.role = Role::Follower,

@@ -18,7 +18,7 @@ fn entry(time: u64) -> Entry {
 }
 
 fn hints(most: usize) -> Hints {
-    Hints::new(HintOptions { most, keep_for: Time(100) })
+    Hints::new(HintOptions { capacity: most, ttl: Time(100) })
 }
 
 #[derive(Clone, Debug)]
@@ -50,8 +50,8 @@ proptest! {
                     let known = newest.get(&(to, k)).copied();
                     let end = hints.keep(NodeId(to), key(k), entry(time), now);
                     let expected = match known {
-                        Some(known) if known >= time => Some(HintEnd::Superseded),
-                        None if newest.len() >= 6 => Some(HintEnd::NoRoom),
+                        Some(known) if known >= time => Some(HintOutcome::Superseded),
+                        None if newest.len() >= 6 => Some(HintOutcome::NoRoom),
                         _ => None,
                     };
                     prop_assert_eq!(end, expected);
@@ -65,7 +65,7 @@ proptest! {
                     prop_assert!(hints.due(now, |_| true).iter().all(|again| !due.contains(again)), "sent twice at once");
                 }
                 Action::End(id) => {
-                    if let Some((target, ended)) = hints.end(id, HintEnd::Delivered) {
+                    if let Some((target, ended)) = hints.end(id, HintOutcome::Delivered) {
                         newest.remove(&(target.0, ended.bytes()[1]));
                     }
                 }
@@ -94,7 +94,7 @@ fn who_is_silent_is_sent_it_again_and_not_more_at_once_than_it_can_take() {
     let first = hints.due(Time(0), |_| true);
     assert_eq!(first.len(), Limits::DEFAULT.hint_window);
     assert!(hints.due(Time(1), |_| true).is_empty(), "no answer yet");
-    hints.end(first[0].id, HintEnd::Delivered);
+    hints.end(first[0].id, HintOutcome::Delivered);
     assert_eq!(hints.due(Time(2), |_| true).len(), 1, "there is room for one more");
     hints.retry(first[1].id);
     assert_eq!(hints.due(Time(3), |_| true)[0].id, first[1].id);
@@ -118,7 +118,7 @@ fn hints_for_a_node_that_left_go_to_the_current_replicas() {
     targets.sort_unstable();
     assert_eq!(targets, [1, 3]);
     let counts = hints.counts();
-    assert_eq!((counts.created, counts.ended(HintEnd::Redirected), counts.pending), (3, 1, 2));
+    assert_eq!((counts.created, counts.ended(HintOutcome::Redirected), counts.pending), (3, 1, 2));
     assert_eq!(hints.expire(Time(105)).len(), 2, "as long as the first would have been kept");
 }
 
@@ -131,6 +131,6 @@ fn a_hint_that_has_ended_does_not_hold_up_the_others() {
     }
     let due = hints.due(Time(0), |_| true);
     assert_eq!(due.len(), 2, "superseded hints take no room in the window");
-    hints.end(due[0].id, HintEnd::Delivered);
+    hints.end(due[0].id, HintOutcome::Delivered);
     assert_eq!(hints.due(Hints::CHECK_EVERY, |_| true), due[1..], "the unanswered one is sent again");
 }

@@ -104,7 +104,7 @@ fn a_coordinator_that_starts_again_gives_no_stamp_twice() {
     for salt in [1, 2, u16::MAX] {
         let mut again = HybridClock::new(NodeId(4));
         again.observe(known);
-        again.start_again(salt);
+        again.restart(salt);
         let given = [again.next(Time(3)), again.next(Time(3)), again.next(Time(10))];
         assert!(known < given[0] && given.is_sorted(), "{given:?}");
         assert!(given.iter().all(|stamp| !lost.contains(stamp)), "{given:?} {lost:?}");

@@ -5,28 +5,28 @@ use std::sync::Arc;
 
 use super::MembershipOptions;
 use super::outbox::MembershipEvent;
-use super::record::{Record, Rumour, Standing};
-use crate::protocol::detector::Arrivals;
+use super::record::{MemberRecord, MemberState, MemberUpdate};
+use crate::protocol::detector::ArrivalWindow;
 use crate::types::{NodeId, Time};
 
 /// An account of a member.
 #[derive(Clone, Debug)]
-pub(super) struct Member {
+pub(super) struct RemoteMember {
     pub(super) node: NodeId,
     pub(super) label: Option<Arc<str>>,
-    pub(super) record: Record,
-    pub(super) arrivals: Arrivals,
-    doubt: Doubt,
+    pub(super) record: MemberRecord,
+    pub(super) arrivals: ArrivalWindow,
+    doubt: Suspicion,
     /// What the observer concludes while it hears nobody at all: acted on here, told to nobody, void at the member's
     /// next heartbeat.
-    unvoiced: Standing,
+    unvoiced: MemberState,
     /// When it was learned that the member left or was removed.
     ended: Time,
 }
 
 /// How a suspicion stands.
 #[derive(Clone, Copy, Debug)]
-struct Doubt {
+struct Suspicion {
     since: Time,
     /// The observer's own detector convicts.
     first_hand: bool,
@@ -36,27 +36,35 @@ struct Doubt {
 
 /// What one round of judgement is based on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Hearing<'a> {
+pub(super) struct RoundInput<'a> {
     pub(super) now: Time,
     /// Whether the observer has heard nobody for a while: the fault is likely its own.
     pub(super) isolated: bool,
     pub(super) options: &'a MembershipOptions,
 }
 
-impl Member {
-    pub(super) fn new(node: NodeId, label: Option<Arc<str>>, record: Record, now: Time) -> Member {
-        let doubt = Doubt { since: now, first_hand: false, seconded: false };
-        Member { node, label, record, arrivals: Arrivals::new(now), doubt, unvoiced: Standing::Up, ended: now }
+impl RemoteMember {
+    pub(super) fn new(node: NodeId, label: Option<Arc<str>>, record: MemberRecord, now: Time) -> RemoteMember {
+        let doubt = Suspicion { since: now, first_hand: false, seconded: false };
+        RemoteMember {
+            node,
+            label,
+            record,
+            arrivals: ArrivalWindow::new(now),
+            doubt,
+            unvoiced: MemberState::Up,
+            ended: now,
+        }
     }
 
     /// What the observer believes, of others' word and its own.
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn standing(&self) -> MemberState {
         self.record.standing.max(self.unvoiced)
     }
 
     /// Whether others are told of the member: it was heard of, and did not end long ago.
     pub(super) fn is_told(&self, now: Time, options: &MembershipOptions) -> bool {
-        let over = self.record.removed || self.record.standing == Standing::Left;
+        let over = self.record.removed || self.record.standing == MemberState::Left;
         let forgotten = over && now.since(self.ended) >= options.forget_after;
         (self.record.incarnation > 0 || self.record.removed) && !forgotten
     }
@@ -66,38 +74,43 @@ impl Member {
         !self.record.removed && (self.record.incarnation == 0 || self.is_told(now, options))
     }
 
-    pub(super) fn rumour(&self) -> Rumour {
-        Rumour { node: self.node, record: self.record, first_hand: self.doubt.first_hand }
+    pub(super) fn rumour(&self) -> MemberUpdate {
+        MemberUpdate { node: self.node, record: self.record, first_hand: self.doubt.first_hand }
     }
 
     /// Another node tells of the member.
-    pub(super) fn hear(&mut self, told: &Rumour, now: Time, options: &MembershipOptions) -> Option<MembershipEvent> {
+    pub(super) fn hear(
+        &mut self,
+        told: &MemberUpdate,
+        now: Time,
+        options: &MembershipOptions,
+    ) -> Option<MembershipEvent> {
         let (before, was_removed) = (self.standing(), self.record.removed);
-        let was_ended = was_removed || self.record.standing == Standing::Left;
-        let suspected = self.record.standing == Standing::Suspect;
+        let was_ended = was_removed || self.record.standing == MemberState::Left;
+        let suspected = self.record.standing == MemberState::Suspect;
         let mut record = told.record;
         // After a partition the other side calls dead a member that this side has heard all the time. It gets time to refute.
-        let is_obituary = record.standing == Standing::Down && record.incarnation == self.record.incarnation;
-        if is_obituary && before < Standing::Down && !self.is_silent(now, options) {
-            record.standing = Standing::Suspect;
+        let is_obituary = record.standing == MemberState::Down && record.incarnation == self.record.incarnation;
+        if is_obituary && before < MemberState::Down && !self.is_silent(now, options) {
+            record.standing = MemberState::Suspect;
         }
         let news = self.record.merge(&record);
         if news.beat {
-            if news.reborn || before >= Standing::Down {
+            if news.reborn || before >= MemberState::Down {
                 // The silence in between is no rhythm, and would make the next one seem usual.
-                self.arrivals = Arrivals::new(now);
+                self.arrivals = ArrivalWindow::new(now);
             } else {
-                self.arrivals.heard(now, &options.detector);
+                self.arrivals.record(now, &options.detector);
             }
-            self.unvoiced = Standing::Up;
+            self.unvoiced = MemberState::Up;
             self.doubt.first_hand = false;
         }
-        let is_suspect = self.record.standing == Standing::Suspect;
+        let is_suspect = self.record.standing == MemberState::Suspect;
         if is_suspect && (news.reborn || !suspected) {
-            self.doubt = Doubt { since: now, first_hand: false, seconded: false };
+            self.doubt = Suspicion { since: now, first_hand: false, seconded: false };
         }
         self.doubt.seconded |= told.first_hand && told.record.incarnation == self.record.incarnation;
-        if !was_ended && (self.record.removed || self.record.standing == Standing::Left) {
+        if !was_ended && (self.record.removed || self.record.standing == MemberState::Left) {
             self.ended = now;
         }
         if self.record.removed {
@@ -107,9 +120,9 @@ impl Member {
     }
 
     /// One round's judgement of the member's silence.
-    pub(super) fn judge(&mut self, hearing: Hearing<'_>) -> Option<MembershipEvent> {
-        let Hearing { now, isolated, options } = hearing;
-        if self.record.removed || self.record.standing >= Standing::Down {
+    pub(super) fn judge(&mut self, hearing: RoundInput<'_>) -> Option<MembershipEvent> {
+        let RoundInput { now, isolated, options } = hearing;
+        if self.record.removed || self.record.standing >= MemberState::Down {
             return None;
         }
         let before = self.standing();
@@ -125,7 +138,7 @@ impl Member {
 
     /// Whether the observer has doubts of its own, or shares those of others: not the one to speak to first.
     pub(super) fn is_doubtful(&self, now: Time, options: &MembershipOptions) -> bool {
-        self.is_silent(now, options) || self.standing() != Standing::Up
+        self.is_silent(now, options) || self.standing() != MemberState::Up
     }
 
     fn is_silent(&self, now: Time, options: &MembershipOptions) -> bool {
@@ -149,39 +162,39 @@ impl Member {
     }
 
     fn judge_aloud(&mut self, now: Time, options: &MembershipOptions) {
-        if self.record.standing == Standing::Up {
-            self.record.standing = Standing::Suspect;
-            self.doubt = Doubt { since: now, first_hand: true, seconded: false };
+        if self.record.standing == MemberState::Up {
+            self.record.standing = MemberState::Suspect;
+            self.doubt = Suspicion { since: now, first_hand: true, seconded: false };
             return;
         }
         let patience = if self.doubt.seconded { options.suspicion } else { options.lone_suspicion() };
         if now.since(self.doubt.since) >= patience {
-            self.record.standing = Standing::Down;
+            self.record.standing = MemberState::Down;
         }
     }
 
     fn judge_alone(&mut self, now: Time, options: &MembershipOptions) {
         match self.unvoiced {
-            Standing::Up => {
-                self.unvoiced = Standing::Suspect;
+            MemberState::Up => {
+                self.unvoiced = MemberState::Suspect;
                 self.doubt.since = now;
             }
-            _ if now.since(self.doubt.since) >= options.lone_suspicion() => self.unvoiced = Standing::Down,
+            _ if now.since(self.doubt.since) >= options.lone_suspicion() => self.unvoiced = MemberState::Down,
             _ => {}
         }
     }
 
-    fn change(&self, before: Standing, now: Time, options: &MembershipOptions) -> Option<MembershipEvent> {
+    fn change(&self, before: MemberState, now: Time, options: &MembershipOptions) -> Option<MembershipEvent> {
         let (node, incarnation) = (self.node, self.record.incarnation);
         match (before, self.standing()) {
             (before, after) if before == after => None,
-            (Standing::Suspect, Standing::Up) => Some(MembershipEvent::Refuted { node, incarnation }),
-            (_, Standing::Up) => Some(MembershipEvent::Returned { node, incarnation }),
-            (_, Standing::Suspect) => {
+            (MemberState::Suspect, MemberState::Up) => Some(MembershipEvent::Refuted { node, incarnation }),
+            (_, MemberState::Up) => Some(MembershipEvent::Returned { node, incarnation }),
+            (_, MemberState::Suspect) => {
                 Some(MembershipEvent::Suspected { node, phi: self.arrivals.phi(now, &options.detector) })
             }
-            (_, Standing::Down) => Some(MembershipEvent::Died { node }),
-            (_, Standing::Left) => Some(MembershipEvent::Left { node }),
+            (_, MemberState::Down) => Some(MembershipEvent::Died { node }),
+            (_, MemberState::Left) => Some(MembershipEvent::Left { node }),
         }
     }
 }

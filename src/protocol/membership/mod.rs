@@ -31,16 +31,16 @@ mod wire;
 
 use std::sync::Arc;
 
-use self::member::{Hearing, Member};
-use self::record::{Record, Rumour};
-use self::roster::{Covered, Roster};
-use self::wire::{Gossip, Head, Kind, MAX_LABELS};
+use self::member::{RemoteMember, RoundInput};
+use self::record::{MemberRecord, MemberUpdate};
+use self::roster::{IdRange, MemberList};
+use self::wire::{Gossip, GossipHeader, GossipKind, MAX_LABELS};
 use crate::types::{Epoch, NodeId, Time};
 
 pub use self::options::MembershipOptions;
 pub use self::outbox::{MembershipEvent, MembershipOutbox};
-pub use self::record::{Condition, Said, Standing};
-pub use self::wire::{MAX_MESSAGE_BYTES, MAX_RUMOURS};
+pub use self::record::{DataHealth, MemberState, SelfReport};
+pub use self::wire::{MAX_MESSAGE_BYTES, MAX_UPDATES};
 
 /// What a node believes of one member.
 #[derive(Clone, PartialEq, Debug)]
@@ -50,8 +50,8 @@ pub struct MemberView {
     /// Its name; `None` until it was told.
     pub label: Option<Arc<str>>,
     /// What is believed of it.
-    pub standing: Standing,
-    /// How unlikely its silence is (see [`Arrivals::phi`](super::detector::Arrivals::phi)); 0 for the node itself.
+    pub state: MemberState,
+    /// How unlikely its silence is (see [`ArrivalWindow::phi`](super::detector::ArrivalWindow::phi)); 0 for the node itself.
     pub phi: f64,
     /// Its incarnation; 0 while it is known by name only.
     pub incarnation: u64,
@@ -66,8 +66,8 @@ pub struct Membership {
     me: NodeId,
     label: Arc<str>,
     options: MembershipOptions,
-    own: Own,
-    roster: Roster,
+    own: LocalMember,
+    roster: MemberList,
     /// Whom to speak to: heard lately, or in doubt. Of the last round.
     heard: Vec<NodeId>,
     doubtful: Vec<NodeId>,
@@ -84,15 +84,15 @@ pub struct Membership {
     /// Lives of members heard of.
     reborn: u64,
     /// Records of the message being read, and of the one being written.
-    read: Vec<Rumour>,
-    written: Vec<Rumour>,
+    read: Vec<MemberUpdate>,
+    written: Vec<MemberUpdate>,
 }
 
 /// What a node says of itself.
 #[derive(Clone, Copy, Debug)]
-struct Own {
+struct LocalMember {
     /// `incarnation` is the durable one; 0 while none is, and then the node says nothing.
-    record: Record,
+    record: MemberRecord,
     /// The incarnation wanted, and the one whose writing was asked for.
     wanted: u64,
     asked: u64,
@@ -111,13 +111,13 @@ impl Membership {
         now: Time,
     ) -> Membership {
         let incarnation = if planted!(B36) { 0 } else { incarnation };
-        let own = Own { record: Record::UNHEARD, wanted: incarnation.saturating_add(1), asked: 0 };
+        let own = LocalMember { record: MemberRecord::UNHEARD, wanted: incarnation.saturating_add(1), asked: 0 };
         let mut membership = Membership {
             me,
             label,
             options,
             own,
-            roster: Roster::default(),
+            roster: MemberList::default(),
             heard: Vec::new(),
             doubtful: Vec::new(),
             accused: Vec::new(),
@@ -197,7 +197,7 @@ impl Membership {
     /// The node goes in good order: it tells some members at once, and goes on telling until it is stopped.
     /// [`MembershipOptions::dissemination`] says how long all need to hear of it.
     pub fn leave(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
-        self.own.record.standing = Standing::Left;
+        self.own.record.standing = MemberState::Left;
         self.own.record.heartbeat += 1;
         self.hasty_rounds = HASTY_ROUNDS;
         if self.own.record.incarnation > 0 {
@@ -216,25 +216,25 @@ impl Membership {
 
     /// The node has adopted the topology of this epoch: the others are told, so that whoever lags can fetch it.
     pub fn set_epoch(&mut self, epoch: Epoch) {
-        self.say(Record { epoch, ..self.own.record });
+        self.say(MemberRecord { epoch, ..self.own.record });
     }
 
     /// What the node's data is like: whoever leads is told, and sees to it.
-    pub fn set_condition(&mut self, condition: Condition) {
-        self.say(Record { condition, ..self.own.record });
+    pub fn set_condition(&mut self, condition: DataHealth) {
+        self.say(MemberRecord { condition, ..self.own.record });
     }
 
-    fn say(&mut self, record: Record) {
+    fn say(&mut self, record: MemberRecord) {
         if record != self.own.record {
-            self.own.record = Record { heartbeat: record.heartbeat + 1, ..record };
+            self.own.record = MemberRecord { heartbeat: record.heartbeat + 1, ..record };
         }
     }
 
     /// Of every member in the [view](Membership::view) its incarnation and what is believed of it. O(members).
-    pub fn standings(&self, now: Time) -> impl Iterator<Item = (NodeId, u64, Standing)> {
+    pub fn states(&self, now: Time) -> impl Iterator<Item = (NodeId, u64, MemberState)> {
         let shown = self.roster.iter().filter(move |member| member.is_shown(now, &self.options));
         let others = shown.map(|member| (member.node, member.record.incarnation, member.standing()));
-        let Record { standing, incarnation, removed, .. } = self.own.record;
+        let MemberRecord { standing, incarnation, removed, .. } = self.own.record;
         others.chain((!removed).then_some((self.me, incarnation, standing)))
     }
 
@@ -243,17 +243,17 @@ impl Membership {
         let shown = self.roster.iter().filter(|member| member.is_shown(now, &self.options));
         let mut view: Vec<MemberView> = shown.map(|member| self.view_of(member, now)).collect();
         if !self.own.record.removed {
-            let Record { standing, incarnation, epoch, .. } = self.own.record;
+            let MemberRecord { standing, incarnation, epoch, .. } = self.own.record;
             let label = Some(Arc::clone(&self.label));
             let at = view.partition_point(|member| member.node < self.me);
-            view.insert(at, MemberView { node: self.me, label, standing, phi: 0.0, incarnation, epoch });
+            view.insert(at, MemberView { node: self.me, label, state: standing, phi: 0.0, incarnation, epoch });
         }
         view
     }
 
     /// Whether `node` may be asked something: it is a member that is neither dead nor gone. A suspect may be.
     pub fn is_up(&self, node: NodeId) -> bool {
-        let answers = |record: &Record, standing| !record.removed && standing <= Standing::Suspect;
+        let answers = |record: &MemberRecord, standing| !record.removed && standing <= MemberState::Suspect;
         if node == self.me {
             return answers(&self.own.record, self.own.record.standing);
         }
@@ -262,15 +262,16 @@ impl Membership {
 
     /// The newest topology that any other member which is up is heard to have, and that member. O(members).
     pub fn newest_epoch(&self) -> Option<(Epoch, NodeId)> {
-        let up = self.roster.iter().filter(|member| !member.record.removed && member.standing() <= Standing::Suspect);
+        let up =
+            self.roster.iter().filter(|member| !member.record.removed && member.standing() <= MemberState::Suspect);
         up.map(|member| (member.record.epoch, member.node)).max_by_key(|(epoch, _)| *epoch)
     }
 
     /// What `node` has last said of itself, as far as it is heard here. O(log members).
-    pub fn said(&self, node: NodeId) -> Said {
+    pub fn self_report(&self, node: NodeId) -> SelfReport {
         let record = if node == self.me { Some(&self.own.record) } else { self.roster.get(node).map(|it| &it.record) };
-        let Record { incarnation, epoch, condition, .. } = *record.unwrap_or(&Record::UNHEARD);
-        Said { incarnation, epoch, condition }
+        let MemberRecord { incarnation, epoch, condition, .. } = *record.unwrap_or(&MemberRecord::UNHEARD);
+        SelfReport { incarnation, epoch, condition }
     }
 
     /// Whether `node` was removed for good.
@@ -299,11 +300,11 @@ impl Membership {
         now.since(self.contact) >= self.options.isolation
     }
 
-    fn view_of(&self, member: &Member, now: Time) -> MemberView {
+    fn view_of(&self, member: &RemoteMember, now: Time) -> MemberView {
         MemberView {
             node: member.node,
             label: member.label.clone(),
-            standing: member.standing(),
+            state: member.standing(),
             phi: member.arrivals.phi(now, &self.options.detector),
             incarnation: member.record.incarnation,
             epoch: member.record.epoch,
@@ -337,7 +338,7 @@ impl Membership {
         }
     }
 
-    fn believe(&mut self, now: Time, gossip: &Gossip<'_>, rumours: &[Rumour], out: &mut MembershipOutbox) {
+    fn believe(&mut self, now: Time, gossip: &Gossip<'_>, rumours: &[MemberUpdate], out: &mut MembershipOutbox) {
         for told in [&[gossip.head.sender][..], rumours] {
             self.reborn += self.roster.merge(told, self.me, now, &self.options, &mut out.events);
         }
@@ -355,7 +356,7 @@ impl Membership {
 
     /// Whatever is said of this node that it does not say itself comes from an earlier life or from a doubter: a higher
     /// incarnation ends both.
-    fn hear_of_myself(&mut self, told: Record, out: &mut MembershipOutbox) {
+    fn hear_of_myself(&mut self, told: MemberRecord, out: &mut MembershipOutbox) {
         if told.removed {
             self.end(out);
         } else if told.has_news_for(&self.own.record) && told.incarnation >= self.own.wanted {
@@ -380,7 +381,7 @@ impl Membership {
     }
 
     fn judge(&mut self, now: Time, out: &mut MembershipOutbox) {
-        let hearing = Hearing { now, isolated: self.is_isolated(now), options: &self.options };
+        let hearing = RoundInput { now, isolated: self.is_isolated(now), options: &self.options };
         self.heard.clear();
         self.doubtful.clear();
         self.accused.clear();
@@ -390,7 +391,7 @@ impl Membership {
                 self.accused.push(member.node);
             }
             out.events.extend(event);
-            if member.record.removed || member.standing() == Standing::Left {
+            if member.record.removed || member.standing() == MemberState::Left {
                 continue;
             }
             let list = if member.is_doubtful(now, &self.options) { &mut self.doubtful } else { &mut self.heard };
@@ -404,7 +405,7 @@ impl Membership {
     fn speak(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut MembershipOutbox) {
         let covered = self.roster.digest(self.cursor, now, &self.options, &mut self.written);
         self.cursor = NodeId(covered.last.0.wrapping_add(1));
-        let bytes = self.message(Kind::Digest, covered).encode(&self.written);
+        let bytes = self.message(GossipKind::Digest, covered).encode(&self.written);
         let hasty = self.hasty_rounds > 0;
         self.hasty_rounds = self.hasty_rounds.saturating_sub(1);
         out.messages.extend(self.accused.drain(..).map(|node| (node, bytes.clone())));
@@ -419,40 +420,41 @@ impl Membership {
     }
 
     /// Answers a digest with what its sender lacks, and an answer that asks for labels with those.
-    fn reply(&mut self, now: Time, gossip: &Gossip<'_>, rumours: &[Rumour], out: &mut MembershipOutbox) {
+    fn reply(&mut self, now: Time, gossip: &Gossip<'_>, rumours: &[MemberUpdate], out: &mut MembershipOutbox) {
         if self.own.record.incarnation == 0 || self.own.record.removed {
             return;
         }
         let mut labelled = gossip.wants.clone();
         self.written.clear();
         let kind = match gossip.head.kind {
-            Kind::Digest => {
+            GossipKind::Digest => {
                 let (written, roster) = (&mut self.written, &self.roster);
                 roster.answer(&gossip.head, rumours, now, &self.options, written, &mut labelled);
-                Kind::Answer
+                GossipKind::Answer
             }
-            Kind::Answer if !labelled.is_empty() => Kind::Labels,
-            Kind::Answer | Kind::Labels => return,
+            GossipKind::Answer if !labelled.is_empty() => GossipKind::Labels,
+            GossipKind::Answer | GossipKind::Labels => return,
         };
-        let mut message = self.message(kind, Covered::ALL);
+        let mut message = self.message(kind, IdRange::ALL);
         message.labels =
             labelled.iter().filter_map(|node| Some((*node, self.label_of(*node)?))).take(MAX_LABELS).collect();
         out.messages.push((gossip.head.sender.node, message.encode(&self.written)));
     }
 
     /// A removed node does not know yet, or it would be silent.
-    fn dismiss(&self, head: &Head, out: &mut MembershipOutbox) {
-        if head.kind == Kind::Digest && self.own.record.incarnation > 0 {
-            let removal: Vec<Rumour> = self.roster.get(head.sender.node).map(Member::rumour).into_iter().collect();
-            out.messages.push((head.sender.node, self.message(Kind::Answer, Covered::ALL).encode(&removal)));
+    fn dismiss(&self, head: &GossipHeader, out: &mut MembershipOutbox) {
+        if head.kind == GossipKind::Digest && self.own.record.incarnation > 0 {
+            let removal: Vec<MemberUpdate> =
+                self.roster.get(head.sender.node).map(RemoteMember::rumour).into_iter().collect();
+            out.messages.push((head.sender.node, self.message(GossipKind::Answer, IdRange::ALL).encode(&removal)));
         }
     }
 
-    fn message(&self, kind: Kind, Covered { first, last }: Covered) -> Gossip<'_> {
-        let sender = Rumour { node: self.me, record: self.own.record, first_hand: false };
+    fn message(&self, kind: GossipKind, IdRange { first, last }: IdRange) -> Gossip<'_> {
+        let sender = MemberUpdate { node: self.me, record: self.own.record, first_hand: false };
         let unnamed = self.roster.iter().filter(|member| member.label.is_none() && !member.record.removed);
         let wants = unnamed.map(|member| member.node).take(MAX_LABELS).collect();
-        Gossip { head: Head { kind, sender, first, last }, labels: Vec::new(), wants }
+        Gossip { head: GossipHeader { kind, sender, first, last }, labels: Vec::new(), wants }
     }
 
     fn label_of(&self, node: NodeId) -> Option<&str> {

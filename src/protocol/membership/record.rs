@@ -12,7 +12,7 @@ use crate::types::{Epoch, NodeId, named_enum};
 named_enum! {
     /// What is believed of a member, from best to worst.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-    pub enum Standing {
+    pub enum MemberState {
         /// It answers, as far as is known.
         Up = "up",
         /// Some observer convicted its silence. It still counts as a member and may refute.
@@ -26,53 +26,53 @@ named_enum! {
 
 /// What a member says of its own data, and what its leader has to see to.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub struct Condition {
+pub struct DataHealth {
     /// It holds versions outside its own ranges, which nobody else may have: it has to hand them over.
-    pub owing: bool,
+    pub has_foreign_data: bool,
     /// It may have lost what it acknowledged, and has to get it back.
     pub recovering: bool,
     /// It no longer knows what it promised in elections, and does not vote.
-    pub forgetful: bool,
+    pub lost_vote: bool,
 }
 
 /// What a member says of itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Said {
+pub struct SelfReport {
     /// In which incarnation it is; 0 while it is not heard.
     pub incarnation: u64,
     /// The epoch of its topology.
     pub epoch: Epoch,
     /// What its data is like.
-    pub condition: Condition,
+    pub condition: DataHealth,
 }
 
 /// What is said of one member. Its owner alone chooses incarnation, heartbeat, epoch and condition; others make it graver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Record {
+pub(super) struct MemberRecord {
     /// 0 for a member that is known by name only; such a record is not passed on.
     pub(super) incarnation: u64,
     pub(super) heartbeat: u64,
-    pub(super) standing: Standing,
+    pub(super) standing: MemberState,
     pub(super) removed: bool,
     /// The epoch of the member's topology at that heartbeat.
     pub(super) epoch: Epoch,
     /// At that heartbeat, too.
-    pub(super) condition: Condition,
+    pub(super) condition: DataHealth,
 }
 
-impl Record {
+impl MemberRecord {
     /// Of a member that was never heard of.
-    pub(super) const UNHEARD: Record = Record {
+    pub(super) const UNHEARD: MemberRecord = MemberRecord {
         incarnation: 0,
         heartbeat: 0,
-        standing: Standing::Up,
+        standing: MemberState::Up,
         removed: false,
         epoch: Epoch(0),
-        condition: Condition { owing: false, recovering: false, forgetful: false },
+        condition: DataHealth { has_foreign_data: false, recovering: false, lost_vote: false },
     };
 
     /// Whether this says anything that `other` does not.
-    pub(super) fn has_news_for(&self, other: &Record) -> bool {
+    pub(super) fn has_news_for(&self, other: &MemberRecord) -> bool {
         if self.removed || other.removed {
             return self.removed && !other.removed;
         }
@@ -82,10 +82,10 @@ impl Record {
     }
 
     /// Takes what `other` knows better. Commutative, associative, idempotent.
-    pub(super) fn merge(&mut self, other: &Record) -> News {
+    pub(super) fn merge(&mut self, other: &MemberRecord) -> MergeResult {
         let before = *self;
         if other.incarnation > self.incarnation {
-            *self = Record { removed: self.removed, ..*other };
+            *self = MemberRecord { removed: self.removed, ..*other };
         } else if other.incarnation == self.incarnation {
             self.standing = self.standing.max(other.standing);
             if other.heartbeat > self.heartbeat {
@@ -94,13 +94,13 @@ impl Record {
         }
         self.removed |= other.removed;
         let reborn = self.incarnation > before.incarnation;
-        News { reborn, beat: reborn || self.heartbeat > before.heartbeat }
+        MergeResult { reborn, beat: reborn || self.heartbeat > before.heartbeat }
     }
 }
 
 /// What a merge brought.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct News {
+pub(super) struct MergeResult {
     /// A higher incarnation.
     pub(super) reborn: bool,
     /// A sign of life: a later heartbeat, or a higher incarnation.
@@ -109,59 +109,62 @@ pub(super) struct News {
 
 /// A record on its way from one node to another.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(into = "Written", try_from = "Written")]
-pub(super) struct Rumour {
+#[serde(into = "EncodedUpdate", try_from = "EncodedUpdate")]
+pub(super) struct MemberUpdate {
     pub(super) node: NodeId,
-    pub(super) record: Record,
+    pub(super) record: MemberRecord,
     /// The sender itself convicts the suspect: it does not merely repeat what it heard.
     pub(super) first_hand: bool,
 }
 
 /// Node, incarnation, heartbeat, epoch; standing and condition in one byte.
-type Written = (NodeId, u64, u64, Epoch, u8);
+type EncodedUpdate = (NodeId, u64, u64, Epoch, u8);
 
-impl From<Rumour> for Written {
-    fn from(Rumour { node, record, first_hand }: Rumour) -> Written {
+impl From<MemberUpdate> for EncodedUpdate {
+    fn from(MemberUpdate { node, record, first_hand }: MemberUpdate) -> EncodedUpdate {
         let standing = match record.standing {
             _ if record.removed => REMOVED,
-            Standing::Up => 0,
-            Standing::Suspect if first_hand => FIRST_HAND,
-            Standing::Suspect => 1,
-            Standing::Down => 2,
-            Standing::Left => 3,
+            MemberState::Up => 0,
+            MemberState::Suspect if first_hand => FIRST_HAND,
+            MemberState::Suspect => 1,
+            MemberState::Down => 2,
+            MemberState::Left => 3,
         };
-        let Condition { owing, recovering, forgetful } = record.condition;
+        let DataHealth { has_foreign_data: owing, recovering, lost_vote: forgetful } = record.condition;
         let flags = [(owing, OWING), (recovering, RECOVERING), (forgetful, FORGETFUL)];
         let condition: u8 = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum();
         (node, record.incarnation, record.heartbeat, record.epoch, standing | condition)
     }
 }
 
-impl TryFrom<Written> for Rumour {
-    type Error = UnknownStanding;
+impl TryFrom<EncodedUpdate> for MemberUpdate {
+    type Error = UnknownMemberState;
 
-    fn try_from((node, incarnation, heartbeat, epoch, written): Written) -> Result<Rumour, UnknownStanding> {
+    fn try_from(
+        (node, incarnation, heartbeat, epoch, written): EncodedUpdate,
+    ) -> Result<MemberUpdate, UnknownMemberState> {
         let has = |flag: u8| written & flag != 0;
-        let condition = Condition { owing: has(OWING), recovering: has(RECOVERING), forgetful: has(FORGETFUL) };
+        let condition =
+            DataHealth { has_foreign_data: has(OWING), recovering: has(RECOVERING), lost_vote: has(FORGETFUL) };
         let standing = written & !(OWING | RECOVERING | FORGETFUL);
         let removed = standing == REMOVED;
         let (standing, first_hand) = match standing {
-            0 => (Standing::Up, false),
-            1 => (Standing::Suspect, false),
-            FIRST_HAND => (Standing::Suspect, true),
-            2 | REMOVED => (Standing::Down, false),
-            3 => (Standing::Left, false),
-            unknown => return Err(UnknownStanding(unknown)),
+            0 => (MemberState::Up, false),
+            1 => (MemberState::Suspect, false),
+            FIRST_HAND => (MemberState::Suspect, true),
+            2 | REMOVED => (MemberState::Down, false),
+            3 => (MemberState::Left, false),
+            unknown => return Err(UnknownMemberState(unknown)),
         };
-        let record = Record { incarnation, heartbeat, standing, removed, epoch, condition };
-        Ok(Rumour { node, record, first_hand })
+        let record = MemberRecord { incarnation, heartbeat, standing, removed, epoch, condition };
+        Ok(MemberUpdate { node, record, first_hand })
     }
 }
 
 /// A standing that no version so far knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0} is no standing")]
-pub(super) struct UnknownStanding(u8);
+pub(super) struct UnknownMemberState(u8);
 
 const REMOVED: u8 = 4;
 const FIRST_HAND: u8 = 5;

@@ -2,56 +2,56 @@
 //! side: merging a digest of n members costs n steps, no search and no allocation.
 
 use super::MembershipOptions;
-use super::member::Member;
+use super::member::RemoteMember;
 use super::outbox::MembershipEvent;
-use super::record::{Record, Rumour, Standing};
-use super::wire::{Head, MAX_RUMOURS};
+use super::record::{MemberRecord, MemberState, MemberUpdate};
+use super::wire::{GossipHeader, MAX_UPDATES};
 use crate::types::{MAX_NODES, NodeId, Time};
 
 /// The members, but for the node itself.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Roster {
-    members: Vec<Member>,
+pub(super) struct MemberList {
+    members: Vec<RemoteMember>,
 }
 
 /// The range of numbers a message covers, both included.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Covered {
+pub(super) struct IdRange {
     pub(super) first: NodeId,
     pub(super) last: NodeId,
 }
 
-impl Covered {
-    pub(super) const ALL: Covered = Covered { first: NodeId(0), last: NodeId(u32::MAX) };
+impl IdRange {
+    pub(super) const ALL: IdRange = IdRange { first: NodeId(0), last: NodeId(u32::MAX) };
 }
 
-impl Roster {
-    pub(super) fn iter(&self) -> std::slice::Iter<'_, Member> {
+impl MemberList {
+    pub(super) fn iter(&self) -> std::slice::Iter<'_, RemoteMember> {
         self.members.iter()
     }
 
-    pub(super) fn iter_mut(&mut self) -> std::slice::IterMut<'_, Member> {
+    pub(super) fn iter_mut(&mut self) -> std::slice::IterMut<'_, RemoteMember> {
         self.members.iter_mut()
     }
 
-    pub(super) fn get(&self, node: NodeId) -> Option<&Member> {
+    pub(super) fn get(&self, node: NodeId) -> Option<&RemoteMember> {
         self.find(node).ok().and_then(|at| self.members.get(at))
     }
 
     /// The member, made known if it was not. `None` if no more can be known.
-    pub(super) fn entry(&mut self, node: NodeId, now: Time) -> Option<&mut Member> {
+    pub(super) fn entry(&mut self, node: NodeId, now: Time) -> Option<&mut RemoteMember> {
         let at = match self.find(node) {
             Ok(at) => at,
             Err(_) if self.members.len() >= MAX_KNOWN => return None,
             Err(at) => {
-                self.members.insert(at, Member::new(node, None, Record::UNHEARD, now));
+                self.members.insert(at, RemoteMember::new(node, None, MemberRecord::UNHEARD, now));
                 at
             }
         };
         self.members.get_mut(at)
     }
 
-    pub(super) fn known(&mut self, node: NodeId) -> Option<&mut Member> {
+    pub(super) fn known(&mut self, node: NodeId) -> Option<&mut RemoteMember> {
         self.find(node).ok().and_then(|at| self.members.get_mut(at))
     }
 
@@ -59,7 +59,7 @@ impl Roster {
     /// roster.
     pub(super) fn merge(
         &mut self,
-        rumours: &[Rumour],
+        rumours: &[MemberUpdate],
         me: NodeId,
         now: Time,
         options: &MembershipOptions,
@@ -79,7 +79,7 @@ impl Roster {
                 }
                 _ if room > 0 => {
                     room -= 1;
-                    let mut member = Member::new(told.node, None, Record::UNHEARD, now);
+                    let mut member = RemoteMember::new(told.node, None, MemberRecord::UNHEARD, now);
                     // What it was before was only assumed: no change to tell of.
                     member.hear(told, now, options);
                     events.extend(first_word(&member));
@@ -98,25 +98,25 @@ impl Roster {
         from: NodeId,
         now: Time,
         options: &MembershipOptions,
-        rumours: &mut Vec<Rumour>,
-    ) -> Covered {
+        rumours: &mut Vec<MemberUpdate>,
+    ) -> IdRange {
         rumours.clear();
         let start = self.members.partition_point(|member| member.node < from);
         let mut told = self.members.iter().skip(start).filter(|member| member.is_told(now, options));
-        rumours.extend(told.by_ref().take(MAX_RUMOURS).map(Member::rumour));
+        rumours.extend(told.by_ref().take(MAX_UPDATES).map(RemoteMember::rumour));
         let more = told.next().is_some();
         let last = rumours.last().filter(|_| more).map_or(NodeId(u32::MAX), |rumour| rumour.node);
-        Covered { first: from, last }
+        IdRange { first: from, last }
     }
 
     /// What a digest's sender lacks, of itself too (that it is accused), and which of it is wholly new to the sender: those it needs the labels of.
     pub(super) fn answer(
         &self,
-        head: &Head,
-        digest: &[Rumour],
+        head: &GossipHeader,
+        digest: &[MemberUpdate],
         now: Time,
         options: &MembershipOptions,
-        rumours: &mut Vec<Rumour>,
+        rumours: &mut Vec<MemberUpdate>,
         unlisted: &mut Vec<NodeId>,
     ) {
         let mut rest = digest;
@@ -138,7 +138,7 @@ impl Roster {
             };
             rumours.extend(wanted.then(|| member.rumour()));
         }
-        rumours.truncate(MAX_RUMOURS - 1);
+        rumours.truncate(MAX_UPDATES - 1);
         let of_sender = self.get(head.sender.node).filter(|member| member.record.has_news_for(&head.sender.record));
         if let Some(member) = of_sender {
             rumours.insert(rumours.partition_point(|rumour| rumour.node < member.node), member.rumour());
@@ -150,13 +150,13 @@ impl Roster {
     }
 }
 
-fn first_word(member: &Member) -> Option<MembershipEvent> {
+fn first_word(member: &RemoteMember) -> Option<MembershipEvent> {
     let node = member.node;
     match member.record.standing {
         _ if member.record.removed => None,
-        Standing::Up | Standing::Suspect => Some(MembershipEvent::Joined { node }),
-        Standing::Down => Some(MembershipEvent::Died { node }),
-        Standing::Left => Some(MembershipEvent::Left { node }),
+        MemberState::Up | MemberState::Suspect => Some(MembershipEvent::Joined { node }),
+        MemberState::Down => Some(MembershipEvent::Died { node }),
+        MemberState::Left => Some(MembershipEvent::Left { node }),
     }
 }
 

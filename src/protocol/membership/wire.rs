@@ -7,19 +7,19 @@
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::record::Rumour;
+use super::record::MemberUpdate;
 use crate::types::{MAX_NODES, NodeId, check_label};
 
 /// The most members one message tells of. A thousand nodes fit; what does not waits for the next round.
-pub const MAX_RUMOURS: usize = MAX_NODES;
+pub const MAX_UPDATES: usize = MAX_NODES;
 /// The most labels one message tells or asks for. They travel once in a member's life.
 pub(super) const MAX_LABELS: usize = 128;
 /// The longest message, in bytes: every number of every record at its longest, and all labels.
-pub const MAX_MESSAGE_BYTES: usize = 64 + MAX_RUMOURS * 36 + MAX_LABELS * (5 + 64 + 5);
+pub const MAX_MESSAGE_BYTES: usize = 64 + MAX_UPDATES * 36 + MAX_LABELS * (5 + 64 + 5);
 
 /// What a message is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum Kind {
+pub(super) enum GossipKind {
     /// From every node each round, to one member (and to a new suspect, so that it can refute): what the sender believes
     /// of the members in a range of numbers. Lost: the next round says it again.
     Digest,
@@ -32,10 +32,10 @@ pub(super) enum Kind {
 
 /// The part of a message that is of fixed shape.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Head {
-    pub(super) kind: Kind,
+pub(super) struct GossipHeader {
+    pub(super) kind: GossipKind,
     /// The sender, of itself.
-    pub(super) sender: Rumour,
+    pub(super) sender: MemberUpdate,
     /// The numbers a digest covers, both included: of those in between that it does not name, its sender knows nothing.
     pub(super) first: NodeId,
     pub(super) last: NodeId,
@@ -44,7 +44,7 @@ pub(super) struct Head {
 /// A message apart from its records.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) struct Gossip<'a> {
-    pub(super) head: Head,
+    pub(super) head: GossipHeader,
     pub(super) labels: Vec<(NodeId, &'a str)>,
     /// Whose labels the sender lacks.
     pub(super) wants: Vec<NodeId>,
@@ -52,7 +52,7 @@ pub(super) struct Gossip<'a> {
 
 impl Gossip<'_> {
     /// The message with these records.
-    pub(super) fn encode(&self, rumours: &[Rumour]) -> Vec<u8> {
+    pub(super) fn encode(&self, rumours: &[MemberUpdate]) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(PREFIX + 32 + rumours.len() * 12 + self.labels.len() * 24);
         bytes.push(VERSION);
         bytes.extend_from_slice(&[0; 8]);
@@ -67,10 +67,14 @@ impl Gossip<'_> {
 
 impl<'a> Gossip<'a> {
     /// Reads a message of `from`; its records are left in `rumours`, ascending by node.
-    pub(super) fn decode(from: NodeId, bytes: &'a [u8], rumours: &mut Vec<Rumour>) -> Result<Gossip<'a>, Malformed> {
-        let mut reader = Reader { rest: checked_body(bytes)? };
-        let head: Head = reader.take()?;
-        reader.list(MAX_RUMOURS, rumours)?;
+    pub(super) fn decode(
+        from: NodeId,
+        bytes: &'a [u8],
+        rumours: &mut Vec<MemberUpdate>,
+    ) -> Result<Gossip<'a>, InvalidGossip> {
+        let mut reader = GossipReader { rest: checked_body(bytes)? };
+        let head: GossipHeader = reader.take()?;
+        reader.list(MAX_UPDATES, rumours)?;
         let (mut labels, mut wants): (Vec<(NodeId, &str)>, Vec<NodeId>) = (Vec::new(), Vec::new());
         reader.list(MAX_LABELS, &mut labels)?;
         reader.list(MAX_LABELS, &mut wants)?;
@@ -78,10 +82,10 @@ impl<'a> Gossip<'a> {
         let ascending = rumours.windows(2).all(|pair| matches!(pair, [a, b] if a.node < b.node));
         let named = labels.iter().all(|(_, label)| check_label(label).is_ok());
         if !reader.rest.is_empty() || head.sender.node != from || !ascending || !named {
-            return Err(Malformed::Content);
+            return Err(InvalidGossip::Content);
         }
         if !rumours.iter().all(|rumour| in_range(rumour.node) && rumour.node != from) {
-            return Err(Malformed::Content);
+            return Err(InvalidGossip::Content);
         }
         Ok(Gossip { head, labels, wants })
     }
@@ -89,7 +93,7 @@ impl<'a> Gossip<'a> {
 
 /// Why a message was dropped. Nothing of it was believed; the sender says it again in the next round.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum Malformed {
+pub(super) enum InvalidGossip {
     #[error("longer than any message")]
     TooLong,
     #[error("not of this version")]
@@ -100,38 +104,38 @@ pub(super) enum Malformed {
     Content,
 }
 
-fn checked_body(bytes: &[u8]) -> Result<&[u8], Malformed> {
+fn checked_body(bytes: &[u8]) -> Result<&[u8], InvalidGossip> {
     if bytes.len() > MAX_MESSAGE_BYTES {
-        return Err(Malformed::TooLong);
+        return Err(InvalidGossip::TooLong);
     }
-    let (version, rest) = bytes.split_first().ok_or(Malformed::Version)?;
+    let (version, rest) = bytes.split_first().ok_or(InvalidGossip::Version)?;
     if *version != VERSION {
-        return Err(Malformed::Version);
+        return Err(InvalidGossip::Version);
     }
-    let (checksum, body) = rest.split_first_chunk().ok_or(Malformed::Checksum)?;
+    let (checksum, body) = rest.split_first_chunk().ok_or(InvalidGossip::Checksum)?;
     if xxh3_64(body) != u64::from_le_bytes(*checksum) && !planted!(B34) {
-        return Err(Malformed::Checksum);
+        return Err(InvalidGossip::Checksum);
     }
     Ok(body)
 }
 
-struct Reader<'a> {
+struct GossipReader<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
-    fn take<T: Deserialize<'a>>(&mut self) -> Result<T, Malformed> {
-        let (value, rest) = postcard::take_from_bytes(self.rest).map_err(|_| Malformed::Content)?;
+impl<'a> GossipReader<'a> {
+    fn take<T: Deserialize<'a>>(&mut self) -> Result<T, InvalidGossip> {
+        let (value, rest) = postcard::take_from_bytes(self.rest).map_err(|_| InvalidGossip::Content)?;
         self.rest = rest;
         Ok(value)
     }
 
     /// A counted list; a count above `most` is refused before room is made for it.
-    fn list<T: Deserialize<'a>>(&mut self, most: usize, into: &mut Vec<T>) -> Result<(), Malformed> {
+    fn list<T: Deserialize<'a>>(&mut self, most: usize, into: &mut Vec<T>) -> Result<(), InvalidGossip> {
         into.clear();
         let count: usize = self.take()?;
         if count > most {
-            return Err(Malformed::Content);
+            return Err(InvalidGossip::Content);
         }
         for _ in 0..count {
             into.push(self.take()?);

@@ -3,14 +3,14 @@
 
 use std::sync::Arc;
 
-use super::Silence;
+use super::FailureReason;
 use super::node_list::{MOST_NODES, NodeList};
 use crate::topology::{Need, Topology};
 use crate::types::{Epoch, NodeId};
 
 /// Where one replica stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum State {
+pub(super) enum ProgressState {
     /// Not to be asked, or not yet.
     Idle,
     /// To be sent the request.
@@ -26,34 +26,34 @@ pub(super) enum State {
     /// It did what was asked.
     Done,
     /// It will not.
-    Failed(Silence),
+    Failed(FailureReason),
     /// It refused a put's stamp because of its floor: a higher one may be taken.
     Floored,
 }
 
-impl State {
+impl ProgressState {
     /// Whether its answer can still come by itself.
     pub(super) fn is_under_way(self) -> bool {
-        matches!(self, State::Due | State::Sent | State::TeachDue | State::Taught)
+        matches!(self, ProgressState::Due | ProgressState::Sent | ProgressState::TeachDue | ProgressState::Taught)
     }
 }
 
 /// One replica.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Contact {
+pub(super) struct ReplicaProgress {
     pub(super) node: NodeId,
-    pub(super) state: State,
+    pub(super) state: ProgressState,
     /// Whether the request was sent to it at all: an answer from a node that was not asked is foreign.
     pub(super) asked: bool,
     /// Sends that have not provably come to nothing.
     pub(super) open: u8,
-    /// Whether it was taught since the last [`Contacts::nudge`].
+    /// Whether it was taught since the last [`ProgressTracker::nudge`].
     taught: bool,
 }
 
-impl Contact {
-    const fn new(node: NodeId) -> Contact {
-        Contact { node, state: State::Idle, asked: false, open: 0, taught: false }
+impl ReplicaProgress {
+    const fn new(node: NodeId) -> ReplicaProgress {
+        ReplicaProgress { node, state: ProgressState::Idle, asked: false, open: 0, taught: false }
     }
 
     /// One send was refused before anything was applied. With several under way nobody knows which, so they stay open.
@@ -64,17 +64,17 @@ impl Contact {
     }
 
     /// Why it did not count.
-    pub(super) fn silence(&self) -> Silence {
+    pub(super) fn silence(&self) -> FailureReason {
         match self.state {
-            State::Failed(silence) => silence,
-            State::Outdated | State::Floored => Silence::Refused,
-            _ => Silence::NoAnswer,
+            ProgressState::Failed(silence) => silence,
+            ProgressState::Outdated | ProgressState::Floored => FailureReason::Refused,
+            _ => FailureReason::NoAnswer,
         }
     }
 }
 
 /// What a contact wants the driver to do.
-pub(super) enum Errand {
+pub(super) enum NextSend {
     Teach(NodeId),
     /// Send the request to the contact of this index.
     Send(usize),
@@ -82,19 +82,19 @@ pub(super) enum Errand {
 
 /// The replicas of a plan, those of the current set first, each once.
 #[derive(Clone, Debug)]
-pub(super) struct Contacts {
-    list: [Contact; MOST_NODES],
+pub(super) struct ProgressTracker {
+    list: [ReplicaProgress; MOST_NODES],
     len: u8,
 }
 
-impl Contacts {
+impl ProgressTracker {
     #[inline]
-    pub(super) fn of(current: &Need, next: Option<&Need>) -> Contacts {
-        let mut contacts = Contacts { list: [Contact::new(NodeId(u32::MAX)); MOST_NODES], len: 0 };
+    pub(super) fn of(current: &Need, next: Option<&Need>) -> ProgressTracker {
+        let mut contacts = ProgressTracker { list: [ReplicaProgress::new(NodeId(u32::MAX)); MOST_NODES], len: 0 };
         for set in std::iter::once(current).chain(next) {
             for node in set.replicas.as_slice() {
                 if contacts.find(*node).is_none() {
-                    contacts.list[usize::from(contacts.len)] = Contact::new(*node);
+                    contacts.list[usize::from(contacts.len)] = ReplicaProgress::new(*node);
                     contacts.len += 1;
                 }
             }
@@ -103,12 +103,12 @@ impl Contacts {
     }
 
     #[inline]
-    pub(super) fn as_slice(&self) -> &[Contact] {
+    pub(super) fn as_slice(&self) -> &[ReplicaProgress] {
         &self.list[..usize::from(self.len)]
     }
 
     #[inline]
-    pub(super) fn as_mut_slice(&mut self) -> &mut [Contact] {
+    pub(super) fn as_mut_slice(&mut self) -> &mut [ReplicaProgress] {
         &mut self.list[..usize::from(self.len)]
     }
 
@@ -124,12 +124,12 @@ impl Contacts {
     }
 
     #[inline]
-    pub(super) fn state(&self, index: usize) -> State {
+    pub(super) fn state(&self, index: usize) -> ProgressState {
         self.as_slice()[index].state
     }
 
     #[inline]
-    pub(super) fn set(&mut self, index: usize, state: State) {
+    pub(super) fn set(&mut self, index: usize, state: ProgressState) {
         self.as_mut_slice()[index].state = state;
     }
 
@@ -137,23 +137,23 @@ impl Contacts {
     #[inline]
     pub(super) fn ask(&mut self, index: usize) {
         let contact = &mut self.as_mut_slice()[index];
-        (contact.state, contact.taught) = (State::Due, false);
+        (contact.state, contact.taught) = (ProgressState::Due, false);
     }
 
     /// The next errand, teaching first; counted as done. Without `first_sends` only who was asked before is asked.
     #[inline]
-    pub(super) fn errand(&mut self, first_sends: bool) -> Option<Errand> {
-        if let Some(contact) = self.as_mut_slice().iter_mut().find(|contact| contact.state == State::TeachDue) {
-            contact.state = State::Taught;
-            return Some(Errand::Teach(contact.node));
+    pub(super) fn errand(&mut self, first_sends: bool) -> Option<NextSend> {
+        if let Some(contact) = self.as_mut_slice().iter_mut().find(|contact| contact.state == ProgressState::TeachDue) {
+            contact.state = ProgressState::Taught;
+            return Some(NextSend::Teach(contact.node));
         }
-        let due = |contact: &Contact| contact.state == State::Due && (first_sends || contact.asked);
+        let due = |contact: &ReplicaProgress| contact.state == ProgressState::Due && (first_sends || contact.asked);
         let index = self.as_slice().iter().position(due)?;
         let contact = &mut self.as_mut_slice()[index];
-        contact.state = State::Sent;
+        contact.state = ProgressState::Sent;
         contact.asked = true;
         contact.open = contact.open.saturating_add(1);
-        Some(Errand::Send(index))
+        Some(NextSend::Send(index))
     }
 
     /// Takes silence for loss: whatever has no answer is done again.
@@ -161,8 +161,8 @@ impl Contacts {
         for contact in self.as_mut_slice() {
             contact.taught = false;
             contact.state = match contact.state {
-                State::Sent => State::Due,
-                State::Taught => State::TeachDue,
+                ProgressState::Sent => ProgressState::Due,
+                ProgressState::Taught => ProgressState::TeachDue,
                 state => state,
             };
         }
@@ -171,8 +171,8 @@ impl Contacts {
     /// Forgets what was not sent yet.
     pub(super) fn cancel(&mut self) {
         for contact in self.as_mut_slice() {
-            if matches!(contact.state, State::Due | State::TeachDue | State::Taught) {
-                contact.state = State::Idle;
+            if matches!(contact.state, ProgressState::Due | ProgressState::TeachDue | ProgressState::Taught) {
+                contact.state = ProgressState::Idle;
             }
         }
     }
@@ -180,7 +180,7 @@ impl Contacts {
     /// Whoever was silent so far is not waited for any more.
     pub(super) fn dismiss_silent(&mut self) {
         for contact in self.as_mut_slice().iter_mut().filter(|contact| contact.state.is_under_way()) {
-            contact.state = State::Idle;
+            contact.state = ProgressState::Idle;
         }
     }
 
@@ -189,7 +189,7 @@ impl Contacts {
         if let Some(contact) = self.as_mut_slice().iter_mut().find(|contact| contact.node == node)
             && contact.state.is_under_way()
         {
-            contact.state = State::Idle;
+            contact.state = ProgressState::Idle;
         }
     }
 
@@ -197,17 +197,17 @@ impl Contacts {
     /// learns, must not keep the driver busy.
     pub(super) fn on_behind(&mut self, index: usize) {
         let contact = &mut self.as_mut_slice()[index];
-        if contact.state == State::Sent && !contact.taught {
-            contact.state = State::TeachDue;
+        if contact.state == ProgressState::Sent && !contact.taught {
+            contact.state = ProgressState::TeachDue;
             contact.taught = true;
         }
     }
 
     /// A replica says that it has adopted `epoch`. It is asked again if that is enough for a plan of `wanted`.
     pub(super) fn on_fenced(&mut self, node: NodeId, epoch: Epoch, wanted: Epoch) {
-        let learned = |contact: &&mut Contact| contact.node == node && contact.state == State::Taught;
+        let learned = |contact: &&mut ReplicaProgress| contact.node == node && contact.state == ProgressState::Taught;
         if let Some(contact) = self.as_mut_slice().iter_mut().find(learned).filter(|_| epoch >= wanted) {
-            contact.state = State::Due;
+            contact.state = ProgressState::Due;
         }
     }
 
@@ -219,21 +219,25 @@ impl Contacts {
 
     /// Who did what was asked, in the plan's order.
     pub(super) fn done(&self) -> NodeList {
-        self.as_slice().iter().filter(|contact| contact.state == State::Done).map(|contact| contact.node).collect()
+        self.as_slice()
+            .iter()
+            .filter(|contact| contact.state == ProgressState::Done)
+            .map(|contact| contact.node)
+            .collect()
     }
 }
 
 /// Newer topologies met in refusals, each offered to the driver once.
 #[derive(Clone, Debug)]
-pub(super) struct Replans {
+pub(super) struct PendingReplan {
     newest: Epoch,
     pending: Option<Arc<Topology>>,
 }
 
-impl Replans {
+impl PendingReplan {
     /// Nothing newer than the plan of `epoch` was met.
-    pub(super) fn new(epoch: Epoch) -> Replans {
-        Replans { newest: epoch, pending: None }
+    pub(super) fn new(epoch: Epoch) -> PendingReplan {
+        PendingReplan { newest: epoch, pending: None }
     }
 
     pub(super) fn learn(&mut self, topology: Arc<Topology>) {

@@ -16,10 +16,10 @@
 
 use std::collections::BTreeSet;
 
-use super::contacts::Replans;
+use super::contacts::PendingReplan;
 use super::node_list::NodeList;
-use super::reading::Reading;
-use super::write::Write;
+use super::reading::QuorumRead;
+use super::write::QuorumWrite;
 use super::{Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
@@ -29,19 +29,19 @@ use crate::types::{Entry, Key, NodeId, Stamp, Time};
 /// See the module's page.
 #[derive(Debug)]
 pub(super) struct Get {
-    pub(super) reading: Reading,
+    pub(super) reading: QuorumRead,
     /// The version that won, once one has.
     winner: Option<Entry>,
     repair_plan: WritePlan,
     /// The write-back of the winner. In a box, since agreement is the rule.
-    repair: Option<Box<Write>>,
+    repair: Option<Box<QuorumWrite>>,
     /// Who is believed dead.
     absent: NodeList,
     /// Whether the others are compared after an answer below a majority.
     in_background: bool,
     key: Key,
-    phase: Phase,
-    replans: Replans,
+    phase: GetState,
+    replans: PendingReplan,
     /// The deadline has passed: nothing is sent.
     ended: bool,
     tick_at: Time,
@@ -49,13 +49,13 @@ pub(super) struct Get {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Phase {
+enum GetState {
     /// Collecting versions, then the value of the newest.
     Reading,
     /// The winner is being written back.
     Repairing,
     /// To be answered.
-    Ending(Ending),
+    Ending(GetResult),
     /// Found, and said so; the replicas that were not asked are being asked for their versions.
     Comparing,
     /// Found, and said so; replies still come.
@@ -65,7 +65,7 @@ enum Phase {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Ending {
+enum GetResult {
     Found,
     Failed,
     Indeterminate,
@@ -82,15 +82,15 @@ impl Get {
         deadline: Time,
     ) -> Get {
         Get {
-            replans: Replans::new(plan.epoch),
-            reading: Reading::new(plan, key.clone(), absent),
+            replans: PendingReplan::new(plan.epoch),
+            reading: QuorumRead::new(plan, key.clone(), absent),
             winner: None,
             repair_plan,
             repair: None,
             absent,
             in_background: false,
             key,
-            phase: Phase::Reading,
+            phase: GetState::Reading,
             ended: false,
             tick_at: now.plus(WIDEN_AFTER),
             deadline,
@@ -101,21 +101,21 @@ impl Get {
     pub(super) fn poll(&mut self) -> Step<'_> {
         self.advance();
         match self.phase {
-            Phase::Ending(ending) => return self.answer(ending),
-            Phase::Closed => return Step::Drained,
-            Phase::Reading | Phase::Repairing => {
+            GetState::Ending(ending) => return self.answer(ending),
+            GetState::Closed => return Step::Drained,
+            GetState::Reading | GetState::Repairing => {
                 if let Some(topology) = self.replans.take() {
                     return Step::Replan(topology);
                 }
             }
-            Phase::Comparing | Phase::Answered => {}
+            GetState::Comparing | GetState::Answered => {}
         }
-        if self.phase == Phase::Answered && self.is_quiet() {
-            self.phase = Phase::Closed;
+        if self.phase == GetState::Answered && self.is_quiet() {
+            self.phase = GetState::Closed;
             return Step::Drained;
         }
         let errand = match (self.phase, &mut self.repair) {
-            (Phase::Reading | Phase::Comparing, _) => {
+            (GetState::Reading | GetState::Comparing, _) => {
                 self.reading.contacts.errand(true).map(|errand| self.reading.step(errand))
             }
             (_, Some(repair)) => repair.contacts.errand(true).map(|errand| repair.step(errand)),
@@ -128,24 +128,24 @@ impl Get {
     #[inline]
     fn advance(&mut self) {
         match self.phase {
-            Phase::Reading => match self.reading.verdict() {
+            GetState::Reading => match self.reading.verdict() {
                 Verdict::Won => self.resolve(),
                 Verdict::Pending => self.reading.enlist(),
                 // Under the newer topology it may still win.
                 Verdict::Lost if self.replans.is_pending() => {}
-                Verdict::Lost => self.phase = Phase::Ending(Ending::Failed),
+                Verdict::Lost => self.phase = GetState::Ending(GetResult::Failed),
             },
-            Phase::Repairing => match self.repair.as_ref().map_or(Verdict::Won, |repair| repair.verdict()) {
-                Verdict::Won => self.phase = Phase::Ending(Ending::Found),
-                Verdict::Lost if !self.replans.is_pending() => self.phase = Phase::Ending(Ending::Failed),
+            GetState::Repairing => match self.repair.as_ref().map_or(Verdict::Won, |repair| repair.verdict()) {
+                Verdict::Won => self.phase = GetState::Ending(GetResult::Found),
+                Verdict::Lost if !self.replans.is_pending() => self.phase = GetState::Ending(GetResult::Failed),
                 Verdict::Lost | Verdict::Pending => {}
             },
-            Phase::Comparing | Phase::Answered if self.ended => self.phase = Phase::Closed,
-            Phase::Comparing if self.reading.contacts.is_quiet() => self.compare(),
-            Phase::Ending(_) | Phase::Comparing | Phase::Answered | Phase::Closed => {}
+            GetState::Comparing | GetState::Answered if self.ended => self.phase = GetState::Closed,
+            GetState::Comparing if self.reading.contacts.is_quiet() => self.compare(),
+            GetState::Ending(_) | GetState::Comparing | GetState::Answered | GetState::Closed => {}
         }
-        if self.ended && matches!(self.phase, Phase::Reading | Phase::Repairing) {
-            self.phase = Phase::Ending(Ending::Indeterminate);
+        if self.ended && matches!(self.phase, GetState::Reading | GetState::Repairing) {
+            self.phase = GetState::Ending(GetResult::Indeterminate);
         }
     }
 
@@ -159,7 +159,7 @@ impl Get {
         self.winner = self.reading.best.clone();
         self.reading.lead_with_sender();
         self.reading.contacts.cancel();
-        self.phase = Phase::Ending(Ending::Found);
+        self.phase = GetState::Ending(GetResult::Found);
         if let Some(winner) = self.winner.clone().filter(|_| !self.compares()) {
             self.write_back(winner);
         }
@@ -187,7 +187,7 @@ impl Get {
                 return;
             }
         }
-        self.phase = Phase::Answered;
+        self.phase = GetState::Answered;
         self.winner = self.reading.best.clone();
         let Some(winner) = self.winner.clone() else { return };
         let mut repair = Box::new(self.new_write(winner));
@@ -198,8 +198,8 @@ impl Get {
         self.repair = Some(repair);
     }
 
-    fn new_write(&self, winner: Entry) -> Write {
-        Write::new(self.repair_plan, self.key.clone(), winner, Origin::ReadRepair, self.absent)
+    fn new_write(&self, winner: Entry) -> QuorumWrite {
+        QuorumWrite::new(self.repair_plan, self.key.clone(), winner, Origin::ReadRepair, self.absent)
     }
 
     /// Where some replica lacks the winner it is written back: before the answer if the level is a majority and no
@@ -216,7 +216,7 @@ impl Get {
         holders.for_each(|(node, _)| repair.hold(node));
         if self.reading.plan.blocking_repair && repair.verdict() != Verdict::Won && !planted!(B21) {
             repair.send_to_all();
-            self.phase = Phase::Repairing;
+            self.phase = GetState::Repairing;
         } else {
             self.reading.versions().for_each(|(node, _)| repair.send_to(node));
         }
@@ -224,29 +224,29 @@ impl Get {
     }
 
     /// Gives the outcome. Repairs go on after `Found`, and only after that.
-    fn answer(&mut self, ending: Ending) -> Step<'static> {
+    fn answer(&mut self, ending: GetResult) -> Step<'static> {
         self.phase = match ending {
-            Ending::Found if self.compares() => {
+            GetResult::Found if self.compares() => {
                 self.reading.ask_the_rest();
                 // Those get as long as one who is to answer a client.
                 self.tick_at = self.tick_at.plus(RETRY_EVERY);
-                Phase::Comparing
+                GetState::Comparing
             }
-            Ending::Found => Phase::Answered,
-            Ending::Failed | Ending::Indeterminate => Phase::Closed,
+            GetResult::Found => GetState::Answered,
+            GetResult::Failed | GetResult::Indeterminate => GetState::Closed,
         };
         let shortfall = || match &self.repair {
             Some(repair) => repair.shortfall(repair.contacts.done(), true),
             None => self.reading.shortfall(),
         };
         Step::Answer(match ending {
-            Ending::Found => Outcome::Found {
+            GetResult::Found => Outcome::Found {
                 entry: self.winner.clone(),
                 acks: self.reading.responders,
                 repaired: self.repair.as_ref().map_or(NodeList::NONE, |repair| repair.acks),
             },
-            Ending::Failed => Outcome::Failed(shortfall()),
-            Ending::Indeterminate => Outcome::Indeterminate(shortfall()),
+            GetResult::Failed => Outcome::Failed(shortfall()),
+            GetResult::Indeterminate => Outcome::Indeterminate(shortfall()),
         })
     }
 
@@ -289,12 +289,12 @@ impl Get {
         };
         let holds = version >= Some(winner.stamp);
         match self.phase {
-            Phase::Repairing if holds => {
+            GetState::Repairing if holds => {
                 if let Some(repair) = &mut self.repair {
                     repair.hold(from);
                 }
             }
-            Phase::Answered if !holds => {
+            GetState::Answered if !holds => {
                 let mut repair = self.repair.take().unwrap_or_else(|| Box::new(self.new_write(winner.clone())));
                 repair.send_to(from);
                 self.repair = Some(repair);
@@ -307,7 +307,7 @@ impl Get {
     /// and the refusal is taken as about its write-back; but for one that only reads meet.
     fn on_refusal(&mut self, from: NodeId, refusal: Refusal) {
         let newer = match (self.phase, &mut self.repair) {
-            (Phase::Reading | Phase::Comparing, _) => self.reading.on_refusal(from, refusal),
+            (GetState::Reading | GetState::Comparing, _) => self.reading.on_refusal(from, refusal),
             (_, Some(repair)) if repair.is_due_by_copy(from, &refusal) => {
                 repair.hold(from);
                 None
@@ -321,7 +321,7 @@ impl Get {
         if let Some(topology) = newer {
             self.replans.learn(topology);
         }
-        if self.phase == Phase::Repairing && self.repair.as_ref().is_some_and(|repair| repair.floor.is_some()) {
+        if self.phase == GetState::Repairing && self.repair.as_ref().is_some_and(|repair| repair.floor.is_some()) {
             self.drop_winner();
         }
     }
@@ -333,7 +333,7 @@ impl Get {
             self.reading.forget(winner.stamp);
         }
         self.repair = None;
-        self.phase = Phase::Reading;
+        self.phase = GetState::Reading;
     }
 
     pub(super) fn versions_met(&self) -> usize {
@@ -342,7 +342,7 @@ impl Get {
 
     pub(super) fn wake_at(&self) -> Time {
         match self.phase {
-            Phase::Reading | Phase::Repairing | Phase::Comparing => self.tick_at.min(self.deadline),
+            GetState::Reading | GetState::Repairing | GetState::Comparing => self.tick_at.min(self.deadline),
             _ => self.deadline,
         }
     }
@@ -356,12 +356,12 @@ impl Get {
             return;
         }
         let widened = match (self.phase, &mut self.repair) {
-            (Phase::Reading, _) if !planted!(L19) => self.reading.widen(),
-            (Phase::Repairing, Some(repair)) => {
+            (GetState::Reading, _) if !planted!(L19) => self.reading.widen(),
+            (GetState::Repairing, Some(repair)) => {
                 repair.widen();
                 false
             }
-            (Phase::Comparing, _) => {
+            (GetState::Comparing, _) => {
                 self.reading.contacts.dismiss_silent();
                 false
             }
@@ -374,7 +374,7 @@ impl Get {
     /// There is no plan any more. A read that finds no quorum has failed: it changed nothing.
     pub(super) fn abandon(&mut self) {
         match self.phase {
-            Phase::Reading | Phase::Repairing => self.phase = Phase::Ending(Ending::Failed),
+            GetState::Reading | GetState::Repairing => self.phase = GetState::Ending(GetResult::Failed),
             _ => self.ended = true,
         }
     }
@@ -382,7 +382,7 @@ impl Get {
     /// Under a newer plan the winner stays, if there is one (see the module's page): only where it is written back to
     /// is new.
     pub(super) fn replan(&mut self, plan: ReadPlan, repair_plan: WritePlan) {
-        if plan.epoch <= self.reading.plan.epoch || !matches!(self.phase, Phase::Reading | Phase::Repairing) {
+        if plan.epoch <= self.reading.plan.epoch || !matches!(self.phase, GetState::Reading | GetState::Repairing) {
             return;
         }
         self.replans.adopt(plan.epoch);

@@ -40,9 +40,9 @@ mod write;
 
 use std::sync::Arc;
 
-pub use hopeless::{Hopeless, believed_dead};
+pub use hopeless::{Unavailable, believed_dead};
 pub use node_list::NodeList;
-pub use wish::Wish;
+pub use wish::OwnedStep;
 
 use self::get::Get;
 use self::put::Put;
@@ -69,7 +69,7 @@ pub enum Step<'a> {
         request: &'a Request,
     },
     /// Send the driver's topology (`Request::Fence`) to that replica, which is behind; its reply comes back here.
-    Teach {
+    SendTopology {
         /// The replica.
         to: NodeId,
     },
@@ -83,8 +83,8 @@ pub enum Step<'a> {
         target: NodeId,
     },
     /// Every replica that refused the put did so because of a floor: give it a stamp above this one
-    /// ([`Operation::restamp`]).
-    Restamp {
+    /// ([`Operation::set_version`]).
+    NewVersion {
         /// The highest floor met.
         above: Stamp,
     },
@@ -118,25 +118,25 @@ pub enum Outcome {
         repaired: NodeList,
     },
     /// E201. A put: no replica has stored it or will. A get: so many replicas refuse that there is no quorum.
-    Failed(Shortfall),
+    Failed(MissingReplicas),
     /// E202: a put may or may not take effect later; a get changed nothing.
-    Indeterminate(Shortfall),
+    Indeterminate(MissingReplicas),
 }
 
 /// Who is missing for a quorum.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Shortfall {
+pub struct MissingReplicas {
     /// Answers needed of the first set that lacks them.
     pub needed: u8,
     /// Who answered.
     pub acks: NodeList,
     /// Who did not, and why, in the plan's order.
-    pub missing: Vec<(NodeId, Silence)>,
+    pub missing: Vec<(NodeId, FailureReason)>,
 }
 
 /// Why a replica did not count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Silence {
+pub enum FailureReason {
     /// No answer by the deadline.
     NoAnswer,
     /// Its disk is full.
@@ -224,7 +224,7 @@ impl Operation {
     }
 
     /// How many different versions the replicas had that a read asked; 0 for a write.
-    pub fn versions_met(&self) -> usize {
+    pub fn versions_seen(&self) -> usize {
         match &self.machine {
             Machine::Put(_) => 0,
             Machine::Get(get) => get.versions_met(),
@@ -247,10 +247,10 @@ impl Operation {
         }
     }
 
-    /// Sends the put again with a new stamp, as [`Step::Restamp`] asked: no replica has taken the old one. Without
+    /// Sends the put again with a new stamp, as [`Step::NewVersion`] asked: no replica has taken the old one. Without
     /// that step nothing happens. From here on a driver whose network repeats requests must keep back the answers to
     /// what was sent before: one made before the floor was raised would be taken for one about the new stamp.
-    pub fn restamp(&mut self, stamp: Stamp) {
+    pub fn set_version(&mut self, stamp: Stamp) {
         match &mut self.machine {
             Machine::Put(put) => put.restamp(stamp),
             Machine::Get(_) => debug_assert!(false, "a get has no stamp"),
@@ -267,7 +267,7 @@ impl Operation {
     }
 
     /// As [`Operation::replan_put`], where the newer topology clears everything at or below the put's stamp: it begins
-    /// again with `stamp`, and no answer stays. As with [`Operation::restamp`], answers to what was sent before must be
+    /// again with `stamp`, and no answer stays. As with [`Operation::set_version`], answers to what was sent before must be
     /// kept back.
     pub fn replan_put_above(&mut self, plan: WritePlan, stamp: Stamp) {
         match &mut self.machine {

@@ -1,7 +1,7 @@
 //! A put, or a delete: when to answer, and with what.
 
-use super::contacts::Replans;
-use super::write::Write;
+use super::contacts::PendingReplan;
+use super::write::QuorumWrite;
 use super::{NodeList, Outcome, RETRY_EVERY, Step};
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
@@ -11,9 +11,9 @@ use crate::types::{Entry, Key, NodeId, Stamp, Time};
 /// See the module's page.
 #[derive(Debug)]
 pub(super) struct Put {
-    write: Write,
-    replans: Replans,
-    phase: Phase,
+    write: QuorumWrite,
+    replans: PendingReplan,
+    phase: PutState,
     /// The deadline has passed, or there is no plan any more: nothing is sent.
     ended: bool,
     restamps: u8,
@@ -22,7 +22,7 @@ pub(super) struct Put {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Phase {
+enum PutState {
     /// Not answered.
     Open,
     /// A new stamp was asked for.
@@ -40,12 +40,12 @@ const MOST_RESTAMPS: u8 = 4;
 impl Put {
     #[inline]
     pub(super) fn new(plan: WritePlan, key: Key, entry: Entry, absent: NodeList, now: Time, deadline: Time) -> Put {
-        let mut write = Write::new(plan, key, entry, Origin::Client, absent);
+        let mut write = QuorumWrite::new(plan, key, entry, Origin::Client, absent);
         write.send_to_all();
         Put {
-            replans: Replans::new(plan.epoch),
+            replans: PendingReplan::new(plan.epoch),
             write,
-            phase: Phase::Open,
+            phase: PutState::Open,
             ended: false,
             restamps: 0,
             retry_at: now.plus(RETRY_EVERY),
@@ -62,7 +62,7 @@ impl Put {
     /// answer, since a driver may be slow to come back after it.
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
-        if self.phase == Phase::Closed {
+        if self.phase == PutState::Closed {
             return Step::Drained;
         }
         let verdict = self.write.verdict();
@@ -72,7 +72,7 @@ impl Put {
         {
             return Step::Replan(topology);
         }
-        if self.phase == Phase::Open
+        if self.phase == PutState::Open
             && (verdict == Verdict::Lost || (self.ended && !won))
             && let Some(step) = self.give_up()
         {
@@ -83,11 +83,11 @@ impl Put {
         {
             return self.write.step(errand);
         }
-        if self.phase == Phase::Open && won {
+        if self.phase == PutState::Open && won {
             if let Some(target) = self.write.next_hint(false) {
                 return Step::Hint { target };
             }
-            self.phase = Phase::Answered;
+            self.phase = PutState::Answered;
             return Step::Answer(Outcome::Stored {
                 stamp: self.write.stamp,
                 acks: self.write.acks,
@@ -104,14 +104,14 @@ impl Put {
             return None;
         }
         if let Some(above) = self.write.floor.filter(|_| untouched && self.may_restamp()) {
-            self.phase = Phase::Restamping;
-            return Some(Step::Restamp { above });
+            self.phase = PutState::Restamping;
+            return Some(Step::NewVersion { above });
         }
         if let Some(target) = self.write.next_hint(true).filter(|_| !untouched) {
             return Some(Step::Hint { target });
         }
         // Nothing may be sent after this answer: a put that failed must never be seen (KV-6).
-        self.phase = Phase::Closed;
+        self.phase = PutState::Closed;
         let shortfall = self.write.shortfall(self.write.acks, self.ended);
         let outcome = if untouched { Outcome::Failed(shortfall) } else { Outcome::Indeterminate(shortfall) };
         Some(Step::Answer(outcome))
@@ -124,7 +124,7 @@ impl Put {
     /// What is left to do when nothing is to be sent or said.
     #[inline]
     fn linger(&mut self) -> Step<'static> {
-        if self.phase != Phase::Answered {
+        if self.phase != PutState::Answered {
             return Step::Wait;
         }
         if !self.ended {
@@ -138,7 +138,7 @@ impl Put {
         if let Some(target) = self.write.next_hint(true) {
             return Step::Hint { target };
         }
-        self.phase = Phase::Closed;
+        self.phase = PutState::Closed;
         Step::Drained
     }
 
@@ -163,7 +163,7 @@ impl Put {
 
     pub(super) fn wake_at(&self) -> Time {
         match self.phase {
-            Phase::Open => self.retry_at.min(self.deadline),
+            PutState::Open => self.retry_at.min(self.deadline),
             _ => self.deadline,
         }
     }
@@ -171,7 +171,7 @@ impl Put {
     pub(super) fn on_time(&mut self, now: Time) {
         if now >= self.deadline {
             self.end();
-        } else if self.phase == Phase::Open && now >= self.retry_at {
+        } else if self.phase == PutState::Open && now >= self.retry_at {
             self.write.widen();
             self.retry_at = now.plus(RETRY_EVERY);
         }
@@ -180,21 +180,21 @@ impl Put {
     /// Nothing is sent from here on.
     pub(super) fn end(&mut self) {
         self.ended = true;
-        if self.phase == Phase::Restamping {
-            self.phase = Phase::Open;
+        if self.phase == PutState::Restamping {
+            self.phase = PutState::Open;
         }
     }
 
     pub(super) fn restamp(&mut self, stamp: Stamp) {
-        if self.phase == Phase::Restamping {
+        if self.phase == PutState::Restamping {
             self.write.restamp(stamp);
             self.restamps += 1;
-            self.phase = Phase::Open;
+            self.phase = PutState::Open;
         }
     }
 
     pub(super) fn replan_above(&mut self, plan: WritePlan, stamp: Stamp) {
-        if self.phase != Phase::Open {
+        if self.phase != PutState::Open {
             return self.replan(plan);
         }
         if plan.epoch > self.write.plan.epoch {

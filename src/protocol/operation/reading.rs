@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use super::contacts::{Contact, Contacts, Errand, State, answers_stay};
+use super::contacts::{NextSend, ProgressState, ProgressTracker, ReplicaProgress, answers_stay};
 use super::node_list::{MOST_NODES, NodeList};
-use super::{Shortfall, Silence, Step};
+use super::{FailureReason, MissingReplicas, Step};
 use crate::protocol::message::{Refusal, Request};
 use crate::protocol::quorum::{Tally, Verdict};
 use crate::topology::{Need, ReadPlan, Topology};
@@ -13,9 +13,9 @@ use crate::types::{Entry, Key, NodeId, Stamp};
 
 /// See the module's page.
 #[derive(Debug)]
-pub(super) struct Reading {
+pub(super) struct QuorumRead {
     pub(super) plan: ReadPlan,
-    pub(super) contacts: Contacts,
+    pub(super) contacts: ProgressTracker,
     /// Who answered, in order of arrival; once a version has won, its sender first.
     pub(super) responders: NodeList,
     /// The newest version met with its value.
@@ -56,12 +56,12 @@ impl Vote {
     }
 }
 
-impl Reading {
-    /// Nobody is asked until [`Reading::enlist`].
+impl QuorumRead {
+    /// Nobody is asked until [`QuorumRead::enlist`].
     #[inline]
-    pub(super) fn new(plan: ReadPlan, key: Key, absent: NodeList) -> Reading {
-        Reading {
-            contacts: Contacts::of(&plan.current, plan.next.as_ref()),
+    pub(super) fn new(plan: ReadPlan, key: Key, absent: NodeList) -> QuorumRead {
+        QuorumRead {
+            contacts: ProgressTracker::of(&plan.current, plan.next.as_ref()),
             responders: NodeList::NONE,
             best: None,
             sender: NodeId(u32::MAX),
@@ -82,10 +82,10 @@ impl Reading {
 
     /// What `errand` asks of the driver.
     #[inline]
-    pub(super) fn step(&mut self, errand: Errand) -> Step<'_> {
+    pub(super) fn step(&mut self, errand: NextSend) -> Step<'_> {
         match errand {
-            Errand::Teach(to) => Step::Teach { to },
-            Errand::Send(index) => {
+            NextSend::Teach(to) => Step::SendTopology { to },
+            NextSend::Send(index) => {
                 Step::Send { to: self.contacts.as_slice()[index].node, request: self.question(index) }
             }
         }
@@ -115,7 +115,7 @@ impl Reading {
             let mut missing = usize::from(set.need).saturating_sub(self.expected(set));
             let present = set.replicas.as_slice().iter().filter(|node| !absent.contains(**node));
             for node in present.chain(set.replicas.as_slice()) {
-                let idle = self.contacts.find(*node).filter(|index| self.contacts.state(*index) == State::Idle);
+                let idle = self.contacts.find(*node).filter(|index| self.contacts.state(*index) == ProgressState::Idle);
                 if let Some(index) = idle.filter(|_| missing > 0) {
                     self.ask(index, !self.value_met && !self.value_comes());
                     missing -= 1;
@@ -129,7 +129,7 @@ impl Reading {
         let counts = |node: &&NodeId| {
             self.contacts.find(**node).is_some_and(|index| {
                 let state = self.contacts.state(index);
-                self.votes[index].cast || state.is_under_way() || state == State::Outdated
+                self.votes[index].cast || state.is_under_way() || state == ProgressState::Outdated
             })
         };
         set.replicas.as_slice().iter().filter(counts).count()
@@ -138,7 +138,8 @@ impl Reading {
     /// Asks who was not asked, and is not believed dead, for its version.
     pub(super) fn ask_the_rest(&mut self) {
         for index in 0..self.contacts.as_slice().len() {
-            if self.contacts.state(index) == State::Idle && !self.absent.contains(self.contacts.as_slice()[index].node)
+            if self.contacts.state(index) == ProgressState::Idle
+                && !self.absent.contains(self.contacts.as_slice()[index].node)
             {
                 self.ask(index, false);
             }
@@ -172,7 +173,7 @@ impl Reading {
         let mut value = !self.value_met;
         let mut widened = false;
         for index in 0..self.contacts.as_slice().len() {
-            if self.contacts.state(index) == State::Idle {
+            if self.contacts.state(index) == ProgressState::Idle {
                 self.ask(index, std::mem::take(&mut value));
                 widened = true;
             }
@@ -225,8 +226,9 @@ impl Reading {
 
     /// Asks one more replica that holds `newest` for its value. Returns whether there was one.
     fn fetch(&mut self, newest: Option<Stamp>) -> bool {
-        let holds =
-            |(index, vote): &(usize, &Vote)| vote.version() == newest && self.contacts.state(*index) == State::Done;
+        let holds = |(index, vote): &(usize, &Vote)| {
+            vote.version() == newest && self.contacts.state(*index) == ProgressState::Done
+        };
         let holder = self.cast().find(holds).map(|(index, _)| index);
         if let Some(index) = holder {
             self.ask(index, true);
@@ -287,27 +289,27 @@ impl Reading {
             self.tally.ack(from);
         }
         if with_value || !vote.value {
-            self.contacts.set(index, State::Done);
+            self.contacts.set(index, ProgressState::Done);
         }
     }
 
     /// `from` refused. Returns the topology it told of, if that is newer than the plan.
     pub(super) fn on_refusal(&mut self, from: NodeId, refusal: Refusal) -> Option<Arc<Topology>> {
         let index = self.contacts.find_asked(from)?;
-        if self.contacts.state(index) == State::Done {
+        if self.contacts.state(index) == ProgressState::Done {
             return None;
         }
         match refusal {
             Refusal::Stale { topology } if topology.epoch() > self.plan.epoch => {
-                self.contacts.set(index, State::Outdated);
+                self.contacts.set(index, ProgressState::Outdated);
                 return Some(topology);
             }
             Refusal::Behind { epoch } if epoch < self.plan.epoch => self.contacts.on_behind(index),
-            Refusal::Recovering => self.withdraw(index, Silence::Recovering),
+            Refusal::Recovering => self.withdraw(index, FailureReason::Recovering),
             // Of this key it has a version that its full disk could not take.
-            Refusal::ReadOnly => self.withdraw(index, Silence::ReadOnly),
-            Refusal::Stopped => self.withdraw(index, Silence::Stopped),
-            Refusal::NotReplica => self.withdraw(index, Silence::Refused),
+            Refusal::ReadOnly => self.withdraw(index, FailureReason::ReadOnly),
+            Refusal::Stopped => self.withdraw(index, FailureReason::Stopped),
+            Refusal::NotReplica => self.withdraw(index, FailureReason::Refused),
             // Answers to an earlier plan, or to a write.
             _ => {}
         }
@@ -316,8 +318,8 @@ impl Reading {
 
     /// The contact of `index` does not answer reads. If it had (and then would not give the value), that no longer
     /// counts: the value must come from a quorum without it.
-    fn withdraw(&mut self, index: usize, silence: Silence) {
-        self.contacts.set(index, State::Failed(silence));
+    fn withdraw(&mut self, index: usize, silence: FailureReason) {
+        self.contacts.set(index, ProgressState::Failed(silence));
         self.votes[index] = Vote::NONE;
         self.recount();
     }
@@ -336,7 +338,7 @@ impl Reading {
         self.tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
         cast.as_slice().iter().for_each(|node| self.tally.ack(*node));
         for contact in self.contacts.as_slice() {
-            if matches!(contact.state, State::Failed(_)) {
+            if matches!(contact.state, ProgressState::Failed(_)) {
                 self.tally.fail(contact.node);
             }
         }
@@ -345,7 +347,7 @@ impl Reading {
     /// Goes on under `plan`, which is newer. Answers stay where that is sound ([`answers_stay`]).
     pub(super) fn replan(&mut self, plan: ReadPlan) {
         let keep = answers_stay(self.plan.epoch, plan.epoch);
-        let old = std::mem::replace(&mut self.contacts, Contacts::of(&plan.current, plan.next.as_ref()));
+        let old = std::mem::replace(&mut self.contacts, ProgressTracker::of(&plan.current, plan.next.as_ref()));
         let votes = std::mem::replace(&mut self.votes, [Vote::NONE; MOST_NODES]);
         self.plan = plan;
         if !keep {
@@ -358,17 +360,18 @@ impl Reading {
             self.contacts.as_mut_slice()[index].asked = before.asked;
             if vote.cast {
                 self.votes[index] = Vote { value: false, ..vote };
-                self.contacts.set(index, State::Done);
+                self.contacts.set(index, ProgressState::Done);
             }
         }
         self.recount();
     }
 
     /// Who is missing: who did not answer, or not with the value it was asked for.
-    pub(super) fn shortfall(&self) -> Shortfall {
-        let silent = |(index, contact): &(usize, &Contact)| contact.state.is_under_way() || !self.votes[*index].cast;
+    pub(super) fn shortfall(&self) -> MissingReplicas {
+        let silent =
+            |(index, contact): &(usize, &ReplicaProgress)| contact.state.is_under_way() || !self.votes[*index].cast;
         let missing = self.contacts.as_slice().iter().enumerate().filter(silent);
-        Shortfall {
+        MissingReplicas {
             needed: self.tally.lacking().unwrap_or(self.plan.current.need),
             acks: self.responders,
             missing: missing.map(|(_, contact)| (contact.node, contact.silence())).collect(),

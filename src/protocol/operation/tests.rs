@@ -10,7 +10,7 @@ mod world;
 use std::sync::Arc;
 
 use super::*;
-use crate::protocol::membership::Condition;
+use crate::protocol::membership::DataHealth;
 use crate::topology::{Need, TopologyRecord};
 use crate::types::Epoch;
 
@@ -59,7 +59,7 @@ fn stored_below(newer: u64) -> Result<Reply, Refusal> {
 }
 
 fn fenced(epoch: u64) -> Result<Reply, Refusal> {
-    Ok(Reply::Fenced { epoch: Epoch(epoch), condition: Condition::default() })
+    Ok(Reply::Fenced { epoch: Epoch(epoch), condition: DataHealth::default() })
 }
 
 fn value(time: u64) -> Result<Reply, Refusal> {
@@ -114,10 +114,10 @@ fn tell(step: &Step<'_>) -> String {
         Step::Send { to, request: Request::Get { epoch, .. } } => format!("get {} e{}", to.0, epoch.0),
         Step::Send { to, request: Request::Version { epoch, .. } } => format!("version {} e{}", to.0, epoch.0),
         Step::Send { request, .. } => panic!("an operation sends no {request:?}"),
-        Step::Teach { to } => format!("teach {}", to.0),
+        Step::SendTopology { to } => format!("teach {}", to.0),
         Step::Replan(topology) => format!("replan e{}", topology.epoch().0),
         Step::Hint { target } => format!("hint {}", target.0),
-        Step::Restamp { above } => format!("restamp above {}", above.time.0),
+        Step::NewVersion { above } => format!("restamp above {}", above.time.0),
         Step::Answer(outcome) => tell_outcome(outcome),
         Step::Wait => "wait".to_owned(),
         Step::Drained => "drained".to_owned(),
@@ -145,7 +145,7 @@ fn tell_nodes(nodes: &NodeList) -> String {
     nodes.as_slice().iter().map(|node| node.0.to_string()).collect::<Vec<_>>().join(",")
 }
 
-fn tell_shortfall(shortfall: &Shortfall) -> String {
+fn tell_shortfall(shortfall: &MissingReplicas) -> String {
     let missing: Vec<String> = shortfall.missing.iter().map(|(node, why)| format!("{}:{why:?}", node.0)).collect();
     format!("{} needed, have [{}], miss [{}]", shortfall.needed, tell_nodes(&shortfall.acks), missing.join(" "))
 }

@@ -9,13 +9,13 @@ use crate::types::{NodeId, Stamp, Time};
 
 /// A [`Step`] that borrows nothing.
 #[derive(Debug)]
-pub enum Wish {
-    /// [`Step::Send`], or [`Step::Teach`] with the driver's topology.
+pub enum OwnedStep {
+    /// [`Step::Send`], or [`Step::SendTopology`] with the driver's topology.
     Send(NodeId, Request),
     /// [`Step::Replan`].
     Replan(Arc<Topology>),
-    /// [`Step::Restamp`].
-    Restamp(Stamp),
+    /// [`Step::NewVersion`].
+    NewVersion(Stamp),
     /// [`Step::Hint`].
     Hint(NodeId),
     /// [`Step::Answer`].
@@ -28,16 +28,16 @@ pub enum Wish {
 
 impl Operation {
     /// As [`Operation::poll`]. `topology` is what the driver knows.
-    pub fn poll_owned(&mut self, topology: impl FnOnce() -> Arc<Topology>) -> Wish {
+    pub fn poll_owned(&mut self, topology: impl FnOnce() -> Arc<Topology>) -> OwnedStep {
         match self.poll() {
-            Step::Send { to, request } => Wish::Send(to, request.clone()),
-            Step::Teach { to } => Wish::Send(to, Request::Fence { topology: topology() }),
-            Step::Replan(topology) => Wish::Replan(topology),
-            Step::Restamp { above } => Wish::Restamp(above),
-            Step::Hint { target } => Wish::Hint(target),
-            Step::Answer(outcome) => Wish::Answer(outcome),
-            Step::Wait => Wish::Wait(self.wake_at()),
-            Step::Drained => Wish::Drained,
+            Step::Send { to, request } => OwnedStep::Send(to, request.clone()),
+            Step::SendTopology { to } => OwnedStep::Send(to, Request::Fence { topology: topology() }),
+            Step::Replan(topology) => OwnedStep::Replan(topology),
+            Step::NewVersion { above } => OwnedStep::NewVersion(above),
+            Step::Hint { target } => OwnedStep::Hint(target),
+            Step::Answer(outcome) => OwnedStep::Answer(outcome),
+            Step::Wait => OwnedStep::Wait(self.wake_at()),
+            Step::Drained => OwnedStep::Drained,
         }
     }
 }

@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
-use super::contacts::{Contact, Contacts, Errand, State, answers_stay};
+use super::contacts::{NextSend, ProgressState, ProgressTracker, ReplicaProgress, answers_stay};
 use super::node_list::NodeList;
-use super::{Shortfall, Silence, Step};
+use super::{FailureReason, MissingReplicas, Step};
 use crate::protocol::message::{Origin, Refusal, Request};
 use crate::protocol::quorum::{Tally, Verdict};
 use crate::topology::{Topology, WritePlan};
@@ -14,11 +14,11 @@ use crate::types::{Entry, Key, NodeId, Stamp};
 
 /// See the module's page.
 #[derive(Debug)]
-pub(super) struct Write {
+pub(super) struct QuorumWrite {
     pub(super) plan: WritePlan,
     pub(super) request: Request,
     pub(super) stamp: Stamp,
-    pub(super) contacts: Contacts,
+    pub(super) contacts: ProgressTracker,
     /// Who acknowledged, in order of arrival.
     pub(super) acks: NodeList,
     /// The newest version above this one that some replica holds.
@@ -34,16 +34,16 @@ pub(super) struct Write {
     left_behind: bool,
 }
 
-impl Write {
-    /// Sends nothing until [`Write::send_to_all`] or [`Write::send_to`].
+impl QuorumWrite {
+    /// Sends nothing until [`QuorumWrite::send_to_all`] or [`QuorumWrite::send_to`].
     #[inline]
-    pub(super) fn new(plan: WritePlan, key: Key, entry: Entry, origin: Origin, absent: NodeList) -> Write {
+    pub(super) fn new(plan: WritePlan, key: Key, entry: Entry, origin: Origin, absent: NodeList) -> QuorumWrite {
         let stamp = entry.stamp;
-        Write {
+        QuorumWrite {
             plan,
             request: Request::Put { epoch: plan.epoch, key, entry, origin },
             stamp,
-            contacts: Contacts::of(&plan.current, plan.next.as_ref()),
+            contacts: ProgressTracker::of(&plan.current, plan.next.as_ref()),
             acks: NodeList::NONE,
             newer: None,
             floor: None,
@@ -74,8 +74,8 @@ impl Write {
 
     fn send_where(&mut self, is_wanted: impl Fn(NodeId) -> bool) {
         for contact in self.contacts.as_mut_slice().iter_mut().filter(|contact| is_wanted(contact.node)) {
-            if contact.state == State::Idle {
-                contact.state = State::Due;
+            if contact.state == ProgressState::Idle {
+                contact.state = ProgressState::Due;
             }
         }
     }
@@ -86,8 +86,10 @@ impl Write {
         self.contacts.nudge();
         self.send_where(|_| true);
         if !self.is_untouched() {
-            for contact in self.contacts.as_mut_slice().iter_mut().filter(|contact| contact.state == State::Floored) {
-                contact.state = State::Due;
+            for contact in
+                self.contacts.as_mut_slice().iter_mut().filter(|contact| contact.state == ProgressState::Floored)
+            {
+                contact.state = ProgressState::Due;
             }
             self.recount();
         }
@@ -96,9 +98,11 @@ impl Write {
     /// The next replica for which the version is to be kept: it does not hold it, and has not refused it for good. Each
     /// once. Without `silent` only who was not asked.
     pub(super) fn next_hint(&mut self, silent: bool) -> Option<NodeId> {
-        let is_wanted = |contact: &&Contact| match contact.state {
-            State::Idle => true,
-            State::Done | State::Floored | State::Failed(Silence::Refused | Silence::Future) => false,
+        let is_wanted = |contact: &&ReplicaProgress| match contact.state {
+            ProgressState::Idle => true,
+            ProgressState::Done
+            | ProgressState::Floored
+            | ProgressState::Failed(FailureReason::Refused | FailureReason::Future) => false,
             _ => silent,
         };
         let hinted = self.hinted;
@@ -110,24 +114,25 @@ impl Write {
 
     /// `node` is to be sent the version, if it is in the plan and was not yet.
     pub(super) fn send_to(&mut self, node: NodeId) {
-        if let Some(index) = self.contacts.find(node).filter(|index| self.contacts.state(*index) == State::Idle) {
-            self.contacts.set(index, State::Due);
+        if let Some(index) = self.contacts.find(node).filter(|index| self.contacts.state(*index) == ProgressState::Idle)
+        {
+            self.contacts.set(index, ProgressState::Due);
         }
     }
 
     /// What `errand` asks of the driver.
     #[inline]
-    pub(super) fn step(&self, errand: Errand) -> Step<'_> {
+    pub(super) fn step(&self, errand: NextSend) -> Step<'_> {
         match errand {
-            Errand::Teach(to) => Step::Teach { to },
-            Errand::Send(index) => Step::Send { to: self.contacts.as_slice()[index].node, request: &self.request },
+            NextSend::Teach(to) => Step::SendTopology { to },
+            NextSend::Send(index) => Step::Send { to: self.contacts.as_slice()[index].node, request: &self.request },
         }
     }
 
     /// `node` is known to hold this version or a newer one without having been sent it.
     pub(super) fn hold(&mut self, node: NodeId) {
         if let Some(index) = self.contacts.find(node) {
-            self.contacts.set(index, State::Done);
+            self.contacts.set(index, ProgressState::Done);
             self.tally.ack(node);
         }
     }
@@ -141,8 +146,8 @@ impl Write {
             return;
         }
         self.newer = self.newer.max(newer.filter(|newer| *newer > self.stamp));
-        if self.contacts.state(index) != State::Done {
-            self.contacts.set(index, State::Done);
+        if self.contacts.state(index) != ProgressState::Done {
+            self.contacts.set(index, ProgressState::Done);
             self.tally.ack(from);
             self.acks.push(from);
             if planted!(B09) {
@@ -161,19 +166,19 @@ impl Write {
     /// `from` refused. Returns the topology it told of, if that is newer than the plan.
     pub(super) fn on_refusal(&mut self, from: NodeId, refusal: Refusal) -> Option<Arc<Topology>> {
         let index = self.contacts.find_asked(from)?;
-        if self.contacts.state(index) == State::Done {
+        if self.contacts.state(index) == ProgressState::Done {
             return None;
         }
         let contact = &mut self.contacts.as_mut_slice()[index];
         match refusal {
             Refusal::Stale { topology } if topology.epoch() > self.plan.epoch => {
                 contact.close_send();
-                contact.state = State::Outdated;
+                contact.state = ProgressState::Outdated;
                 return Some(topology);
             }
             Refusal::BelowFloor { floor } if floor >= self.stamp => {
                 contact.close_send();
-                contact.state = State::Floored;
+                contact.state = ProgressState::Floored;
                 self.floor = self.floor.max(Some(floor));
                 self.tally.fail(from);
             }
@@ -182,20 +187,20 @@ impl Write {
             Refusal::Stale { .. } | Refusal::BelowFloor { .. } | Refusal::Behind { .. } => {}
             Refusal::NotReplica => {
                 contact.close_send();
-                self.fail(index, Silence::Refused);
+                self.fail(index, FailureReason::Refused);
             }
             // The send stays open: a copy of it that comes later, when the clocks have come closer, is applied.
-            Refusal::FutureStamp { .. } => self.fail(index, Silence::Future),
-            Refusal::Recovering => self.fail(index, Silence::Recovering),
-            Refusal::ReadOnly => self.fail(index, Silence::ReadOnly),
-            Refusal::Stopped => self.fail(index, Silence::Stopped),
+            Refusal::FutureStamp { .. } => self.fail(index, FailureReason::Future),
+            Refusal::Recovering => self.fail(index, FailureReason::Recovering),
+            Refusal::ReadOnly => self.fail(index, FailureReason::ReadOnly),
+            Refusal::Stopped => self.fail(index, FailureReason::Stopped),
         }
         None
     }
 
-    fn fail(&mut self, index: usize, silence: Silence) {
+    fn fail(&mut self, index: usize, silence: FailureReason) {
         let contact = &mut self.contacts.as_mut_slice()[index];
-        contact.state = State::Failed(silence);
+        contact.state = ProgressState::Failed(silence);
         self.tally.fail(contact.node);
     }
 
@@ -203,21 +208,21 @@ impl Write {
     /// ([`answers_stay`]); everyone else is sent the version again.
     pub(super) fn replan(&mut self, plan: WritePlan) {
         let keep = answers_stay(self.plan.epoch, plan.epoch);
-        let old = std::mem::replace(&mut self.contacts, Contacts::of(&plan.current, plan.next.as_ref()));
+        let old = std::mem::replace(&mut self.contacts, ProgressTracker::of(&plan.current, plan.next.as_ref()));
         self.plan = plan;
         if let Request::Put { epoch, .. } = &mut self.request {
             *epoch = plan.epoch;
         }
         for before in old.as_slice() {
-            let applied = before.open > 0 || before.state == State::Done;
+            let applied = before.open > 0 || before.state == ProgressState::Done;
             match self.contacts.find(before.node) {
                 None => self.left_behind |= applied,
                 Some(index) => {
                     let contact = &mut self.contacts.as_mut_slice()[index];
                     contact.open = before.open.max(u8::from(applied));
                     contact.asked = keep && before.asked;
-                    if keep && before.state == State::Done {
-                        contact.state = State::Done;
+                    if keep && before.state == ProgressState::Done {
+                        contact.state = ProgressState::Done;
                     }
                 }
             }
@@ -245,7 +250,7 @@ impl Write {
         }
         self.newer.take_if(|newer| *newer <= to);
         self.floor = None;
-        self.contacts = Contacts::of(&self.plan.current, self.plan.next.as_ref());
+        self.contacts = ProgressTracker::of(&self.plan.current, self.plan.next.as_ref());
         self.recount();
         self.send_to_all();
     }
@@ -254,7 +259,9 @@ impl Write {
         self.tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
         let done = self.contacts.done();
         done.as_slice().iter().for_each(|node| self.tally.ack(*node));
-        for contact in self.contacts.as_slice().iter().filter(|contact| matches!(contact.state, State::Failed(_))) {
+        for contact in
+            self.contacts.as_slice().iter().filter(|contact| matches!(contact.state, ProgressState::Failed(_)))
+        {
             self.tally.fail(contact.node);
         }
         self.acks = self.acks.as_slice().iter().filter(|node| done.contains(**node)).copied().collect();
@@ -268,7 +275,7 @@ impl Write {
 
     /// Whether answers under way can still make it certain.
     pub(super) fn may_prove_untouched(&self) -> bool {
-        let closes = |contact: &Contact| is_closed(contact) || contact.state.is_under_way();
+        let closes = |contact: &ReplicaProgress| is_closed(contact) || contact.state.is_under_way();
         !self.left_behind && self.contacts.as_slice().iter().all(closes)
     }
 
@@ -276,7 +283,7 @@ impl Write {
     pub(super) fn wins_above_floor(&self) -> bool {
         let mut tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
         for contact in self.contacts.as_slice() {
-            if matches!(contact.state, State::Failed(_)) {
+            if matches!(contact.state, ProgressState::Failed(_)) {
                 tally.fail(contact.node);
             }
         }
@@ -284,10 +291,11 @@ impl Write {
     }
 
     /// The replicas that are missing; before the deadline without those that are still to answer, which are not to blame.
-    pub(super) fn shortfall(&self, acks: NodeList, is_late: bool) -> Shortfall {
-        let is_missing = |state: State| state != State::Done && (is_late || state != State::Sent);
+    pub(super) fn shortfall(&self, acks: NodeList, is_late: bool) -> MissingReplicas {
+        let is_missing =
+            |state: ProgressState| state != ProgressState::Done && (is_late || state != ProgressState::Sent);
         let missing = self.contacts.as_slice().iter().filter(|contact| is_missing(contact.state));
-        Shortfall {
+        MissingReplicas {
             needed: self.tally.lacking().unwrap_or(self.plan.current.need),
             acks,
             missing: missing.map(|contact| (contact.node, contact.silence())).collect(),
@@ -295,6 +303,6 @@ impl Write {
     }
 }
 
-fn is_closed(contact: &Contact) -> bool {
-    contact.open == 0 && contact.state != State::Done
+fn is_closed(contact: &ReplicaProgress) -> bool {
+    contact.open == 0 && contact.state != ProgressState::Done
 }

@@ -8,40 +8,40 @@ use crate::types::{NodeId, Time};
 
 /// One request.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(super) struct InflightRequest {
     pub(super) to: NodeId,
     pub(super) request: Request,
     /// The stream it belongs to.
     pub(super) stream: Option<usize>,
     /// Sent when this one is answered: it was refused because its receiver was behind.
-    pub(super) then: Option<Box<Call>>,
+    pub(super) then: Option<Box<InflightRequest>>,
     first_sent: Time,
     last_sent: Time,
 }
 
 /// All that are not answered.
 #[derive(Debug, Default)]
-pub(super) struct Calls {
+pub(super) struct Inflight {
     next_id: u64,
     /// To be handed to the driver, in order.
     ready: VecDeque<u64>,
-    open: BTreeMap<u64, Call>,
+    open: BTreeMap<u64, InflightRequest>,
 }
 
-impl Calls {
+impl Inflight {
     pub(super) fn send(&mut self, now: Time, to: NodeId, request: Request, stream: Option<usize>) {
-        self.queue(Call { to, request, stream, then: None, first_sent: now, last_sent: now });
+        self.queue(InflightRequest { to, request, stream, then: None, first_sent: now, last_sent: now });
     }
 
     /// Sends `fence` to the receiver of request `id`, and the request once that is answered.
     pub(super) fn teach(&mut self, now: Time, id: u64, fence: Request) {
         if let Some(call) = self.open.remove(&id) {
             let (to, then) = (call.to, Some(Box::new(call)));
-            self.queue(Call { to, request: fence, stream: None, then, first_sent: now, last_sent: now });
+            self.queue(InflightRequest { to, request: fence, stream: None, then, first_sent: now, last_sent: now });
         }
     }
 
-    fn queue(&mut self, call: Call) {
+    fn queue(&mut self, call: InflightRequest) {
         self.open.insert(self.next_id, call);
         self.ready.push_back(self.next_id);
         self.next_id += 1;
@@ -63,12 +63,12 @@ impl Calls {
         self.open.get(&id).is_some_and(|call| call.to == from)
     }
 
-    pub(super) fn take(&mut self, id: u64) -> Option<Call> {
+    pub(super) fn take(&mut self, id: u64) -> Option<InflightRequest> {
         self.open.remove(&id)
     }
 
     /// Withdraws those that `unwanted` picks.
-    pub(super) fn withdraw(&mut self, unwanted: impl Fn(&Call) -> bool) -> Vec<Call> {
+    pub(super) fn withdraw(&mut self, unwanted: impl Fn(&InflightRequest) -> bool) -> Vec<InflightRequest> {
         self.open.extract_if(.., |_, call| unwanted(call)).map(|(_, call)| call).collect()
     }
 

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
-use super::{Phase, RingChange, plan};
+use super::{ChangePhase, RingChange, plan};
 use crate::protocol::message::Request;
 use crate::topology::Topology;
 use crate::types::{Epoch, Limits, NodeId, RangeDigest, Stamp, Time, Token, TokenRange};
@@ -28,9 +28,9 @@ use crate::types::{Epoch, Limits, NodeId, RangeDigest, Stamp, Time, Token, Token
 /// What a repair has found out about the owners.
 #[derive(Debug)]
 pub(super) struct Comparison {
-    groups: Vec<Group>,
+    groups: Vec<OwnerGroup>,
     /// What is being compared, by the first token.
-    parts: BTreeMap<Token, Part>,
+    parts: BTreeMap<Token, DigestPart>,
     /// Parts whose owners differ and that are not cut any more.
     unequal: Vec<(usize, Arc<[TokenRange]>)>,
     /// Whether floors may be raised.
@@ -43,7 +43,7 @@ pub(super) struct Comparison {
 
 /// All ranges that the same nodes own.
 #[derive(Debug)]
-struct Group {
+struct OwnerGroup {
     /// Those who take part.
     owners: Vec<NodeId>,
     ranges: Vec<TokenRange>,
@@ -54,7 +54,7 @@ struct Group {
 }
 
 #[derive(Debug)]
-struct Part {
+struct DigestPart {
     group: usize,
     ranges: Arc<[TokenRange]>,
     digests: BTreeMap<NodeId, RangeDigest>,
@@ -92,7 +92,7 @@ impl Comparison {
                 None => ranges.push(range),
             }
         }
-        let group = |(owners, ranges): (Vec<NodeId>, Vec<TokenRange>)| Group {
+        let group = |(owners, ranges): (Vec<NodeId>, Vec<TokenRange>)| OwnerGroup {
             owners: owners.into_iter().filter(|owner| !silent.contains(owner)).collect(),
             ranges,
             is_floored: false,
@@ -109,7 +109,7 @@ impl Comparison {
 
     /// The whole group is to be compared.
     fn compare(&mut self, group: usize) {
-        let Group { ranges, owners, .. } = &self.groups[group];
+        let OwnerGroup { ranges, owners, .. } = &self.groups[group];
         // One owner of several is equal to itself, and nothing can be said of the others.
         if owners.len() < 2 && !self.takes_floors {
             return;
@@ -120,7 +120,7 @@ impl Comparison {
 
     fn add_part(&mut self, group: usize, ranges: Arc<[TokenRange]>) {
         if let Some(first) = ranges.first() {
-            self.parts.insert(first.first, Part { group, ranges, digests: BTreeMap::new() });
+            self.parts.insert(first.first, DigestPart { group, ranges, digests: BTreeMap::new() });
         }
     }
 
@@ -245,7 +245,7 @@ impl RingChange {
     }
 
     fn ask_for_digests(&mut self) {
-        self.enter(Phase::Compare);
+        self.enter(ChangePhase::Compare);
         let epoch = self.topology.epoch();
         for (owner, groups) in self.comparison.questions() {
             self.moved.compared.digests += groups.len() as u64;
@@ -274,7 +274,7 @@ impl RingChange {
             self.comparison.choose_floored();
             let promises = self.comparison.promises(self.topology.epoch());
             if !promises.is_empty() {
-                self.enter(Phase::Promise);
+                self.enter(ChangePhase::Promise);
                 for (owner, promise) in promises {
                     self.send(owner, promise, None);
                 }
@@ -310,7 +310,7 @@ impl RingChange {
         let floored = self.comparison.groups.iter().filter(|group| group.is_floored);
         self.moved.compared.tombstones = floored.map(|group| group.tombstones).sum();
         let floored = self.comparison.floored();
-        self.enter(Phase::Raise);
+        self.enter(ChangePhase::Raise);
         for (owner, ranges) in floored {
             self.send(owner, Request::RaiseFloor { epoch, ranges, stamp }, None);
         }

@@ -28,7 +28,7 @@
 //! has its floors when all is there.
 //!
 //! Caveats: one change at a time, which the driver sees to. A silent node is asked again for ever, but holds a stage
-//! up only for [`PATIENCE`], unless without it no majority remains. One that is to leave and is silent before ReadBoth
+//! up only for [`SILENCE_TIMEOUT`], unless without it no majority remains. One that is to leave and is silent before ReadBoth
 //! stays: what was acknowledged at ONE may be there alone. Later all it has is with others too.
 
 mod calls;
@@ -41,7 +41,7 @@ mod stream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use self::calls::Calls;
+use self::calls::Inflight;
 use self::compare::Comparison;
 use self::stream::Stream;
 use super::message::{Refusal, Reply, Request};
@@ -61,10 +61,10 @@ pub enum Change {
     /// Every version at or below the stamp is dropped everywhere (`clear --data`).
     Clear(Stamp),
     /// No new ring: a node that was down while it lost ranges hands over what it still holds and discards it.
-    Return(NodeId),
+    HandOff(NodeId),
     /// No new ring: a node that lost data merges its ranges from its fellow replicas and answers reads again. Where too
     /// few of them are sound, because they have lost data too, it merges what each of them still has. Done for every node
-    /// that lost data, this leaves all of them equal; what none of them has any more is gone ([`Moved::possible_loss`]).
+    /// that lost data, this leaves all of them equal; what none of them has any more is gone ([`TransferStats::possible_loss`]).
     Restore(NodeId),
     /// No new ring: the replicas of every range that answer are made equal, and, if all members are sound, the
     /// floors raised of ranges that have tombstones.
@@ -88,14 +88,14 @@ pub enum ChangeStep {
     /// Nothing to do until an answer arrives or `wake_at`.
     Wait,
     /// It is over.
-    Done(Ended),
+    Done(ChangeOutcome),
 }
 
 /// How a change ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Ended {
+pub enum ChangeOutcome {
     /// The new ring is in force.
-    Complete(Moved),
+    Complete(TransferStats),
     /// The old ring is in force again: `silent` was needed and did not answer.
     Aborted {
         /// The node.
@@ -105,21 +105,21 @@ pub enum Ended {
 
 /// What moved, counted on arrival at the receivers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Moved {
+pub struct TransferStats {
     /// Per (donor, receiver).
-    pub pairs: BTreeMap<(NodeId, NodeId), PairMoved>,
+    pub pairs: BTreeMap<(NodeId, NodeId), PairStats>,
     /// After [`Change::Repair`]: nodes that did not answer, and were left out.
     pub left_out: BTreeSet<NodeId>,
     /// Of [`Change::Repair`]: how much was compared.
-    pub compared: Compared,
+    pub compared: RepairStats,
     /// After [`Change::Restore`]: too few sound replicas were left to be sure that nothing acknowledged is gone.
     pub possible_loss: bool,
 }
 
-impl Moved {
+impl TransferStats {
     /// Counts what had moved when an earlier leader was gone. What it had handed over is not counted twice: see
     /// [`RingChange::resume`].
-    pub fn add_earlier(&mut self, earlier: Moved) {
+    pub fn add_earlier(&mut self, earlier: TransferStats) {
         for (pair, moved) in earlier.pairs {
             let sum = self.pairs.entry(pair).or_default();
             sum.keys += moved.keys;
@@ -131,7 +131,7 @@ impl Moved {
 
 /// What it took to find out what differs, and what came of it beside.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Compared {
+pub struct RepairStats {
     /// Groups of ranges that the same nodes own.
     pub groups: u64,
     /// Digests asked of owners.
@@ -144,7 +144,7 @@ pub struct Compared {
 
 /// What one donor gave one receiver.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PairMoved {
+pub struct PairStats {
     /// Distinct keys with a value that arrived; of [`Change::Repair`] the versions that were news, tombstones too.
     pub keys: u64,
     /// Bytes of keys and values.
@@ -153,19 +153,19 @@ pub struct PairMoved {
 
 /// After this time a request is sent again.
 pub const RESEND_AFTER: Time = Time(100_000);
-/// After this time without an answer a node counts as silent, unless told otherwise ([`RingChange::set_patience`]): five
+/// After this time without an answer a node counts as silent, unless told otherwise ([`RingChange::set_timeout`]): five
 /// sends and a slow disk's sync fit in.
-pub const PATIENCE: Time = Time(500_000);
+pub const SILENCE_TIMEOUT: Time = Time(500_000);
 
 /// The machine. See the module's page.
 #[derive(Debug)]
 pub struct RingChange {
-    goal: Goal,
+    goal: ChangeGoal,
     topology: Arc<Topology>,
-    phase: Phase,
+    phase: ChangePhase,
     /// By a clock that nobody sets, and that says nothing of versions.
     now: Time,
-    calls: Calls,
+    calls: Inflight,
     fenced: BTreeSet<NodeId>,
     silent: BTreeSet<NodeId>,
     /// Fenced nodes that have lost data themselves.
@@ -174,7 +174,7 @@ pub struct RingChange {
     owing: BTreeSet<NodeId>,
     /// Fenced nodes that do not vote because they no longer know what they promised.
     forgetful: BTreeSet<NodeId>,
-    streams: Streams,
+    streams: StreamSet,
     comparison: Comparison,
     /// Of a repair: what a comparison would find.
     owners_are_equal: bool,
@@ -184,14 +184,14 @@ pub struct RingChange {
     copied_before: bool,
     /// A restoring is aborted where a replica that is needed is silent.
     is_patient: bool,
-    patience: Time,
+    timeout: Time,
     limits: Limits,
-    moved: Moved,
+    moved: TransferStats,
 }
 
 /// What the change is for, as far as the stages of the topology do not say it.
 #[derive(Clone, Debug)]
-enum Goal {
+enum ChangeGoal {
     /// A new ring. `dead` are nodes that are being removed by force: they are never asked.
     Ring {
         dead: BTreeSet<NodeId>,
@@ -201,13 +201,13 @@ enum Goal {
         silent: NodeId,
     },
     Clear,
-    Return(NodeId),
+    HandOff(NodeId),
     Restore(NodeId),
     Repair,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-enum Phase {
+enum ChangePhase {
     /// The topology is to be published.
     Publish,
     /// It was handed to the driver.
@@ -229,11 +229,11 @@ enum Phase {
     /// Owners that are equal raise their floors.
     Raise,
     /// Nothing is left to do.
-    Over(Ended),
+    Over(ChangeOutcome),
 }
 
 #[derive(Debug, Default)]
-struct Streams {
+struct StreamSet {
     all: Vec<Stream>,
     started: usize,
     finished: usize,
@@ -253,54 +253,58 @@ impl RingChange {
                 debug_assert_eq!(member.id, record.next_node, "node numbers are never reused");
                 record.next_node = NodeId(member.id.0 + 1);
                 record.change = Some((Stage::Fencing, members.iter().cloned().chain([member]).collect()));
-                Goal::Ring { dead: BTreeSet::new() }
+                ChangeGoal::Ring { dead: BTreeSet::new() }
             }
             Change::Remove(node) => {
                 record.change = Some((Stage::Fencing, without(&BTreeSet::from([node]))));
-                Goal::Ring { dead: BTreeSet::new() }
+                ChangeGoal::Ring { dead: BTreeSet::new() }
             }
             Change::ForceRemove(dead) => {
                 record.change = Some((Stage::Fencing, without(&dead)));
                 record.dead = dead.iter().copied().collect();
-                Goal::Ring { dead }
+                ChangeGoal::Ring { dead }
             }
             Change::Clear(before) => {
                 record.cleared_before = record.cleared_before.max(before);
-                Goal::Clear
+                ChangeGoal::Clear
             }
-            Change::Return(node) => return RingChange::start(Goal::Return(node), topology, Phase::Fence, now),
-            Change::Restore(node) => return RingChange::start(Goal::Restore(node), topology, Phase::Fence, now),
-            Change::Repair => return RingChange::start(Goal::Repair, topology, Phase::Fence, now),
+            Change::HandOff(node) => {
+                return RingChange::start(ChangeGoal::HandOff(node), topology, ChangePhase::Fence, now);
+            }
+            Change::Restore(node) => {
+                return RingChange::start(ChangeGoal::Restore(node), topology, ChangePhase::Fence, now);
+            }
+            Change::Repair => return RingChange::start(ChangeGoal::Repair, topology, ChangePhase::Fence, now),
         };
-        RingChange::start(goal, Arc::new(Topology::new(record)), Phase::Publish, now)
+        RingChange::start(goal, Arc::new(Topology::new(record)), ChangePhase::Publish, now)
     }
 
     /// Goes on with the change that `topology` says is under way: after a crash of the leader, or of the whole process.
     pub fn resume(topology: Arc<Topology>, now: Time) -> RingChange {
         debug_assert!(topology.stage().is_some(), "there is a change to resume");
         let dead = topology.record().dead.iter().copied().collect();
-        let mut change = RingChange::start(Goal::Ring { dead }, topology, Phase::Publish, now);
+        let mut change = RingChange::start(ChangeGoal::Ring { dead }, topology, ChangePhase::Publish, now);
         change.copied_before = true;
         change
     }
 
     /// No new ring: the voters that the ring of `topology` should have.
-    pub fn reseat(topology: Arc<Topology>, now: Time) -> RingChange {
-        RingChange::start(Goal::Ring { dead: BTreeSet::new() }, topology, Phase::Fence, now)
+    pub fn replace_voters(topology: Arc<Topology>, now: Time) -> RingChange {
+        RingChange::start(ChangeGoal::Ring { dead: BTreeSet::new() }, topology, ChangePhase::Fence, now)
     }
 
     /// As [`Change::Restore`] for a driver that can wait: where too few fellow replicas of `node` are sound, and one that may
     /// still have something does not answer, the change is aborted, the node stays recovering, and the driver tries again
     /// when that one is back.
-    pub fn restore_patiently(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
-        let mut change = RingChange::start(Goal::Restore(node), topology, Phase::Fence, now);
+    pub fn restore_or_abort(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
+        let mut change = RingChange::start(ChangeGoal::Restore(node), topology, ChangePhase::Fence, now);
         change.is_patient = true;
         change
     }
 
     /// As [`Change::Repair`] for a driver that knows that no write before `quiet` is under way: no floor is raised above that.
     pub fn repair_before(topology: Arc<Topology>, quiet: Time, now: Time) -> RingChange {
-        let mut change = RingChange::start(Goal::Repair, topology, Phase::Fence, now);
+        let mut change = RingChange::start(ChangeGoal::Repair, topology, ChangePhase::Fence, now);
         change.quiet = quiet;
         change
     }
@@ -313,38 +317,38 @@ impl RingChange {
         change
     }
 
-    fn start(goal: Goal, topology: Arc<Topology>, phase: Phase, now: Time) -> RingChange {
-        let silent = if let Goal::Ring { dead } = &goal { dead.clone() } else { BTreeSet::new() };
+    fn start(goal: ChangeGoal, topology: Arc<Topology>, phase: ChangePhase, now: Time) -> RingChange {
+        let silent = if let ChangeGoal::Ring { dead } = &goal { dead.clone() } else { BTreeSet::new() };
         let mut change = RingChange {
             goal,
             topology,
-            phase: Phase::Publish,
+            phase: ChangePhase::Publish,
             now,
-            calls: Calls::default(),
+            calls: Inflight::default(),
             fenced: BTreeSet::new(),
             silent,
             recovering: BTreeSet::new(),
             owing: BTreeSet::new(),
             forgetful: BTreeSet::new(),
-            streams: Streams::default(),
+            streams: StreamSet::default(),
             comparison: Comparison::none(),
             owners_are_equal: false,
             quiet: Time::NEVER,
             copied_before: false,
             is_patient: false,
-            patience: PATIENCE,
+            timeout: SILENCE_TIMEOUT,
             limits: Limits::DEFAULT,
-            moved: Moved::default(),
+            moved: TransferStats::default(),
         };
-        if phase == Phase::Fence {
+        if phase == ChangePhase::Fence {
             change.start_fence();
         }
         change
     }
 
     /// After `patience` without an answer a node counts as silent.
-    pub fn set_patience(&mut self, patience: Time) {
-        self.patience = patience;
+    pub fn set_timeout(&mut self, patience: Time) {
+        self.timeout = patience;
     }
 
     /// Sets how much is compared and streamed at once.
@@ -359,11 +363,11 @@ impl RingChange {
                 return step;
             }
             match &self.phase {
-                Phase::Publish => {
-                    self.phase = Phase::Publishing;
+                ChangePhase::Publish => {
+                    self.phase = ChangePhase::Publishing;
                     return ChangeStep::Publish(Arc::clone(&self.topology));
                 }
-                Phase::Over(ended) => return ChangeStep::Done(ended.clone()),
+                ChangePhase::Over(ended) => return ChangeStep::Done(ended.clone()),
                 _ => {}
             }
             if !self.advance() {
@@ -374,7 +378,7 @@ impl RingChange {
 
     /// The topology of the last `Publish` is the leader's now.
     pub fn on_published(&mut self) {
-        if self.phase == Phase::Publishing {
+        if self.phase == ChangePhase::Publishing {
             self.start_fence();
         }
     }
@@ -396,7 +400,7 @@ impl RingChange {
     }
 
     /// What has moved so far.
-    pub fn moved(&self) -> &Moved {
+    pub fn moved(&self) -> &TransferStats {
         &self.moved
     }
 
@@ -413,7 +417,7 @@ impl RingChange {
     /// Time has passed: sends again to the silent, goes on without them where a majority is enough, or aborts.
     pub fn on_time(&mut self, now: Time) {
         self.now = self.now.max(now);
-        for node in self.calls.on_time(self.now, self.patience) {
+        for node in self.calls.on_time(self.now, self.timeout) {
             self.on_silence(node);
             self.probe_silent_nodes();
         }
@@ -429,28 +433,29 @@ impl RingChange {
         let streamed =
             |from: usize, to: usize| from + (to - from) * self.streams.finished / self.streams.all.len().max(1);
         let percent = match (self.stage(), &self.phase) {
-            (_, Phase::Over(_)) => 100,
+            (_, ChangePhase::Over(_)) => 100,
             (Some(Stage::Fencing), _) => 5,
-            (Some(Stage::Copying), Phase::Stream | Phase::Sync) => streamed(10, 70),
+            (Some(Stage::Copying), ChangePhase::Stream | ChangePhase::Sync) => streamed(10, 70),
             (Some(Stage::Copying), _) => 10,
             (Some(Stage::ReadBoth), _) => 75,
-            (Some(Stage::Retiring), Phase::Stream | Phase::Sync | Phase::Finish) => streamed(80, 95),
+            (Some(Stage::Retiring), ChangePhase::Stream | ChangePhase::Sync | ChangePhase::Finish) => streamed(80, 95),
             (Some(Stage::Retiring), _) => 80,
-            (None, Phase::Fence | Phase::Compare | Phase::Promise) if self.is_repair() => 10,
-            (None, Phase::Stream) => streamed(10, 90),
+            (None, ChangePhase::Fence | ChangePhase::Compare | ChangePhase::Promise) if self.is_repair() => 10,
+            (None, ChangePhase::Stream) => streamed(10, 90),
             (None, _) => 95,
         };
         u8::try_from(percent).unwrap_or(100)
     }
 
     /// Whether the ring is the one it ends with: once its topology is in force, nothing is left but to tell it.
-    pub fn only_tells(&self) -> bool {
-        self.stage().is_none() && matches!(self.goal, Goal::Ring { .. } | Goal::Abort { .. } | Goal::Clear)
+    pub fn only_announces(&self) -> bool {
+        self.stage().is_none()
+            && matches!(self.goal, ChangeGoal::Ring { .. } | ChangeGoal::Abort { .. } | ChangeGoal::Clear)
     }
 
     /// Whether it is a pass of [`Change::Repair`].
     pub fn is_repair(&self) -> bool {
-        matches!(self.goal, Goal::Repair)
+        matches!(self.goal, ChangeGoal::Repair)
     }
 
     /// The nodes without which nothing can go on: they are silent, and all that was asked of others is answered.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::stream::{Kind, Stream};
+use super::stream::{Stream, StreamKind};
 use crate::ring::RangeMove;
 use crate::topology::Topology;
 use crate::types::{NodeId, Replicas, TokenRange};
@@ -12,7 +12,7 @@ use crate::types::{NodeId, Replicas, TokenRange};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Missing(pub(super) NodeId);
 
-type Plan = BTreeMap<(NodeId, NodeId, Kind), Vec<TokenRange>>;
+type StreamPlan = BTreeMap<(NodeId, NodeId, StreamKind), Vec<TokenRange>>;
 
 /// The copies of [`Stage::Copying`](crate::topology::Stage::Copying): a new owner copies from the replica it replaces;
 /// where that is silent it merges a majority of the others; one that replaces nobody merges all (MOVE-2). A leaver
@@ -26,7 +26,7 @@ pub(super) fn copies(
     forced: bool,
     again: bool,
 ) -> Result<Vec<Stream>, Missing> {
-    let mut plan = Plan::new();
+    let mut plan = StreamPlan::new();
     for moved in topology.moves() {
         let gainers = moved.new.without(&moved.old);
         let losers = moved.old.without(&moved.new);
@@ -35,11 +35,11 @@ pub(super) fn copies(
                 return Err(Missing(*gainer));
             }
             let donors = donors(moved, losers.as_slice().get(index), silent, forced)?;
-            let kind = if donors.len() == 1 && !again { Kind::Copy } else { Kind::Merge };
+            let kind = if donors.len() == 1 && !again { StreamKind::Copy } else { StreamKind::Merge };
             for donor in donors {
                 // It gives no pages with values, for those would pass for a sound node's.
                 let is_pushed = forced && recovering.contains(&donor);
-                add(&mut plan, donor, *gainer, if is_pushed { Kind::Push } else { kind }, moved.range);
+                add(&mut plan, donor, *gainer, if is_pushed { StreamKind::Push } else { kind }, moved.range);
             }
         }
         if forced {
@@ -56,7 +56,7 @@ pub(super) fn copies(
 /// The last hand-over of [`Stage::Retiring`](crate::topology::Stage::Retiring): each old owner pushes what the new
 /// ones do not confirm.
 pub(super) fn pushes(topology: &Topology, silent: &BTreeSet<NodeId>) -> Vec<Stream> {
-    let mut plan = Plan::new();
+    let mut plan = StreamPlan::new();
     for moved in topology.moves() {
         for loser in moved.old.without(&moved.new).as_slice() {
             hand_over(&mut plan, *loser, &moved.new, moved.range, silent);
@@ -67,7 +67,7 @@ pub(super) fn pushes(topology: &Topology, silent: &BTreeSet<NodeId>) -> Vec<Stre
 
 /// What `node`, back after ring changes it missed, must hand over: whatever it holds outside its own ranges.
 pub(super) fn returns(topology: &Topology, node: NodeId, silent: &BTreeSet<NodeId>) -> Vec<Stream> {
-    let mut plan = Plan::new();
+    let mut plan = StreamPlan::new();
     for (range, owners) in topology.ring().ranges().filter(|(_, owners)| !owners.contains(node)) {
         hand_over(&mut plan, node, owners, range, silent);
     }
@@ -77,7 +77,7 @@ pub(super) fn returns(topology: &Topology, node: NodeId, silent: &BTreeSet<NodeI
 /// What `node`, which lost data, merges: each of its ranges from N - W + 1 other replicas, so that every write quorum
 /// is met. The second value says whether some range had fewer that are sound.
 pub(super) fn restores(topology: &Topology, node: NodeId, unsound: &BTreeSet<NodeId>) -> (Vec<Stream>, bool) {
-    let mut plan = Plan::new();
+    let mut plan = StreamPlan::new();
     let mut short = false;
     for (range, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
         let wanted = owners.len() - majority(owners) + 1;
@@ -85,7 +85,7 @@ pub(super) fn restores(topology: &Topology, node: NodeId, unsound: &BTreeSet<Nod
         let donors: Vec<NodeId> = sound.take(wanted).copied().collect();
         short |= donors.len() < wanted;
         for donor in donors {
-            add(&mut plan, donor, node, Kind::Merge, range);
+            add(&mut plan, donor, node, StreamKind::Merge, range);
         }
     }
     (streams(plan), short)
@@ -93,11 +93,11 @@ pub(super) fn restores(topology: &Topology, node: NodeId, unsound: &BTreeSet<Nod
 
 /// Every owner of the `lists` of ranges tells every other of its versions: what one has, all have afterwards.
 pub(super) fn repairs<'a>(lists: impl Iterator<Item = (&'a [NodeId], &'a [TokenRange])>) -> Vec<Stream> {
-    let mut plan = Plan::new();
+    let mut plan = StreamPlan::new();
     for (owners, ranges) in lists {
         for donor in owners {
             for receiver in owners.iter().filter(|receiver| *receiver != donor) {
-                plan.entry((*donor, *receiver, Kind::Repair)).or_default().extend(ranges);
+                plan.entry((*donor, *receiver, StreamKind::Repair)).or_default().extend(ranges);
             }
         }
     }
@@ -109,10 +109,10 @@ pub(super) fn repairs<'a>(lists: impl Iterator<Item = (&'a [NodeId], &'a [TokenR
 /// What `node` merges where too few of its fellow replicas are sound: each of its ranges from all the others, the
 /// recovering ones too, which give no pages with values, so that nothing any of them still has is missed.
 pub(super) fn reunions(topology: &Topology, node: NodeId, silent: &BTreeSet<NodeId>) -> Vec<Stream> {
-    let mut plan = Plan::new();
+    let mut plan = StreamPlan::new();
     for (range, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
         for donor in owners.as_slice().iter().filter(|owner| **owner != node && !silent.contains(owner)) {
-            add(&mut plan, *donor, node, Kind::Push, range);
+            add(&mut plan, *donor, node, StreamKind::Push, range);
         }
     }
     streams(plan)
@@ -163,7 +163,7 @@ fn enough(donors: Vec<NodeId>, moved: &RangeMove, silent: &BTreeSet<NodeId>) -> 
 
 /// The replicas that stay tell each other of their versions: the quorum that a write reached is gone with the dead,
 /// and a smaller one of the new owners could miss the survivor that has it.
-fn level(plan: &mut Plan, moved: &RangeMove, silent: &BTreeSet<NodeId>) {
+fn level(plan: &mut StreamPlan, moved: &RangeMove, silent: &BTreeSet<NodeId>) {
     for donor in moved.old.as_slice().iter().filter(|node| moved.new.contains(**node)) {
         let fellows: Replicas =
             moved.new.as_slice().iter().filter(|node| *node != donor && moved.old.contains(**node)).copied().collect();
@@ -171,19 +171,19 @@ fn level(plan: &mut Plan, moved: &RangeMove, silent: &BTreeSet<NodeId>) {
     }
 }
 
-fn hand_over(plan: &mut Plan, donor: NodeId, to: &Replicas, range: TokenRange, silent: &BTreeSet<NodeId>) {
+fn hand_over(plan: &mut StreamPlan, donor: NodeId, to: &Replicas, range: TokenRange, silent: &BTreeSet<NodeId>) {
     if silent.contains(&donor) {
         return;
     }
     for receiver in to.as_slice().iter().filter(|receiver| !silent.contains(receiver)) {
-        add(plan, donor, *receiver, Kind::Push, range);
+        add(plan, donor, *receiver, StreamKind::Push, range);
     }
 }
 
-fn add(plan: &mut Plan, donor: NodeId, receiver: NodeId, kind: Kind, range: TokenRange) {
+fn add(plan: &mut StreamPlan, donor: NodeId, receiver: NodeId, kind: StreamKind, range: TokenRange) {
     plan.entry((donor, receiver, kind)).or_default().push(range);
 }
 
-fn streams(plan: Plan) -> Vec<Stream> {
+fn streams(plan: StreamPlan) -> Vec<Stream> {
     plan.into_iter().map(|((donor, receiver, kind), ranges)| Stream::new(kind, donor, receiver, ranges)).collect()
 }

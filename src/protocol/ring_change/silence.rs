@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use super::calls::Call;
-use super::{Goal, Phase, RingChange, plan};
+use super::calls::InflightRequest;
+use super::{ChangeGoal, ChangePhase, RingChange, plan};
 use crate::protocol::message::Request;
 use crate::ring::RangeMove;
 use crate::topology::Stage;
@@ -17,28 +17,39 @@ impl RingChange {
         let receives = self.unfinished_streams().any(|index| self.streams.all[index].receiver == node);
         let donates = self.unfinished_streams().any(|index| self.streams.all[index].donor == node);
         match (&self.phase, self.topology.stage(), &self.goal) {
-            (Phase::Fence | Phase::Publish | Phase::Publishing | Phase::Count | Phase::Over(_), ..) => {}
-            (_, None, Goal::Return(subject) | Goal::Restore(subject)) if *subject == node => self.give_up(node),
-            (Phase::Stream, Some(Stage::Copying), _) if receives || self.is_leaver(node) => self.abort(node),
-            (Phase::Stream, Some(Stage::Copying), _) if donates && newly => self.start_copying(),
-            (Phase::Sync, Some(Stage::Copying), _) => self.abort(node),
-            (Phase::Stream, None, Goal::Restore(subject)) if donates && newly => self.start_restoring(*subject),
-            (Phase::Finish, ..) => self.leave_out(node),
-            (_, None, Goal::Repair) => {
+            (
+                ChangePhase::Fence
+                | ChangePhase::Publish
+                | ChangePhase::Publishing
+                | ChangePhase::Count
+                | ChangePhase::Over(_),
+                ..,
+            ) => {}
+            (_, None, ChangeGoal::HandOff(subject) | ChangeGoal::Restore(subject)) if *subject == node => {
+                self.give_up(node)
+            }
+            (ChangePhase::Stream, Some(Stage::Copying), _) if receives || self.is_leaver(node) => self.abort(node),
+            (ChangePhase::Stream, Some(Stage::Copying), _) if donates && newly => self.start_copying(),
+            (ChangePhase::Sync, Some(Stage::Copying), _) => self.abort(node),
+            (ChangePhase::Stream, None, ChangeGoal::Restore(subject)) if donates && newly => {
+                self.start_restoring(*subject)
+            }
+            (ChangePhase::Finish, ..) => self.leave_out(node),
+            (_, None, ChangeGoal::Repair) => {
                 self.moved.left_out.insert(node);
                 self.comparison.leave_out(node);
                 self.leave_out(node);
             }
             (_, Some(Stage::Retiring), _) if self.majorities_answer() => self.leave_out(node),
-            (_, None, Goal::Return(_)) if self.majorities_answer() => self.leave_out(node),
-            (_, None, Goal::Return(_)) => self.give_up(node),
+            (_, None, ChangeGoal::HandOff(_)) if self.majorities_answer() => self.leave_out(node),
+            (_, None, ChangeGoal::HandOff(_)) => self.give_up(node),
             _ => {}
         }
     }
 
     /// Returns whether the old owners are handing over for the last time. There is no way back then.
     pub(super) fn is_handing_over(&self) -> bool {
-        self.topology.stage() == Some(Stage::Retiring) && matches!(self.phase, Phase::Stream | Phase::Sync)
+        self.topology.stage() == Some(Stage::Retiring) && matches!(self.phase, ChangePhase::Stream | ChangePhase::Sync)
     }
 
     /// Where the last hand-over lacks a majority, asks the nodes that were left out: one of them may be back, while the one that
@@ -62,7 +73,7 @@ impl RingChange {
     /// A majority of both sets of every moving range has raised its epoch, and who leaves; where nothing moves, at least
     /// one node.
     pub(super) fn fence_holds(&self) -> bool {
-        if let Goal::Return(node) | Goal::Restore(node) = self.goal {
+        if let ChangeGoal::HandOff(node) | ChangeGoal::Restore(node) = self.goal {
             return self.fenced.contains(&node);
         }
         // With nothing moving one log is enough: it tells the others when all start again. None is not: what was
@@ -115,7 +126,7 @@ impl RingChange {
             set.is_empty() || answering >= plan::majority(set)
         };
         match self.goal {
-            Goal::Return(node) => {
+            ChangeGoal::HandOff(node) => {
                 self.topology.ring().ranges().filter(|(_, owners)| !owners.contains(node)).all(|(_, set)| answers(set))
             }
             _ => self.topology.moves().iter().all(|moved: &RangeMove| answers(&moved.new)),
@@ -123,14 +134,15 @@ impl RingChange {
     }
 
     pub(super) fn give_up(&mut self, silent: NodeId) {
-        self.enter(Phase::Over(super::Ended::Aborted { silent }));
+        self.enter(ChangePhase::Over(super::ChangeOutcome::Aborted { silent }));
     }
 
     /// Goes on without `node`: withdraws its requests and ends its streams.
     fn leave_out(&mut self, node: NodeId) {
         let streams = &self.streams.all;
-        let of_stream = |call: &Call| call.stream.or_else(|| call.then.as_ref()?.stream);
-        let is_of_node = |call: &Call| call.to == node || of_stream(call).is_some_and(|s| streams[s].is_between(node));
+        let of_stream = |call: &InflightRequest| call.stream.or_else(|| call.then.as_ref()?.stream);
+        let is_of_node =
+            |call: &InflightRequest| call.to == node || of_stream(call).is_some_and(|s| streams[s].is_between(node));
         let withdrawn = self.calls.withdraw(is_of_node);
         self.streams.finished += withdrawn.iter().filter(|call| of_stream(call).is_some()).count();
         for stream in &mut self.streams.all[self.streams.started..] {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::plan::{self, Missing};
 use super::stream::{Next, Stream};
-use super::{Ended, Goal, PairMoved, Phase, RingChange, Streams, next_record};
+use super::{ChangeGoal, ChangeOutcome, ChangePhase, PairStats, RingChange, StreamSet, next_record};
 use crate::protocol::message::{Reply, Request};
 use crate::topology::{Stage, Topology, TopologyRecord};
 use crate::types::{NodeId, RangeDigest, RangeFloor, TokenRange};
@@ -14,23 +14,23 @@ impl RingChange {
     /// Goes to the next phase if this one is complete. Returns whether anything changed.
     pub(super) fn advance(&mut self) -> bool {
         match self.phase {
-            Phase::Publish | Phase::Publishing | Phase::Count | Phase::Over(_) => false,
-            Phase::Fence => self.all_heard() && self.after_fence(),
-            Phase::Stream => self.start_streams(),
+            ChangePhase::Publish | ChangePhase::Publishing | ChangePhase::Count | ChangePhase::Over(_) => false,
+            ChangePhase::Fence => self.all_heard() && self.after_fence(),
+            ChangePhase::Stream => self.start_streams(),
             _ if !self.calls.is_empty() => false,
-            Phase::Compare => self.after_digests(),
-            Phase::Promise => self.after_promise(),
-            Phase::Raise => {
+            ChangePhase::Compare => self.after_digests(),
+            ChangePhase::Promise => self.after_promise(),
+            ChangePhase::Raise => {
                 self.complete();
                 true
             }
-            Phase::Sync => self.after_sync(),
-            Phase::Finish => self.after_finish(),
+            ChangePhase::Sync => self.after_sync(),
+            ChangePhase::Finish => self.after_finish(),
         }
     }
 
     pub(super) fn start_fence(&mut self) {
-        self.enter(Phase::Fence);
+        self.enter(ChangePhase::Fence);
         self.fenced.clear();
         for node in self.fence_targets() {
             self.send(node, Request::Fence { topology: Arc::clone(&self.topology) }, None);
@@ -40,10 +40,10 @@ impl RingChange {
     /// Those who must hear of the topology: all nodes, but those that are being removed because they are dead.
     pub(super) fn fence_targets(&self) -> Vec<NodeId> {
         match &self.goal {
-            Goal::Return(node) => vec![*node],
-            Goal::Restore(node) => plan::fellows(&self.topology, *node),
-            Goal::Ring { dead } => self.nodes().filter(|node| !dead.contains(node)).collect(),
-            Goal::Abort { .. } | Goal::Clear | Goal::Repair => self.nodes().collect(),
+            ChangeGoal::HandOff(node) => vec![*node],
+            ChangeGoal::Restore(node) => plan::fellows(&self.topology, *node),
+            ChangeGoal::Ring { dead } => self.nodes().filter(|node| !dead.contains(node)).collect(),
+            ChangeGoal::Abort { .. } | ChangeGoal::Clear | ChangeGoal::Repair => self.nodes().collect(),
         }
     }
 
@@ -52,7 +52,7 @@ impl RingChange {
     }
 
     pub(super) fn is_forced(&self) -> bool {
-        matches!(&self.goal, Goal::Ring { dead } if !dead.is_empty())
+        matches!(&self.goal, ChangeGoal::Ring { dead } if !dead.is_empty())
     }
 
     fn after_fence(&mut self) -> bool {
@@ -64,21 +64,21 @@ impl RingChange {
             (Some(Stage::Copying), _) => self.start_copying(),
             (Some(Stage::ReadBoth), _) => self.publish_stage(Stage::Retiring),
             (Some(Stage::Retiring), _) if self.empties_the_ring() => {
-                self.enter(Phase::Count);
+                self.enter(ChangePhase::Count);
                 self.ask_for_keys();
             }
             (Some(Stage::Retiring), _) => {
                 let streams = plan::pushes(&self.topology, &self.silent);
                 self.enter_streams(streams);
             }
-            (None, Goal::Return(node)) => {
+            (None, ChangeGoal::HandOff(node)) => {
                 let streams = plan::returns(&self.topology, node, &self.silent);
                 self.enter_streams(streams);
             }
-            (None, Goal::Restore(node)) => self.start_restoring(node),
-            (None, Goal::Repair) => self.start_comparing(),
-            (None, Goal::Abort { silent }) => self.enter(Phase::Over(Ended::Aborted { silent })),
-            (None, Goal::Ring { .. } | Goal::Clear) => self.seat_voters(),
+            (None, ChangeGoal::Restore(node)) => self.start_restoring(node),
+            (None, ChangeGoal::Repair) => self.start_comparing(),
+            (None, ChangeGoal::Abort { silent }) => self.enter(ChangePhase::Over(ChangeOutcome::Aborted { silent })),
+            (None, ChangeGoal::Ring { .. } | ChangeGoal::Clear) => self.seat_voters(),
         }
         true
     }
@@ -104,8 +104,8 @@ impl RingChange {
         let Some(silent) = self.missing_at_fence() else { return false };
         match (self.topology.stage(), &self.goal) {
             (Some(Stage::Fencing | Stage::Copying), _) => self.abort(silent),
-            (None, Goal::Return(_) | Goal::Restore(_) | Goal::Repair) => {
-                self.enter(Phase::Over(Ended::Aborted { silent }));
+            (None, ChangeGoal::HandOff(_) | ChangeGoal::Restore(_) | ChangeGoal::Repair) => {
+                self.enter(ChangePhase::Over(ChangeOutcome::Aborted { silent }));
             }
             (Some(Stage::ReadBoth | Stage::Retiring) | None, _) => return false,
         }
@@ -160,8 +160,8 @@ impl RingChange {
     }
 
     pub(super) fn enter_streams(&mut self, all: Vec<Stream>) {
-        self.enter(Phase::Stream);
-        self.streams = Streams { all, started: 0, finished: 0 };
+        self.enter(ChangePhase::Stream);
+        self.streams = StreamSet { all, started: 0, finished: 0 };
     }
 
     fn start_streams(&mut self) -> bool {
@@ -194,13 +194,15 @@ impl RingChange {
         }
         match (call.stream, reply) {
             (Some(index), reply) => self.on_stream_reply(index, &call.request, reply),
-            (None, Reply::Digests { digests, .. }) if self.phase == Phase::Count => self.on_last_keys(from, &digests),
+            (None, Reply::Digests { digests, .. }) if self.phase == ChangePhase::Count => {
+                self.on_last_keys(from, &digests)
+            }
             (None, Reply::Digests { digests, now }) => self.on_digests(from, &call.request, digests, now),
             (None, Reply::Fenced { epoch, condition }) if epoch >= self.topology.epoch() => {
                 self.fenced.insert(from);
                 self.recovering.extend(condition.recovering.then_some(from));
-                self.owing.extend(condition.owing.then_some(from));
-                self.forgetful.extend(condition.forgetful.then_some(from));
+                self.owing.extend(condition.has_foreign_data.then_some(from));
+                self.forgetful.extend(condition.lost_vote.then_some(from));
             }
             _ => {}
         }
@@ -212,9 +214,9 @@ impl RingChange {
         if let Reply::Dropped { dropped } = reply {
             self.moved.compared.dropped += dropped;
         }
-        let mut arrived = PairMoved::default();
+        let mut arrived = PairStats::default();
         let next = stream.on_reply(epoch, request, reply, &mut arrived);
-        if arrived != PairMoved::default() {
+        if arrived != PairStats::default() {
             let pair = self.moved.pairs.entry((stream.donor, stream.receiver)).or_default();
             pair.keys += arrived.keys;
             pair.bytes += arrived.bytes;
@@ -243,7 +245,7 @@ impl RingChange {
         for owner in self.comparison.floored_owners() {
             receivers.entry(owner).or_default();
         }
-        self.enter(Phase::Sync);
+        self.enter(ChangePhase::Sync);
         let epoch = self.topology.epoch();
         receivers.retain(|receiver, _| !self.silent.contains(receiver));
         // A promise syncs too. A node that has lost power since its first one refuses it, and then no floor is raised.
@@ -258,23 +260,23 @@ impl RingChange {
         let epoch = self.topology.epoch();
         match (self.topology.stage(), &self.goal) {
             (Some(Stage::Copying), _) => self.publish_stage(Stage::ReadBoth),
-            (None, Goal::Repair) if self.comparison.floored_owners().is_empty() => self.complete(),
-            (None, Goal::Repair) => self.raise_floors(),
-            (None, Goal::Restore(node)) => {
+            (None, ChangeGoal::Repair) if self.comparison.floored_owners().is_empty() => self.complete(),
+            (None, ChangeGoal::Repair) => self.raise_floors(),
+            (None, ChangeGoal::Restore(node)) => {
                 let node = *node;
-                self.enter(Phase::Finish);
+                self.enter(ChangePhase::Finish);
                 self.send(node, Request::Restored { epoch }, None);
             }
-            (None, Goal::Return(node)) => {
+            (None, ChangeGoal::HandOff(node)) => {
                 let discard = (*node, self.topology.foreign_ranges(*node).collect());
-                self.enter(Phase::Finish);
+                self.enter(ChangePhase::Finish);
                 self.send_discards(vec![discard]);
             }
             _ => {
                 let moves = self.topology.moves();
                 let mut discards: Vec<_> = self.nodes().map(|node| (node, plan::lost_ranges(moves, node))).collect();
                 discards.retain(|(_, ranges)| !ranges.is_empty());
-                self.enter(Phase::Finish);
+                self.enter(ChangePhase::Finish);
                 self.send_discards(discards);
             }
         }
@@ -309,7 +311,7 @@ impl RingChange {
     }
 
     fn complete(&mut self) {
-        self.enter(Phase::Over(Ended::Complete(self.moved.clone())));
+        self.enter(ChangePhase::Over(ChangeOutcome::Complete(self.moved.clone())));
     }
 
     /// Publishes the old ring again. Only before ReadBoth, afterwards reads may have seen what only new owners hold; or
@@ -318,7 +320,7 @@ impl RingChange {
         let mut record = next_record(&self.topology);
         record.change = None;
         record.dead.clear();
-        self.goal = Goal::Abort { silent };
+        self.goal = ChangeGoal::Abort { silent };
         self.publish(record);
     }
 
@@ -332,11 +334,11 @@ impl RingChange {
 
     fn publish(&mut self, record: TopologyRecord) {
         self.topology = Arc::new(Topology::new(record));
-        self.enter(Phase::Publish);
+        self.enter(ChangePhase::Publish);
     }
 
     /// Requests of the phase before are of no use any more, nor are their answers.
-    pub(super) fn enter(&mut self, phase: Phase) {
+    pub(super) fn enter(&mut self, phase: ChangePhase) {
         self.phase = phase;
         self.calls.clear();
     }

@@ -4,13 +4,13 @@
 use std::mem;
 use std::sync::Arc;
 
-use super::PairMoved;
+use super::PairStats;
 use crate::protocol::message::{Reply, Request};
 use crate::types::{Entry, Epoch, Key, NodeId, RangeFloor, TokenRange};
 
 /// What a stream sends.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Kind {
+pub(super) enum StreamKind {
     /// Every version; all that arrives is counted: the receiver gets the ranges from this donor alone.
     Copy,
     /// Every version; only keys new to the receiver are counted: other donors send it the same ranges.
@@ -24,7 +24,7 @@ pub(super) enum Kind {
 /// A stream and how far it has come.
 #[derive(Debug)]
 pub(super) struct Stream {
-    pub(super) kind: Kind,
+    pub(super) kind: StreamKind,
     pub(super) donor: NodeId,
     pub(super) receiver: NodeId,
     ranges: Arc<[TokenRange]>,
@@ -49,7 +49,7 @@ pub(super) enum Next {
 }
 
 impl Stream {
-    pub(super) fn new(kind: Kind, donor: NodeId, receiver: NodeId, ranges: Vec<TokenRange>) -> Stream {
+    pub(super) fn new(kind: StreamKind, donor: NodeId, receiver: NodeId, ranges: Vec<TokenRange>) -> Stream {
         Stream {
             kind,
             donor,
@@ -67,13 +67,13 @@ impl Stream {
         if !self.more {
             return Next::Finished;
         }
-        let values = matches!(self.kind, Kind::Copy | Kind::Merge);
+        let values = matches!(self.kind, StreamKind::Copy | StreamKind::Merge);
         let (ranges, after) = (Arc::clone(&self.ranges), self.last.clone());
         Next::Send(self.donor, Request::Page { epoch, ranges, after, values })
     }
 
     /// Takes the reply to the request under way. What arrived is added to `moved`.
-    pub(super) fn on_reply(&mut self, epoch: Epoch, request: &Request, reply: Reply, moved: &mut PairMoved) -> Next {
+    pub(super) fn on_reply(&mut self, epoch: Epoch, request: &Request, reply: Reply, moved: &mut PairStats) -> Next {
         match (request, reply) {
             (Request::Page { after, .. }, Reply::Page { entries, more, floors }) => {
                 self.turn_page(entries.last().map(|(key, _)| key), more);
@@ -93,7 +93,9 @@ impl Stream {
                 self.missing = keys;
                 match self.kind {
                     // The donor was not there when they were deleted.
-                    Kind::Repair if !deleted.is_empty() => Next::Send(self.donor, Request::Drop { epoch, deleted }),
+                    StreamKind::Repair if !deleted.is_empty() => {
+                        Next::Send(self.donor, Request::Drop { epoch, deleted })
+                    }
                     _ => self.fetch_missing(epoch),
                 }
             }
@@ -101,9 +103,9 @@ impl Stream {
             (Request::Entries { .. }, Reply::Page { entries, .. }) => self.absorb(epoch, Vec::new(), entries),
             (Request::Absorb { .. }, Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied }) => {
                 let (keys, bytes) = match self.kind {
-                    Kind::Copy => (arrived, bytes),
-                    Kind::Merge | Kind::Push => (fresh, fresh_bytes),
-                    Kind::Repair => (applied, bytes),
+                    StreamKind::Copy => (arrived, bytes),
+                    StreamKind::Merge | StreamKind::Push => (fresh, fresh_bytes),
+                    StreamKind::Repair => (applied, bytes),
                 };
                 moved.keys += keys;
                 moved.bytes += bytes;

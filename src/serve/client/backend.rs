@@ -1,35 +1,37 @@
 //! Live nodes as a [`Backend`]. A request has its answer when it has been started: the client waits for the node.
 
-use super::Client;
+use super::LiveClient;
 use crate::cluster::{
-    self, ChangeUnderWay, LeaderReport, MembersReport, NodeReport, Order, Placement, RingReport, StatsReport,
+    self, AdminCommand, ChangeUnderWay, LeaderReport, MembersReport, NodeReport, Placement, RingReport, StatsReport,
     StatusReport,
 };
 use crate::command::Response;
-use crate::command::backend::{Answer, Backend, Request};
+use crate::command::backend::{Backend, BackendReply, BackendRequest};
 use crate::error::Error;
 use crate::types::{Key, Levels, MAX_VALUE_CAP, Time};
 
-impl Backend for Client {
-    type Pending = Option<Result<Answer, Error>>;
+impl Backend for LiveClient {
+    type Pending = Option<Result<BackendReply, Error>>;
 
-    fn start(&mut self, request: Request<'_>) -> Result<Self::Pending, Error> {
-        let read = |report| Answer::Operation(cluster::Answer::Read(report));
-        let written = |report| Answer::Operation(cluster::Answer::Written(report));
+    fn start(&mut self, request: BackendRequest<'_>) -> Result<Self::Pending, Error> {
+        let read = |report| BackendReply::Operation(cluster::OpReport::Read(report));
+        let written = |report| BackendReply::Operation(cluster::OpReport::Written(report));
         Ok(Some(match request {
-            Request::Get(key, options) => self.get(key, options).map(read),
-            Request::Put(key, value, options) => self.write("PUT", key, value.to_vec(), options).map(written),
-            Request::Delete(key, options) => self.write("DELETE", key, Vec::new(), options).map(written),
-            Request::Admin(order) => match order {
-                Order::RemoveNodes { labels, force } => self.remove(labels, force).map(Answer::Done),
-                Order::Repair => self.repair().map(|report| Answer::Done(Response::Repaired(report))),
-                Order::ClearData => self.clear().map(|keys| Answer::Done(Response::Cleared(keys))),
-                Order::AddNode { .. } | Order::Restart { .. } => unreachable!("processes are started by hand"),
+            BackendRequest::Get(key, options) => self.get(key, options).map(read),
+            BackendRequest::Put(key, value, options) => self.write("PUT", key, value.to_vec(), options).map(written),
+            BackendRequest::Delete(key, options) => self.write("DELETE", key, Vec::new(), options).map(written),
+            BackendRequest::Admin(order) => match order {
+                AdminCommand::RemoveNodes { labels, force } => self.remove(labels, force).map(BackendReply::Done),
+                AdminCommand::Repair => self.repair().map(|report| BackendReply::Done(Response::Repaired(report))),
+                AdminCommand::ClearData => self.clear().map(|keys| BackendReply::Done(Response::Cleared(keys))),
+                AdminCommand::AddNode { .. } | AdminCommand::Restart { .. } => {
+                    unreachable!("processes are started by hand")
+                }
             },
         }))
     }
 
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<Answer, Error>> {
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<BackendReply, Error>> {
         pending.take()
     }
 
@@ -64,7 +66,7 @@ impl Backend for Client {
     }
 
     fn key_count(&mut self) -> Result<u64, Error> {
-        Client::count(self)
+        LiveClient::count(self)
     }
 
     fn nodes_not_asked(&mut self) -> Vec<String> {
@@ -72,7 +74,7 @@ impl Backend for Client {
     }
 
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
-        Ok(self.chart.locate(&Key::new(key)?))
+        Ok(self.routing.locate(&Key::new(key)?))
     }
 
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
@@ -80,7 +82,7 @@ impl Backend for Client {
     }
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
-        Client::stats(self)
+        LiveClient::stats(self)
     }
 
     fn status_reports(&mut self, seen_by: Option<&str>) -> Result<Vec<StatusReport>, Error> {
@@ -91,7 +93,7 @@ impl Backend for Client {
     }
 
     fn ring_report(&mut self) -> RingReport {
-        Client::ring(self)
+        LiveClient::ring(self)
     }
 
     /// `status` notes one.
@@ -100,14 +102,14 @@ impl Backend for Client {
     }
 
     fn metrics_report(&mut self) -> Result<Response, Error> {
-        Ok(Response::NodeFigures(self.figures()?))
+        Ok(Response::NodeCounters(self.figures()?))
     }
 
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
-        Client::members(self, seen_by)
+        LiveClient::members(self, seen_by)
     }
 
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
-        Client::leader(self)
+        LiveClient::leader(self)
     }
 }

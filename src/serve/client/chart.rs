@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use super::Contact;
+use super::NodeAddr;
 use crate::cluster::Placement;
 use crate::ring::{Member, Ring};
 use crate::serve::http::Identity;
@@ -15,7 +15,7 @@ use crate::types::{Epoch, Key, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId, Token}
 
 /// See the module's page.
 #[derive(Debug)]
-pub(super) struct Chart {
+pub(super) struct RoutingTable {
     /// The number of the cluster; none of peers that do not know each other.
     pub(super) cluster: Option<u64>,
     pub(super) epoch: Epoch,
@@ -27,9 +27,9 @@ pub(super) struct Chart {
     addresses: BTreeMap<NodeId, String>,
 }
 
-impl Chart {
+impl RoutingTable {
     /// What a node's page of the ring says; nothing where it is none, or has no members.
-    pub(super) fn read(page: &Json) -> Option<Chart> {
+    pub(super) fn read(page: &Json) -> Option<RoutingTable> {
         let copies = u8::try_from(page["copies"].as_u64()?).ok().filter(|copies| usize::from(*copies) <= MAX_COPIES)?;
         let (mut members, mut addresses) = (Vec::new(), BTreeMap::new());
         for told in page["members"].as_array()?.iter().take(MAX_NODES) {
@@ -42,7 +42,7 @@ impl Chart {
         let epoch = Epoch(page["epoch"].as_u64()?);
         let change = page["ring_change"].as_str().map(str::to_owned);
         let cluster = u64::from_str_radix(page["cluster"].as_str()?, 16).ok()?;
-        (!members.is_empty()).then_some(Chart {
+        (!members.is_empty()).then_some(RoutingTable {
             cluster: Some(cluster),
             epoch,
             copies,
@@ -54,18 +54,18 @@ impl Chart {
     }
 
     /// The ring of peers that do not know each other.
-    pub(super) fn of_peers(peers: &[Contact], vnodes: u16) -> Chart {
+    pub(super) fn of_peers(peers: &[NodeAddr], vnodes: u16) -> RoutingTable {
         let numbered = || (1..).map(NodeId).zip(peers);
-        let member = |(id, peer): (NodeId, &Contact)| Member { id, label: peer.label.as_str().into(), vnodes };
+        let member = |(id, peer): (NodeId, &NodeAddr)| Member { id, label: peer.label.as_str().into(), vnodes };
         let members: Vec<Member> = numbered().map(member).collect();
         let addresses = numbered().map(|(id, peer)| (id, peer.address.clone())).collect();
         let ring = Ring::new(&members, 1);
-        Chart { cluster: None, epoch: Epoch(0), copies: 1, members, ring, change: None, addresses }
+        RoutingTable { cluster: None, epoch: Epoch(0), copies: 1, members, ring, change: None, addresses }
     }
 
     /// The members that can be asked, by label.
-    pub(super) fn contacts(&self) -> Vec<Contact> {
-        let mut contacts: Vec<Contact> = self.members.iter().filter_map(|member| self.contact_of(member)).collect();
+    pub(super) fn contacts(&self) -> Vec<NodeAddr> {
+        let mut contacts: Vec<NodeAddr> = self.members.iter().filter_map(|member| self.contact_of(member)).collect();
         contacts.sort_by(|one, other| one.label.cmp(&other.label));
         contacts
     }
@@ -76,10 +76,10 @@ impl Chart {
         owners.filter_map(|owner| self.members.iter().find(|member| member.id == *owner)).collect()
     }
 
-    pub(super) fn contact_of(&self, member: &Member) -> Option<Contact> {
+    pub(super) fn contact_of(&self, member: &Member) -> Option<NodeAddr> {
         let address = self.addresses.get(&member.id)?;
         let identity = self.cluster.map(|cluster| Identity { cluster, node: Some(member.id) });
-        Some(Contact { label: member.label.to_string(), address: address.clone(), identity })
+        Some(NodeAddr { label: member.label.to_string(), address: address.clone(), identity })
     }
 
     /// The names of the members.
@@ -103,19 +103,21 @@ impl Chart {
 mod tests {
     use super::*;
 
-    fn peers(ports: &[u16]) -> Vec<Contact> {
+    fn peers(ports: &[u16]) -> Vec<NodeAddr> {
         let peer =
-            |port: &u16| Contact { label: port.to_string(), address: format!("127.0.0.1:{port}"), identity: None };
+            |port: &u16| NodeAddr { label: port.to_string(), address: format!("127.0.0.1:{port}"), identity: None };
         ports.iter().map(peer).collect()
     }
 
     #[test]
     fn the_order_of_peers_moves_no_key() {
-        let (one, other) =
-            (Chart::of_peers(&peers(&[8081, 8082, 8083]), 128), Chart::of_peers(&peers(&[8083, 8081, 8082]), 128));
+        let (one, other) = (
+            RoutingTable::of_peers(&peers(&[8081, 8082, 8083]), 128),
+            RoutingTable::of_peers(&peers(&[8083, 8081, 8082]), 128),
+        );
         for number in 0..1_000 {
             let key = Key::new(format!("key{number}")).unwrap();
-            let owner = |chart: &Chart| chart.locate(&key).replicas;
+            let owner = |chart: &RoutingTable| chart.locate(&key).replicas;
             assert_eq!(owner(&one), owner(&other));
             assert_eq!(owner(&one).len(), 1);
         }
@@ -128,14 +130,14 @@ mod tests {
             "cluster": "00000000000000c1", "epoch": 5, "copies": 2, "ring_change": null,
             "members": [{ "node": "a", "number": 1, "vnodes": 8, "address": "127.0.0.1:1", "share": 1.0 }],
         });
-        let chart = Chart::read(&page).unwrap();
+        let chart = RoutingTable::read(&page).unwrap();
         assert_eq!((chart.epoch, chart.copies, chart.labels()), (Epoch(5), 2, vec!["a".to_owned()]));
         for (field, wrong) in
             [("copies", 200.into()), ("members", Json::Array(Vec::new())), ("epoch", Json::Null), ("cluster", 5.into())]
         {
             let mut page = page.clone();
             page[field] = wrong;
-            assert!(Chart::read(&page).is_none(), "{field}");
+            assert!(RoutingTable::read(&page).is_none(), "{field}");
         }
     }
 }

@@ -2,14 +2,14 @@
 
 use std::net::IpAddr;
 
-use super::Contact;
+use super::NodeAddr;
 
 /// The flags of `kvsim client` itself.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Flags {
+pub struct ClientFlags {
     /// Nodes to ask first; they name the others
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = peer, default_value = DEFAULT_PEERS)]
-    pub peers: Vec<Contact>,
+    pub peers: Vec<NodeAddr>,
 
     /// The peers are the whole ring, with one copy of each key; they need not know each other
     #[arg(long = "static")]
@@ -20,7 +20,7 @@ pub struct Flags {
     pub commands: Option<String>,
 }
 
-impl Flags {
+impl ClientFlags {
     /// A peer that is named twice.
     pub fn twin(&self) -> Option<&str> {
         let is_twin = |at: usize| self.peers.iter().take(at).any(|peer| Some(peer) == self.peers.get(at));
@@ -29,7 +29,7 @@ impl Flags {
 }
 
 /// A host and a port. A node of this machine is called by its port, as nodes call themselves unless told otherwise.
-fn peer(text: &str) -> Result<Contact, String> {
+fn peer(text: &str) -> Result<NodeAddr, String> {
     let parts = text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
     let Some((host, port)) = parts.filter(|(host, port)| is_host(host) && *port > 0) else {
         return Err("it is HOST:PORT, as 127.0.0.1:8081".to_owned());
@@ -37,7 +37,7 @@ fn peer(text: &str) -> Result<Contact, String> {
     let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
     let address = format!("{}:{port}", host.to_ascii_lowercase());
     let is_here = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    Ok(Contact { label: if is_here { port.to_string() } else { address.clone() }, address, identity: None })
+    Ok(NodeAddr { label: if is_here { port.to_string() } else { address.clone() }, address, identity: None })
 }
 
 /// A name, an address, or one of version 6 in brackets.
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn a_peer_is_a_host_and_a_port() {
-        let contact = |text| peer(text).map(|Contact { label, address, .. }| (label, address)).unwrap();
+        let contact = |text| peer(text).map(|NodeAddr { label, address, .. }| (label, address)).unwrap();
         assert_eq!(contact("127.0.0.1:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(contact("LocalHost:8081"), ("8081".to_owned(), "127.0.0.1:8081".to_owned()));
         assert_eq!(contact("Example.org:80"), ("example.org:80".to_owned(), "example.org:80".to_owned()));
@@ -73,7 +73,7 @@ mod tests {
     fn a_twin_is_found_however_it_is_spelled() {
         let flags = |peers: &[&str]| {
             let peers = peers.iter().map(|text| peer(text).unwrap()).collect();
-            Flags { peers, is_static: false, commands: None }
+            ClientFlags { peers, is_static: false, commands: None }
         };
         assert_eq!(flags(&["a:1", "localhost:1", "127.0.0.1:1"]).twin(), Some("127.0.0.1:1"));
         assert_eq!(flags(&["a:1", "b:1"]).twin(), None);

@@ -15,31 +15,31 @@ use serde_json::Value as Json;
 use ureq::Agent;
 use ureq::http::{HeaderMap, Request};
 
-use super::Contact;
-use crate::drive::clock::SteadyClock;
+use super::NodeAddr;
+use crate::drive::clock::MonotonicClock;
 use crate::error::Error;
 use crate::serve::http::Identity;
 use crate::types::Time;
 
 /// What is asked of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Question {
+pub(super) struct NodeRequest {
     method: &'static str,
     path: String,
     body: Vec<u8>,
 }
 
-impl Question {
-    pub(super) fn new(method: &'static str, path: impl Into<String>, body: Vec<u8>) -> Question {
-        Question { method, path: path.into(), body }
+impl NodeRequest {
+    pub(super) fn new(method: &'static str, path: impl Into<String>, body: Vec<u8>) -> NodeRequest {
+        NodeRequest { method, path: path.into(), body }
     }
 
-    pub(super) fn get(path: impl Into<String>) -> Question {
-        Question::new("GET", path, Vec::new())
+    pub(super) fn get(path: impl Into<String>) -> NodeRequest {
+        NodeRequest::new("GET", path, Vec::new())
     }
 
-    pub(super) fn post(path: impl Into<String>) -> Question {
-        Question::new("POST", path, Vec::new())
+    pub(super) fn post(path: impl Into<String>) -> NodeRequest {
+        NodeRequest::new("POST", path, Vec::new())
     }
 
     /// Whether it may change something.
@@ -50,13 +50,13 @@ impl Question {
 
 /// What a node has said.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct NodeResponse {
     pub(super) status: u16,
     headers: HeaderMap,
     pub(super) body: Vec<u8>,
 }
 
-impl Answer {
+impl NodeResponse {
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()
     }
@@ -85,7 +85,7 @@ impl Answer {
 
 /// Why there is no answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Silence {
+pub(super) enum NoResponse {
     /// Nothing has reached the node.
     Unreached(String),
     /// The node may have received it.
@@ -96,27 +96,27 @@ pub(super) enum Silence {
     Stopped,
 }
 
-impl Silence {
+impl NoResponse {
     pub(super) fn why(&self) -> &str {
         match self {
-            Silence::Unreached(why) | Silence::Unsure(why) => why,
-            Silence::Another => "another node listens there",
-            Silence::Stopped => "the command was stopped",
+            NoResponse::Unreached(why) | NoResponse::Unsure(why) => why,
+            NoResponse::Another => "another node listens there",
+            NoResponse::Stopped => "the command was stopped",
         }
     }
 }
 
 /// Asks, and waits.
 #[derive(Debug)]
-pub(super) struct Http {
+pub(super) struct HttpClient {
     agent: Agent,
-    clock: SteadyClock,
+    clock: MonotonicClock,
     interrupt: Arc<AtomicBool>,
 }
 
-impl Http {
-    pub(super) fn new() -> Http {
-        Http { agent: agent(), clock: SteadyClock::start(), interrupt: Arc::default() }
+impl HttpClient {
+    pub(super) fn new() -> HttpClient {
+        HttpClient { agent: agent(), clock: MonotonicClock::start(), interrupt: Arc::default() }
     }
 
     pub(super) fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
@@ -132,20 +132,28 @@ impl Http {
         self.clock.now()
     }
 
-    pub(super) fn ask(&self, node: &Contact, question: Question, patience: Time) -> Result<Answer, Silence> {
+    pub(super) fn ask(
+        &self,
+        node: &NodeAddr,
+        question: NodeRequest,
+        patience: Time,
+    ) -> Result<NodeResponse, NoResponse> {
         let mut answers = self.ask_all(vec![(node.clone(), question, patience)]);
-        answers.pop().unwrap_or(Err(Silence::Stopped))
+        answers.pop().unwrap_or(Err(NoResponse::Stopped))
     }
 
     /// Asks all at once, and waits for each as long as there is patience with it: their answers in the order of the
     /// questions.
-    pub(super) fn ask_all(&self, questions: Vec<(Contact, Question, Time)>) -> Vec<Result<Answer, Silence>> {
+    pub(super) fn ask_all(
+        &self,
+        questions: Vec<(NodeAddr, NodeRequest, Time)>,
+    ) -> Vec<Result<NodeResponse, NoResponse>> {
         if self.is_interrupted() {
-            return questions.iter().map(|_| Err(Silence::Stopped)).collect();
+            return questions.iter().map(|_| Err(NoResponse::Stopped)).collect();
         }
         let started = self.now();
         let (sender, answers) = channel();
-        let mut waiting: Vec<(Time, Option<Result<Answer, Silence>>)> = Vec::new();
+        let mut waiting: Vec<(Time, Option<Result<NodeResponse, NoResponse>>)> = Vec::new();
         for (at, (node, question, patience)) in questions.into_iter().enumerate() {
             waiting.push((started.plus(patience), None));
             let (sender, agent) = (sender.clone(), self.agent.clone());
@@ -163,14 +171,14 @@ impl Http {
             }
         }
         let late = || match self.is_interrupted() {
-            true => Silence::Stopped,
-            false => Silence::Unsure("no answer in time".to_owned()),
+            true => NoResponse::Stopped,
+            false => NoResponse::Unsure("no answer in time".to_owned()),
         };
         waiting.into_iter().map(|(_, answer)| answer.unwrap_or_else(|| Err(late()))).collect()
     }
 }
 
-fn put_to(agent: &Agent, node: &Contact, question: &Question) -> Result<Answer, Silence> {
+fn put_to(agent: &Agent, node: &NodeAddr, question: &NodeRequest) -> Result<NodeResponse, NoResponse> {
     let answer = match put_once(agent, node, question) {
         // A kept connection that the node has closed, or had before it was started again, says nothing of it now.
         Err(ureq::Error::Io(error)) if error.kind() != ErrorKind::ConnectionRefused => {
@@ -179,35 +187,35 @@ fn put_to(agent: &Agent, node: &Contact, question: &Question) -> Result<Answer, 
         answer => answer,
     }
     .map_err(silence)?;
-    let who = Identity::named(&answer.headers);
+    let who = Identity::from_headers(&answer.headers);
     match node.identity {
-        Some(asked) if !who.is_some_and(|who| who.answers_for(asked)) => Err(Silence::Another),
+        Some(asked) if !who.is_some_and(|who| who.matches(asked)) => Err(NoResponse::Another),
         _ => Ok(answer),
     }
 }
 
-fn put_once(agent: &Agent, node: &Contact, question: &Question) -> Result<Answer, ureq::Error> {
-    let Question { method, path, body } = question;
+fn put_once(agent: &Agent, node: &NodeAddr, question: &NodeRequest) -> Result<NodeResponse, ureq::Error> {
+    let NodeRequest { method, path, body } = question;
     let mut request = Request::builder().method(*method).uri(format!("http://{}{path}", node.address));
-    for (name, value) in node.identity.map(Identity::fields).unwrap_or_default() {
+    for (name, value) in node.identity.map(Identity::headers).unwrap_or_default() {
         request = request.header(name, value);
     }
     let mut answer = agent.run(request.body(body.clone())?)?;
     let (status, headers) = (answer.status().as_u16(), answer.headers().clone());
     let body = answer.body_mut().with_config().limit(MOST_BYTES).read_to_vec()?;
-    Ok(Answer { status, headers, body })
+    Ok(NodeResponse { status, headers, body })
 }
 
-fn silence(error: ureq::Error) -> Silence {
+fn silence(error: ureq::Error) -> NoResponse {
     match error {
         ureq::Error::Io(error) if error.kind() == ErrorKind::ConnectionRefused => {
-            Silence::Unreached("connection refused".to_owned())
+            NoResponse::Unreached("connection refused".to_owned())
         }
         ureq::Error::HostNotFound | ureq::Error::ConnectionFailed | ureq::Error::BadUri(_) => {
-            Silence::Unreached(error.to_string())
+            NoResponse::Unreached(error.to_string())
         }
-        ureq::Error::Timeout(_) => Silence::Unsure("no answer in time".to_owned()),
-        error => Silence::Unsure(error.to_string()),
+        ureq::Error::Timeout(_) => NoResponse::Unsure("no answer in time".to_owned()),
+        error => NoResponse::Unsure(error.to_string()),
     }
 }
 

@@ -2,20 +2,20 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
-use super::http::{Answer, Question, Silence};
-use super::{Client, Contact, of_a_ring};
+use super::http::{NoResponse, NodeRequest, NodeResponse};
+use super::{LiveClient, NodeAddr, of_a_ring};
 use crate::cluster::{ReadReport, RequestOptions, WriteReport};
 use crate::error::{Error, unchanged};
 use crate::types::{Key, NodeId, Stamp, Time};
 
 /// An answer for a key, and whose it is.
-struct Heard {
-    node: Contact,
-    answer: Answer,
+struct KeyResponse {
+    node: NodeAddr,
+    answer: NodeResponse,
     took: Time,
 }
 
-impl Client {
+impl LiveClient {
     pub(super) fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
         let key = Key::new(key)?;
         let heard = self.ask_for_key("GET", &key, Vec::new(), options)?;
@@ -24,7 +24,7 @@ impl Client {
             return Err(heard.answer.error());
         }
         let (replicas, acks, needed) = self.fellows(&key, &heard);
-        let Heard { answer, took, .. } = heard;
+        let KeyResponse { answer, took, .. } = heard;
         Ok(ReadReport {
             key: key.bytes().to_vec(),
             version: version(&answer),
@@ -53,7 +53,7 @@ impl Client {
             return Err(heard.answer.error());
         }
         let (replicas, acks, needed) = self.fellows(&key, &heard);
-        let silent = self.chart.contacts().into_iter().filter(|node| self.is_silent(node));
+        let silent = self.routing.contacts().into_iter().filter(|node| self.is_silent(node));
         let unreachable = silent.map(|node| (node.label, "down".into())).collect();
         Ok(WriteReport {
             key: key.bytes().to_vec(),
@@ -76,34 +76,34 @@ impl Client {
         key: &Key,
         body: Vec<u8>,
         options: &RequestOptions,
-    ) -> Result<Heard, Error> {
+    ) -> Result<KeyResponse, Error> {
         let levels = self.settings.levels;
         let level = options.level.unwrap_or(if method == "GET" { levels.read } else { levels.write });
         let ttl = options.ttl.map_or(String::new(), |ttl| format!("&ttl={}us", ttl.0));
         let (key_text, timeout) = (percent_encoded(key.bytes()), self.settings.timeout.0);
         let path = format!("/kv/{key_text}?consistency={}&timeout={timeout}us{ttl}", level.name());
-        let question = Question::new(method, path, body);
+        let question = NodeRequest::new(method, path, body);
         let started = self.http.now();
         let deadline = started.plus(Time(self.settings.timeout.0.saturating_mul(5) / 2));
-        let mut unheard: Vec<(Contact, Silence, bool)> = Vec::new();
+        let mut unheard: Vec<(NodeAddr, NoResponse, bool)> = Vec::new();
         for node in self.route(key, options.via.as_deref())? {
             let left = deadline.since(self.http.now());
             if left == Time(0) || self.http.is_interrupted() {
                 break;
             }
-            match self.http.ask(&node, question.clone(), self.patience_with(&node).min(left)) {
+            match self.http.ask(&node, question.clone(), self.timeout_for(&node).min(left)) {
                 // It is about to stop, or has yet to join: nothing was changed.
                 Ok(answer) if is_of_no_use(&answer) => {
                     let why = answer.error().to_string();
-                    unheard.push((node, Silence::Unreached(why), false));
+                    unheard.push((node, NoResponse::Unreached(why), false));
                 }
                 Ok(answer) => {
                     self.silent.remove(&node.address);
                     self.note_detour(&unheard, &node);
-                    return Ok(Heard { took: self.http.now().since(started), node, answer });
+                    return Ok(KeyResponse { took: self.http.now().since(started), node, answer });
                 }
                 Err(silence) => {
-                    let is_news = self.fell_silent(&node, &silence);
+                    let is_news = self.mark_silent(&node, &silence);
                     unheard.push((node, silence, is_news));
                 }
             }
@@ -112,15 +112,16 @@ impl Client {
     }
 
     /// Whom to ask for a key, in order: of a ring of one copy the owner alone.
-    fn route(&self, key: &Key, via: Option<&str>) -> Result<Vec<Contact>, Error> {
+    fn route(&self, key: &Key, via: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
         // What is stored at another is not found again.
         if let Some(label) = via.filter(|_| !self.settings.is_static) {
             return Ok(vec![self.find(label)?]);
         }
-        let owners = self.chart.owners(key).into_iter();
-        let mut route: Vec<Contact> = owners.filter_map(|owner| self.chart.contact_of(owner)).collect();
+        let owners = self.routing.owners(key).into_iter();
+        let mut route: Vec<NodeAddr> = owners.filter_map(|owner| self.routing.contact_of(owner)).collect();
         if !self.settings.is_static {
-            let others: Vec<Contact> = self.chart.contacts().into_iter().filter(|node| !route.contains(node)).collect();
+            let others: Vec<NodeAddr> =
+                self.routing.contacts().into_iter().filter(|node| !route.contains(node)).collect();
             route.extend(others);
             route.sort_by_key(|node| self.is_silent(node));
         }
@@ -128,18 +129,21 @@ impl Client {
     }
 
     /// Says who did not answer and who was asked instead, of each once until it answers again.
-    fn note_detour(&mut self, unheard: &[(Contact, Silence, bool)], node: &Contact) {
+    fn note_detour(&mut self, unheard: &[(NodeAddr, NoResponse, bool)], node: &NodeAddr) {
         for (silent, why, _) in unheard.iter().filter(|(.., is_news)| *is_news) {
-            let why = if *why == Silence::Another { format!(", for {}", why.why()) } else { String::new() };
-            self.notes.push(format!("{} does not answer{why}: asked {}", silent.told(), node.label));
+            let why = if *why == NoResponse::Another { format!(", for {}", why.why()) } else { String::new() };
+            self.notes.push(format!("{} does not answer{why}: asked {}", silent.describe(), node.label));
         }
     }
 
-    fn nobody_answers(&self, unheard: &[(Contact, Silence, bool)], is_write: bool) -> Error {
-        let each: Vec<String> =
-            unheard.iter().map(|(node, why, _)| format!("{} does not answer: {}", node.told(), why.why())).collect();
+    fn nobody_answers(&self, unheard: &[(NodeAddr, NoResponse, bool)], is_write: bool) -> Error {
+        let each: Vec<String> = unheard
+            .iter()
+            .map(|(node, why, _)| format!("{} does not answer: {}", node.describe(), why.why()))
+            .collect();
         let asked = if each.is_empty() { "nobody can be asked".to_owned() } else { each.join("; ") };
-        let is_unsure = unheard.iter().any(|(_, why, _)| !matches!(why, Silence::Unreached(_) | Silence::Another));
+        let is_unsure =
+            unheard.iter().any(|(_, why, _)| !matches!(why, NoResponse::Unreached(_) | NoResponse::Another));
         if is_write && is_unsure {
             return Error::WriteUnanswered { asked };
         }
@@ -147,11 +151,11 @@ impl Client {
             true => "start it again: the keys of the others are served",
             false => "start nodes again (kvsim node PORT), until a quorum of the key's replicas is up",
         };
-        Error::Unanswered { asked: asked + unchanged(is_write), remedy: remedy.to_owned() }
+        Error::NoNodeAnswered { asked: asked + unchanged(is_write), remedy: remedy.to_owned() }
     }
 
     /// The key's replicas, those that answered, and how many had to: as the node says, which knows.
-    fn fellows(&mut self, key: &Key, heard: &Heard) -> (Vec<String>, Vec<String>, usize) {
+    fn fellows(&mut self, key: &Key, heard: &KeyResponse) -> (Vec<String>, Vec<String>, usize) {
         let labels = |name| {
             let list = heard.answer.header(name).unwrap_or_default().split(',').map(str::trim);
             list.filter(|label| !label.is_empty()).map(str::to_owned).collect::<Vec<_>>()
@@ -169,19 +173,19 @@ impl Client {
                 self.notes.push(note);
             }
         } else {
-            self.is_stale |= replicas != self.chart.locate(key).replicas;
+            self.is_stale |= replicas != self.routing.locate(key).replicas;
         }
         (replicas, acks, needed)
     }
 }
 
 /// Whether the node says that it can do nothing for anybody: another may.
-fn is_of_no_use(answer: &Answer) -> bool {
+fn is_of_no_use(answer: &NodeResponse) -> bool {
     answer.status >= 500 && matches!(&*answer.code(), "KV-E135" | "KV-E203")
 }
 
 /// The version that an answer names: `"time.coordinator.counter"`.
-fn version(answer: &Answer) -> Option<Stamp> {
+fn version(answer: &NodeResponse) -> Option<Stamp> {
     stamp(answer.header("etag")?.trim_matches('"'))
 }
 

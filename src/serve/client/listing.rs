@@ -6,30 +6,30 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
-use super::http::{Question, Silence};
+use super::http::{NoResponse, NodeRequest};
 use super::keys::{percent_encoded, stamp};
-use super::{Client, Contact};
+use super::{LiveClient, NodeAddr};
 use crate::error::Error;
 use crate::types::Stamp;
 
 /// A version, and whether it is a value.
-type Version = (Stamp, bool);
+type ListedVersion = (Stamp, bool);
 
 /// What nodes hold.
 #[derive(Debug, Default)]
-pub(super) struct Held {
-    newest: BTreeMap<Vec<u8>, Version>,
+pub(super) struct MergedKeys {
+    newest: BTreeMap<Vec<u8>, ListedVersion>,
     /// Keys with a value in each node's table.
     pub(super) copies: BTreeMap<String, u64>,
 }
 
-impl Held {
+impl MergedKeys {
     /// The keys with a value.
     pub(super) fn visible(self) -> BTreeSet<Vec<u8>> {
         self.newest.into_iter().filter(|(_, (_, is_value))| *is_value).map(|(key, _)| key).collect()
     }
 
-    fn take(&mut self, node: &str, key: Vec<u8>, version: Version) {
+    fn take(&mut self, node: &str, key: Vec<u8>, version: ListedVersion) {
         *self.copies.entry(node.to_owned()).or_default() += u64::from(version.1);
         let known = self.newest.entry(key).or_insert(version);
         *known = version.max(*known);
@@ -37,24 +37,26 @@ impl Held {
 }
 
 /// How far a node has told what it holds.
-struct Reader {
-    node: Contact,
+struct NodeCursor {
+    node: NodeAddr,
     /// The key behind which it goes on.
     after: Option<Vec<u8>>,
 }
 
-impl Client {
+impl LiveClient {
     /// What one node holds, or all that answer.
-    pub(super) fn list(&mut self, node: Option<&str>) -> Result<Held, Error> {
+    pub(super) fn list(&mut self, node: Option<&str>) -> Result<MergedKeys, Error> {
         let nodes = match node {
             Some(label) => vec![self.find(label)?],
-            None => self.chart.contacts(),
+            None => self.routing.contacts(),
         };
-        let mut held = Held::default();
-        let mut unheard: Vec<(Contact, Silence)> = Vec::new();
-        let mut readers: Vec<Reader> = nodes.iter().map(|node| Reader { node: node.clone(), after: None }).collect();
+        let mut held = MergedKeys::default();
+        let mut unheard: Vec<(NodeAddr, NoResponse)> = Vec::new();
+        let mut readers: Vec<NodeCursor> =
+            nodes.iter().map(|node| NodeCursor { node: node.clone(), after: None }).collect();
         while !readers.is_empty() {
-            let question = |reader: &Reader| (reader.node.clone(), reader.question(), self.patience_with(&reader.node));
+            let question =
+                |reader: &NodeCursor| (reader.node.clone(), reader.question(), self.timeout_for(&reader.node));
             let answers = self.http.ask_all(readers.iter().map(question).collect());
             let mut next = Vec::new();
             for (mut reader, answer) in std::iter::zip(readers, answers) {
@@ -71,12 +73,14 @@ impl Client {
             readers = next;
         }
         if self.http.is_interrupted() || unheard.len() == nodes.len() {
-            let each: Vec<String> =
-                unheard.iter().map(|(node, why)| format!("{} does not answer: {}", node.told(), why.why())).collect();
+            let each: Vec<String> = unheard
+                .iter()
+                .map(|(node, why)| format!("{} does not answer: {}", node.describe(), why.why()))
+                .collect();
             let remedy = "start it again (kvsim node PORT)".to_owned();
-            return Err(Error::Unanswered { asked: each.join("; "), remedy });
+            return Err(Error::NoNodeAnswered { asked: each.join("; "), remedy });
         }
-        unheard.iter().for_each(|(node, silence)| _ = self.fell_silent(node, silence));
+        unheard.iter().for_each(|(node, silence)| _ = self.mark_silent(node, silence));
         self.unlisted = unheard.into_iter().map(|(node, _)| node.label).collect();
         Ok(held)
     }
@@ -87,14 +91,14 @@ impl Client {
     }
 }
 
-impl Reader {
-    fn question(&self) -> Question {
+impl NodeCursor {
+    fn question(&self) -> NodeRequest {
         let after = self.after.as_ref().map_or(String::new(), |after| format!("&after={}", percent_encoded(after)));
-        Question::get(format!("/keys?limit={PAGE_KEYS}{after}"))
+        NodeRequest::get(format!("/keys?limit={PAGE_KEYS}{after}"))
     }
 
     /// Takes in a page. Whether there is another.
-    fn take_in(&mut self, page: &Json, held: &mut Held) -> bool {
+    fn take_in(&mut self, page: &Json, held: &mut MergedKeys) -> bool {
         for told in page["keys"].as_array().into_iter().flatten() {
             let version = told["version"].as_str().and_then(stamp);
             if let (Some(key), Some(version)) = (bytes(told, "key"), version) {
@@ -125,7 +129,7 @@ mod tests {
     #[test]
     fn the_newest_version_of_all_nodes_says_whether_there_is_a_value() {
         let version = |time| Stamp { time: crate::types::Time(time), ..Stamp::ZERO };
-        let mut held = Held::default();
+        let mut held = MergedKeys::default();
         held.take("a", b"kept".to_vec(), (version(1), true));
         held.take("a", b"gone".to_vec(), (version(1), true));
         held.take("b", b"gone".to_vec(), (version(2), false));

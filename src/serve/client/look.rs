@@ -2,26 +2,26 @@
 
 use serde_json::Value as Json;
 
-use super::{Client, Contact};
+use super::{LiveClient, NodeAddr};
 use crate::cluster::{
-    Absence, BeliefReport, Holdings, LeaderBelief, LeaderReport, MembersReport, NodeReport, OperationCounts,
-    RingReport, StatsReport, StatusReport, Vitality, VoterReport,
+    LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeReport, NodeStatus, OperationCounts,
+    RingReport, StatsReport, StatusReport, StoredKeys, VoterReport,
 };
-use crate::command::response::NodeFigures;
+use crate::command::response::NodeCounters;
 use crate::error::Error;
 use crate::ring::Member;
 use crate::storage::directory::node_uid;
 use crate::types::{Epoch, Key, NodeId};
 
-impl Client {
+impl LiveClient {
     /// Each node with its state.
     pub(super) fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
         let pages = self.all_pages("/status")?;
-        let report = |(node, page): &(Contact, Option<Json>)| self.node_report(node, page.as_ref());
+        let report = |(node, page): &(NodeAddr, Option<Json>)| self.node_report(node, page.as_ref());
         Ok(pages.iter().map(report).collect())
     }
 
-    fn node_report(&self, node: &Contact, page: Option<&Json>) -> NodeReport {
+    fn node_report(&self, node: &NodeAddr, page: Option<&Json>) -> NodeReport {
         let tokens = self.member(&node.label).map_or(0, |member| member.vnodes);
         let log_bytes = page.map_or(0, |page| number(page, "log_bytes"));
         NodeReport { log_bytes, ..NodeReport::of(node.label.clone(), page.map_or("down", state), tokens, None) }
@@ -45,19 +45,19 @@ impl Client {
             indeterminate: sum(|count| count.indeterminate),
             in_flight: sum(|count| count.in_flight),
         };
-        Ok(StatsReport::of(nodes, &holdings, &self.chart.ring, operations))
+        Ok(StatsReport::of(nodes, &holdings, &self.routing.ring, operations))
     }
 
     /// Lists the keys of the nodes that answer, and counts their copies. O(keys).
-    pub(super) fn holdings(&mut self) -> Result<Holdings, Error> {
+    pub(super) fn holdings(&mut self) -> Result<StoredKeys, Error> {
         let held = self.list(None)?;
         let copies = held.copies.iter().filter_map(|(label, copies)| Some((self.member(label)?.id, *copies))).collect();
-        Ok(Holdings { copies, keys: held.visible().iter().filter_map(|key| Key::new(key).ok()).collect() })
+        Ok(StoredKeys { copies, keys: held.visible().iter().filter_map(|key| Key::new(key).ok()).collect() })
     }
 
     /// What each node that answers counts.
-    pub(super) fn figures(&mut self) -> Result<Vec<NodeFigures>, Error> {
-        let nodes = self.chart.contacts();
+    pub(super) fn figures(&mut self) -> Result<Vec<NodeCounters>, Error> {
+        let nodes = self.routing.contacts();
         let known = self.silent.clone();
         let metrics = self.ask_each(&nodes, "/metrics");
         let pages = self.all_pages("/status")?;
@@ -65,7 +65,7 @@ impl Client {
         for ((node, page), metrics) in std::iter::zip(pages, metrics) {
             let (Some(page), Some(metrics)) = (page, metrics) else {
                 let is_news = !known.contains_key(&node.address);
-                self.notes.extend(is_news.then(|| format!("{} does not answer", node.told())));
+                self.notes.extend(is_news.then(|| format!("{} does not answer", node.describe())));
                 continue;
             };
             let metrics = String::from_utf8_lossy(&metrics.body).into_owned();
@@ -73,7 +73,7 @@ impl Client {
             let (ok, failed) = (number(ended, "ok"), number(ended, "failed"));
             let (indeterminate, in_flight) = (number(ended, "indeterminate"), number(&page, "in_flight"));
             let issued = ok + failed + indeterminate + in_flight;
-            all.push(NodeFigures {
+            all.push(NodeCounters {
                 id: node.label,
                 operations: OperationCounts { issued, ok, failed, indeterminate, in_flight },
                 cache_hits: sample(&metrics, "kvsim_replica_reads_total{from=\"cache\"}"),
@@ -88,7 +88,7 @@ impl Client {
 
     /// The ring in force, as the client knows it.
     pub(super) fn ring(&self) -> RingReport {
-        RingReport::of(&self.chart.members, &self.chart.ring, self.chart.epoch)
+        RingReport::of(&self.routing.members, &self.routing.ring, self.routing.epoch)
     }
 
     /// As `nodetool status` shows the nodes: by who answers.
@@ -96,14 +96,14 @@ impl Client {
         let pages = self.all_pages("/status")?;
         let ring = self.ring();
         let cluster = pages.iter().find_map(|(_, page)| cluster(page.as_ref()?));
-        let status = |(node, page): &(Contact, Option<Json>)| {
+        let status = |(node, page): &(NodeAddr, Option<Json>)| {
             // Each peer that knows no other is a cluster of its own.
             let cluster = page.as_ref().and_then(self::cluster).or(cluster).unwrap_or_default();
             let host_id = node_uid(cluster, &node.label, self.member(&node.label)?.id);
             Some(StatusReport::of(host_id, self.node_report(node, page.as_ref()), &ring))
         };
         let nodes = pages.iter().filter_map(status).collect();
-        if let Some(stage) = &self.chart.change {
+        if let Some(stage) = &self.routing.change {
             self.notes.push(format!("a ring change is under way: {stage}"));
         }
         Ok(nodes)
@@ -121,9 +121,9 @@ impl Client {
             let (id, label) = (u32::try_from(told["number"].as_u64()?).ok()?, told["node"].as_str()?);
             let host_id = node_uid(cluster(&own).unwrap_or_default(), label, NodeId(id));
             let vitality = match standing(told) {
-                "up" => Vitality::Up,
-                "suspect" => Vitality::Unknown,
-                _ => Vitality::Down,
+                "up" => NodeStatus::Up,
+                "suspect" => NodeStatus::Unknown,
+                _ => NodeStatus::Down,
             };
             let state = if told["in_ring"] == true { "up" } else { "joining" };
             let tokens = self.member(label).map_or(0, |member| member.vnodes);
@@ -140,7 +140,7 @@ impl Client {
     pub(super) fn members(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         let asked = match seen_by {
             Some(label) => vec![self.find(label)?],
-            None => self.chart.contacts(),
+            None => self.routing.contacts(),
         };
         let (views, statuses) = (self.pages(&asked, "/members"), self.pages(&asked, "/status"));
         let mut report = MembersReport {
@@ -154,11 +154,11 @@ impl Client {
                 if seen_by.is_some() || self.http.is_interrupted() {
                     return Err(Error::NodeDown { label: node.label });
                 }
-                report.notes.push(format!("{} does not answer", node.told()));
+                report.notes.push(format!("{} does not answer", node.describe()));
                 continue;
             };
             report.leaders.push(leader_belief(&node, &status));
-            report.members.extend(view["members"].as_array().into_iter().flatten().map(|told| BeliefReport {
+            report.members.extend(view["members"].as_array().into_iter().flatten().map(|told| MemberViewReport {
                 id: told["node"].as_str().unwrap_or("?").to_owned(),
                 state: standing(told),
                 phi: told["phi"].as_f64().unwrap_or_default(),
@@ -174,16 +174,16 @@ impl Client {
     /// Who leads, by the newest term that any node knows.
     pub(super) fn leader(&mut self) -> Result<LeaderReport, Error> {
         let pages = self.all_pages("/status")?;
-        let beliefs: Vec<LeaderBelief> =
+        let beliefs: Vec<LeaderView> =
             pages.iter().filter_map(|(node, page)| Some(leader_belief(node, page.as_ref()?))).collect();
         let newest = beliefs.iter().filter(|belief| belief.leader.is_some()).max_by_key(|belief| belief.term);
         let leader = newest.and_then(|belief| belief.leader.clone());
         let term = beliefs.iter().map(|belief| belief.term).max().unwrap_or_default();
-        let (known, others): (Vec<LeaderBelief>, Vec<LeaderBelief>) =
+        let (known, others): (Vec<LeaderView>, Vec<LeaderView>) =
             beliefs.iter().cloned().partition(|belief| belief.leader == leader);
         let members = self.all_pages("/members")?.into_iter().find_map(|(_, page)| page).unwrap_or_default();
         let voters = members["members"].as_array().into_iter().flatten().filter(|told| told["voter"] == true);
-        let absence = leader.is_none().then(|| Absence {
+        let absence = leader.is_none().then(|| NoLeaderReason {
             why: "no node that answers knows of one".to_owned(),
             remedy: "start nodes again until a majority of the voters is up".to_owned(),
         });
@@ -191,7 +191,7 @@ impl Client {
             leader,
             is_ready: true,
             term,
-            epoch: self.chart.epoch,
+            epoch: self.routing.epoch,
             voters: voters
                 .map(|told| VoterReport { id: told["node"].as_str().unwrap_or("?").to_owned(), state: standing(told) })
                 .collect(),
@@ -203,18 +203,18 @@ impl Client {
     }
 
     /// A page of every node. E145 where none answers.
-    pub(super) fn all_pages(&mut self, path: &str) -> Result<Vec<(Contact, Option<Json>)>, Error> {
-        let nodes = self.chart.contacts();
+    pub(super) fn all_pages(&mut self, path: &str) -> Result<Vec<(NodeAddr, Option<Json>)>, Error> {
+        let nodes = self.routing.contacts();
         let pages = self.pages(&nodes, path);
         if pages.iter().any(|(_, page)| page.is_some()) && !self.http.is_interrupted() {
             return Ok(pages);
         }
         let asked = format!("no node answers ({})", super::addresses(&nodes));
-        Err(Error::Unanswered { asked, remedy: "start nodes again: kvsim node PORT".to_owned() })
+        Err(Error::NoNodeAnswered { asked, remedy: "start nodes again: kvsim node PORT".to_owned() })
     }
 
     fn member(&self, label: &str) -> Option<&Member> {
-        self.chart.members.iter().find(|member| *member.label == *label)
+        self.routing.members.iter().find(|member| *member.label == *label)
     }
 }
 
@@ -223,9 +223,9 @@ fn cluster(status: &Json) -> Option<u64> {
     u64::from_str_radix(status["cluster"].as_str()?, 16).ok()
 }
 
-fn leader_belief(node: &Contact, status: &Json) -> LeaderBelief {
+fn leader_belief(node: &NodeAddr, status: &Json) -> LeaderView {
     let leader = status["leader"].as_str().map(str::to_owned);
-    LeaderBelief { node: node.label.clone(), leader, term: number(status, "term") }
+    LeaderView { node: node.label.clone(), leader, term: number(status, "term") }
 }
 
 /// A node's state, as the prompt calls it.

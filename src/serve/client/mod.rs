@@ -34,19 +34,19 @@ use std::sync::atomic::AtomicBool;
 
 use serde_json::Value as Json;
 
-use self::chart::Chart;
-pub use self::flags::Flags;
-use self::http::{Answer, Http, Question, Silence};
+use self::chart::RoutingTable;
+pub use self::flags::ClientFlags;
+use self::http::{HttpClient, NoResponse, NodeRequest, NodeResponse};
 use crate::command::error::lines_are;
 use crate::command::render::counted;
-use crate::command::{Command, CommandError, Progress, Response, alternative, execute};
+use crate::command::{Command, CommandError, ProgressFn, Response, alternative, execute};
 use crate::error::{Error, unchanged};
 use crate::serve::http::Identity;
 use crate::types::{Levels, Time};
 
 /// Someone who can be asked.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Contact {
+pub struct NodeAddr {
     /// What the node is called.
     pub label: String,
     /// Where it listens: `host:port`.
@@ -55,17 +55,17 @@ pub struct Contact {
     pub identity: Option<Identity>,
 }
 
-impl Contact {
-    fn told(&self) -> String {
+impl NodeAddr {
+    fn describe(&self) -> String {
         format!("node {} ({})", self.label, self.address)
     }
 }
 
 /// What a client is started with.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct ClientSettings {
     /// Whom it asks first.
-    pub peers: Vec<Contact>,
+    pub peers: Vec<NodeAddr>,
     /// Whether these are the whole ring, with one copy of each key.
     pub is_static: bool,
     /// Tokens of a peer of such a ring.
@@ -78,10 +78,10 @@ pub struct Settings {
 
 /// A client of live nodes.
 #[derive(Debug)]
-pub struct Client {
-    settings: Settings,
-    http: Http,
-    chart: Chart,
+pub struct LiveClient {
+    settings: ClientSettings,
+    http: HttpClient,
+    routing: RoutingTable,
     /// When the ring was asked for last.
     fetched: Time,
     /// Whether an answer did not fit the ring.
@@ -93,13 +93,13 @@ pub struct Client {
     notes: Vec<String>,
 }
 
-impl Client {
+impl LiveClient {
     /// A client, and what there is to say of whom it has reached. E145 where nobody answers.
-    pub fn connect(settings: Settings) -> Result<(Client, String), Error> {
-        let chart = Chart::of_peers(&settings.peers, settings.vnodes);
-        let mut client = Client {
-            http: Http::new(),
-            chart,
+    pub fn connect(settings: ClientSettings) -> Result<(LiveClient, String), Error> {
+        let chart = RoutingTable::of_peers(&settings.peers, settings.vnodes);
+        let mut client = LiveClient {
+            http: HttpClient::new(),
+            routing: chart,
             fetched: Time(0),
             is_stale: false,
             silent: BTreeMap::new(),
@@ -118,7 +118,7 @@ impl Client {
 
     /// The names of the nodes.
     pub fn nodes(&self) -> Vec<String> {
-        self.chart.labels()
+        self.routing.labels()
     }
 
     /// Commands that a new user may try.
@@ -139,7 +139,7 @@ impl Client {
         &mut self,
         name: &'static str,
         command: Command,
-        progress: Progress<'_>,
+        progress: ProgressFn<'_>,
     ) -> Result<Response, CommandError> {
         if let Some(instead) = alternative(name) {
             return Err(CommandError::NotLive { command: name, of: "live nodes", instead });
@@ -162,20 +162,20 @@ impl Client {
     fn open(&mut self) -> Result<String, Error> {
         let peers = self.settings.peers.clone();
         let pages = self.pages(&peers, "/ring");
-        let told: Vec<(&Contact, Option<Chart>)> =
-            pages.iter().map(|(peer, page)| (peer, page.as_ref().and_then(Chart::read))).collect();
+        let told: Vec<(&NodeAddr, Option<RoutingTable>)> =
+            pages.iter().map(|(peer, page)| (peer, page.as_ref().and_then(RoutingTable::read))).collect();
         // Of several clusters that of the first who answers.
         let cluster = told.iter().find_map(|(_, chart)| chart.as_ref()?.cluster);
-        let strangers: Vec<Contact> = told
+        let strangers: Vec<NodeAddr> = told
             .iter()
             .filter(|(_, chart)| chart.as_ref().is_some_and(|chart| chart.cluster != cluster))
             .map(|(peer, _)| (*peer).clone())
             .collect();
-        let unheard: Vec<&Contact> = pages.iter().filter(|(_, page)| page.is_none()).map(|(peer, _)| peer).collect();
+        let unheard: Vec<&NodeAddr> = pages.iter().filter(|(_, page)| page.is_none()).map(|(peer, _)| peer).collect();
         if unheard.len() == peers.len() {
             let asked = format!("{} {} not answer", addresses(&peers), if peers.len() == 1 { "does" } else { "do" });
             let remedy = "start them (kvsim node PORT), or name others with --peers".to_owned();
-            return Err(Error::Unanswered { asked, remedy });
+            return Err(Error::NoNodeAnswered { asked, remedy });
         }
         if self.settings.is_static {
             for (peer, members) in told.iter().filter_map(|(peer, chart)| Some((peer, chart.as_ref()?.members.len()))) {
@@ -186,37 +186,37 @@ impl Client {
         } else {
             let of_cluster = told.into_iter().filter_map(|(_, chart)| chart).filter(|chart| chart.cluster == cluster);
             let newest = of_cluster.max_by_key(|chart| chart.epoch);
-            self.chart = newest.ok_or_else(|| Error::Unanswered {
+            self.routing = newest.ok_or_else(|| Error::NoNodeAnswered {
                 asked: format!("nobody knows a ring of those that answer ({})", addresses(&peers)),
                 remedy: "wait until they have joined, or name others with --peers".to_owned(),
             })?;
         }
         self.fetched = self.http.now();
         for peer in unheard {
-            self.notes.push(format!("{} does not answer", self.name_of(peer).told()));
+            self.notes.push(format!("{} does not answer", self.name_of(peer).describe()));
         }
-        let members = self.chart.contacts();
+        let members = self.routing.contacts();
         for (peer, page) in &pages {
             if strangers.contains(peer) && !self.settings.is_static {
-                self.notes.push(format!("{} is of another cluster: nothing is asked of it", peer.told()));
+                self.notes.push(format!("{} is of another cluster: nothing is asked of it", peer.describe()));
             } else if page.is_some() && !members.iter().any(|member| member.address == peer.address) {
-                self.notes.push(format!("{} is not of that ring: no key is asked of it", peer.told()));
+                self.notes.push(format!("{} is not of that ring: no key is asked of it", peer.describe()));
             }
         }
         Ok(self.opening(&members))
     }
 
-    fn opening(&mut self, members: &[Contact]) -> String {
+    fn opening(&mut self, members: &[NodeAddr]) -> String {
         let pages = self.pages(members, "/status");
         let statuses = || pages.iter().filter_map(|(_, page)| page.as_ref());
         let reached: Vec<&str> =
             pages.iter().filter(|(_, page)| page.is_some()).map(|(node, _)| &*node.label).collect();
-        let of_all = match (reached.len(), self.chart.members.len()) {
+        let of_all = match (reached.len(), self.routing.members.len()) {
             (some, all) if some == all => String::new(),
             (some, _) => format!("{some} of "),
         };
-        let nodes = counted(self.chart.members.len() as u64, "node");
-        let copies = counted(u64::from(self.chart.copies), "replica");
+        let nodes = counted(self.routing.members.len() as u64, "node");
+        let copies = counted(u64::from(self.routing.copies), "replica");
         let start = format!("{of_all}{nodes} ({}), {copies}, wall clock", listed(&reached));
         if self.settings.is_static {
             return format!("{start}; a ring of the client's own");
@@ -224,32 +224,32 @@ impl Client {
         let newest = statuses().max_by_key(|status| status["term"].as_u64());
         let leader = newest.and_then(|status| status["leader"].as_str());
         let leader = leader.map_or("no leader".to_owned(), |leader| format!("leader {leader}"));
-        format!("{start}; epoch {}, {leader}", self.chart.epoch.0)
+        format!("{start}; epoch {}, {leader}", self.routing.epoch.0)
     }
 
     /// The node at that address, by the name that the ring has for it.
-    fn name_of(&self, peer: &Contact) -> Contact {
-        let known = self.chart.contacts().into_iter().find(|member| member.address == peer.address);
+    fn name_of(&self, peer: &NodeAddr) -> NodeAddr {
+        let known = self.routing.contacts().into_iter().find(|member| member.address == peer.address);
         known.unwrap_or_else(|| peer.clone())
     }
 
     /// Asks each of some nodes, at once, and takes note of who answers.
-    fn ask_each(&mut self, nodes: &[Contact], path: &str) -> Vec<Option<Answer>> {
-        let question = |node: &Contact| (node.clone(), Question::get(path), self.patience_with(node));
+    fn ask_each(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<Option<NodeResponse>> {
+        let question = |node: &NodeAddr| (node.clone(), NodeRequest::get(path), self.timeout_for(node));
         let answers = self.http.ask_all(nodes.iter().map(question).collect());
         let mut heard = Vec::new();
         for (node, answer) in std::iter::zip(nodes, answers) {
             match &answer {
                 Ok(_) => drop(self.silent.remove(&node.address)),
-                Err(silence) => drop(self.fell_silent(node, silence)),
+                Err(silence) => drop(self.mark_silent(node, silence)),
             }
-            heard.push(answer.ok().filter(Answer::is_done));
+            heard.push(answer.ok().filter(NodeResponse::is_done));
         }
         heard
     }
 
     /// A page of each of some nodes; none of one that does not answer with JSON.
-    fn pages(&mut self, nodes: &[Contact], path: &str) -> Vec<(Contact, Option<Json>)> {
+    fn pages(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<(NodeAddr, Option<Json>)> {
         let answers = self.ask_each(nodes, path).into_iter();
         let pages = answers.map(|answer| answer.map(|answer| answer.json()).filter(Json::is_object));
         std::iter::zip(nodes.iter().cloned(), pages).collect()
@@ -261,16 +261,17 @@ impl Client {
         if self.settings.is_static || !is_due {
             return;
         }
-        let mut all = self.chart.contacts();
-        let is_new = |peer: &&Contact| !all.iter().any(|member| member.address == peer.address);
-        let others: Vec<Contact> = self.settings.peers.iter().filter(is_new).cloned().collect();
+        let mut all = self.routing.contacts();
+        let is_new = |peer: &&NodeAddr| !all.iter().any(|member| member.address == peer.address);
+        let others: Vec<NodeAddr> = self.settings.peers.iter().filter(is_new).cloned().collect();
         all.extend(others);
         all.sort_by_key(|node| self.silent.contains_key(&node.address));
         for node in all.iter().take(MOST_ASKED) {
-            let Ok(answer) = self.http.ask(node, Question::get("/ring"), SHORT_PATIENCE) else { continue };
-            let is_newer = |chart: &Chart| chart.cluster == self.chart.cluster && chart.epoch >= self.chart.epoch;
-            if let Some(chart) = Chart::read(&answer.json()).filter(is_newer) {
-                self.chart = chart;
+            let Ok(answer) = self.http.ask(node, NodeRequest::get("/ring"), SHORT_PATIENCE) else { continue };
+            let is_newer =
+                |chart: &RoutingTable| chart.cluster == self.routing.cluster && chart.epoch >= self.routing.epoch;
+            if let Some(chart) = RoutingTable::read(&answer.json()).filter(is_newer) {
+                self.routing = chart;
                 break;
             }
         }
@@ -279,25 +280,25 @@ impl Client {
     }
 
     /// The node of that name.
-    fn find(&self, label: &str) -> Result<Contact, Error> {
-        let known = self.chart.contacts().into_iter().find(|node| node.label == label);
-        known.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.chart.labels() })
+    fn find(&self, label: &str) -> Result<NodeAddr, Error> {
+        let known = self.routing.contacts().into_iter().find(|node| node.label == label);
+        known.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.routing.labels() })
     }
 
     /// How long a node is waited for: one that did not answer last time not for long.
-    fn patience_with(&self, node: &Contact) -> Time {
+    fn timeout_for(&self, node: &NodeAddr) -> Time {
         let patience = Time(self.settings.timeout.0.saturating_add(self.settings.timeout.0 / 4));
         if self.silent.contains_key(&node.address) { patience.min(SHORT_PATIENCE) } else { patience }
     }
 
     /// Whether the node is to be asked last.
-    fn is_silent(&self, node: &Contact) -> bool {
+    fn is_silent(&self, node: &NodeAddr) -> bool {
         self.silent.get(&node.address).is_some_and(|until| self.http.now() < *until)
     }
 
     /// Takes note that a node did not answer, unless Ctrl-C is why. True for one that did before.
-    fn fell_silent(&mut self, node: &Contact, silence: &Silence) -> bool {
-        if *silence == Silence::Stopped {
+    fn mark_silent(&mut self, node: &NodeAddr, silence: &NoResponse) -> bool {
+        if *silence == NoResponse::Stopped {
             return false;
         }
         self.is_stale = true;
@@ -316,12 +317,12 @@ fn stopped(command: &'static str, error: CommandError) -> CommandError {
     CommandError::Stopped { command, holds }
 }
 
-fn of_a_ring(node: &Contact, members: usize) -> String {
-    format!("{} is in a ring of {members} nodes: leave --static out to ask by that", node.told())
+fn of_a_ring(node: &NodeAddr, members: usize) -> String {
+    format!("{} is in a ring of {members} nodes: leave --static out to ask by that", node.describe())
 }
 
 /// `127.0.0.1:8081, 127.0.0.1:8082`, the first ones.
-fn addresses(nodes: &[Contact]) -> String {
+fn addresses(nodes: &[NodeAddr]) -> String {
     listed(&nodes.iter().map(|node| &*node.address).collect::<Vec<_>>())
 }
 

@@ -4,17 +4,17 @@
 
 use serde_json::Value as Json;
 
-use super::http::{Question, Silence};
+use super::http::{NoResponse, NodeRequest};
 use super::keys::percent_encoded;
-use super::{Client, Contact};
-use crate::cluster::{Holdings, PairReport, RepairReport, RingAccount, RingChangeReport};
+use super::{LiveClient, NodeAddr};
+use crate::cluster::{MoveTracker, PairReport, RepairReport, RingChangeReport, StoredKeys};
 use crate::command::Response;
 use crate::error::Error;
-use crate::protocol::ring_change::{Change, Compared};
+use crate::protocol::ring_change::{Change, RepairStats};
 use crate::topology::{Topology, TopologyRecord};
 use crate::types::Time;
 
-impl Client {
+impl LiveClient {
     /// Takes nodes out of the ring, one after the other; several only when all are down.
     pub(super) fn remove(&mut self, ids: Vec<String>, force: bool) -> Result<Response, Error> {
         let started = self.http.now();
@@ -43,17 +43,17 @@ impl Client {
     fn removal_report(
         &self,
         ids: &[String],
-        held: &Holdings,
+        held: &StoredKeys,
         pairs: Vec<PairReport>,
         took: Time,
     ) -> Option<RingChangeReport> {
-        let empty = Topology::empty(self.chart.copies, self.settings.vnodes);
+        let empty = Topology::empty(self.routing.copies, self.settings.vnodes);
         let topology = |members| Topology::new(TopologyRecord { members, ..empty.record().clone() });
-        let before = self.chart.members.clone();
+        let before = self.routing.members.clone();
         let (leavers, after): (Vec<_>, _) =
             before.iter().cloned().partition(|node| ids.contains(&node.label.to_string()));
         let change = Change::ForceRemove(leavers.iter().map(|node| node.id).collect());
-        let account = RingAccount::open(&topology(before), &change, held)?;
+        let account = MoveTracker::open(&topology(before), &change, held)?;
         Some(RingChangeReport { is_remote: true, ..account.report(&topology(after), pairs, &[], held, took) })
     }
 
@@ -63,9 +63,9 @@ impl Client {
             return Ok(());
         }
         let pages = self.all_pages("/status")?;
-        let is_leaver_up = |(node, page): &&(Contact, Option<Json>)| page.is_some() && ids.contains(&node.label);
+        let is_leaver_up = |(node, page): &&(NodeAddr, Option<Json>)| page.is_some() && ids.contains(&node.label);
         match pages.iter().find(is_leaver_up) {
-            Some((node, _)) => Err(Error::LeaverUp { label: node.label.clone() }),
+            Some((node, _)) => Err(Error::LeavingNodeUp { label: node.label.clone() }),
             None => Ok(()),
         }
     }
@@ -79,7 +79,7 @@ impl Client {
         Ok(RepairReport {
             pairs: pairs_of(&done),
             left_out: left_out.filter_map(|label| label.as_str().map(str::to_owned)).collect(),
-            compared: Compared {
+            compared: RepairStats {
                 groups: 0,
                 digests: number("digests"),
                 tombstones: number("tombstones"),
@@ -99,14 +99,14 @@ impl Client {
         // All or nothing, as far as that can be known.
         for (peer, page) in self.all_pages("/status")? {
             if page.is_none() {
-                let asked = format!("{} does not answer: nothing was changed", peer.told());
-                return Err(Error::Unanswered { asked, remedy: "start it again".to_owned() });
+                let asked = format!("{} does not answer: nothing was changed", peer.describe());
+                return Err(Error::NoNodeAnswered { asked, remedy: "start it again".to_owned() });
             }
         }
         let mut cleared = Vec::new();
-        let peers = self.chart.contacts();
+        let peers = self.routing.contacts();
         for peer in &peers {
-            let answer = self.http.ask(peer, Question::post("/clear"), LONGEST);
+            let answer = self.http.ask(peer, NodeRequest::post("/clear"), LONGEST);
             let answer = answer.map_err(|silence| unanswered(peer, &silence));
             let done = answer.and_then(|answer| if answer.is_done() { Ok(()) } else { Err(answer.error()) });
             done.map_err(|error| behind(&cleared, error))?;
@@ -118,13 +118,13 @@ impl Client {
     /// Puts it to a node that answers now, rather not to `leaver`, and waits until it is done.
     fn have_done(&mut self, path: &str, leaver: Option<&str>) -> Result<Json, Error> {
         let pages = self.all_pages("/status")?;
-        let mut able: Vec<Contact> =
+        let mut able: Vec<NodeAddr> =
             pages.into_iter().filter(|(_, page)| page.is_some()).map(|(node, _)| node).collect();
         able.sort_by_key(|node| Some(&*node.label) == leaver);
         let Some(node) = able.first() else {
             return Err(Error::NoNodes);
         };
-        let answer = self.http.ask(node, Question::post(path), LONGEST);
+        let answer = self.http.ask(node, NodeRequest::post(path), LONGEST);
         let answer = answer.map_err(|silence| unanswered(node, &silence))?;
         if answer.is_done() { Ok(answer.json()) } else { Err(answer.error()) }
     }
@@ -138,11 +138,11 @@ fn behind(done: &[&str], error: Error) -> Error {
     }
 }
 
-fn unanswered(node: &Contact, silence: &Silence) -> Error {
-    let asked = format!("{} does not answer: {}", node.told(), silence.why());
+fn unanswered(node: &NodeAddr, silence: &NoResponse) -> Error {
+    let asked = format!("{} does not answer: {}", node.describe(), silence.why());
     match silence {
-        Silence::Unreached(_) => {
-            Error::Unanswered { asked: asked + ": nothing was changed", remedy: "try again".to_owned() }
+        NoResponse::Unreached(_) => {
+            Error::NoNodeAnswered { asked: asked + ": nothing was changed", remedy: "try again".to_owned() }
         }
         _ => Error::WriteUnanswered { asked },
     }

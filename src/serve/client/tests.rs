@@ -75,8 +75,8 @@ impl Fake {
     }
 }
 
-fn contact(label: &str, address: &str) -> Contact {
-    Contact { label: label.to_owned(), address: address.to_owned(), identity: None }
+fn contact(label: &str, address: &str) -> NodeAddr {
+    NodeAddr { label: label.to_owned(), address: address.to_owned(), identity: None }
 }
 
 /// A page of the ring of nodes called so, in order.
@@ -90,19 +90,19 @@ fn ring(epoch: u64, nodes: &[(&str, &str)]) -> String {
 
 const CLUSTER: &str = "00000000000000c1";
 
-fn client(peers: &[&str], is_static: bool) -> Client {
+fn client(peers: &[&str], is_static: bool) -> LiveClient {
     connect(peers, is_static).unwrap()
 }
 
-fn connect(peers: &[&str], is_static: bool) -> Result<Client, Error> {
-    let settings = Settings {
+fn connect(peers: &[&str], is_static: bool) -> Result<LiveClient, Error> {
+    let settings = ClientSettings {
         peers: peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect(),
         is_static,
         vnodes: 64,
         levels: Levels::default(),
         timeout: Time(400_000),
     };
-    Client::connect(settings).map(|(client, _)| client)
+    LiveClient::connect(settings).map(|(client, _)| client)
 }
 
 fn ok(replicas: &[&str], body: &str) -> Option<(u16, String, String)> {
@@ -112,7 +112,7 @@ fn ok(replicas: &[&str], body: &str) -> Option<(u16, String, String)> {
 }
 
 /// Two nodes: `a` answers all, `b` as it is told.
-fn pair(of_b: impl Fn(&str) -> Option<(u16, String, String)> + Send + 'static) -> (Client, Fake, Fake) {
+fn pair(of_b: impl Fn(&str) -> Option<(u16, String, String)> + Send + 'static) -> (LiveClient, Fake, Fake) {
     let ((a, a_at), (b, b_at)) = (Fake::listen(), Fake::listen());
     let page = ring(3, &[("a", &a_at), ("b", &b_at)]);
     let pages = move |request: &str| match request {
@@ -127,13 +127,13 @@ fn pair(of_b: impl Fn(&str) -> Option<(u16, String, String)> + Send + 'static) -
 }
 
 /// A key whose primary is that node.
-fn key_of(client: &Client, label: &str) -> Vec<u8> {
+fn key_of(client: &LiveClient, label: &str) -> Vec<u8> {
     let keys = (0..).map(|number| format!("key {number}").into_bytes());
-    let is_primary = |key: &Vec<u8>| client.chart.locate(&Key::new(key).unwrap()).replicas[0] == label;
+    let is_primary = |key: &Vec<u8>| client.routing.locate(&Key::new(key).unwrap()).replicas[0] == label;
     keys.take(1_000).find(is_primary).unwrap()
 }
 
-fn get(client: &mut Client, key: &[u8]) -> Result<String, Error> {
+fn get(client: &mut LiveClient, key: &[u8]) -> Result<String, Error> {
     let read = client.get(key, &RequestOptions::default())?;
     Ok(String::from_utf8(read.value.unwrap_or_default().to_vec()).unwrap())
 }
@@ -238,13 +238,14 @@ fn only_what_may_have_arrived_is_doubtful() {
     };
     let fake = Fake::serve(listener, Box::new(words));
     let mut client = client(&[&fake.address], true);
-    let put = |client: &mut Client| client.write("PUT", b"k", b"v".to_vec(), &RequestOptions::default()).unwrap_err();
+    let put =
+        |client: &mut LiveClient| client.write("PUT", b"k", b"v".to_vec(), &RequestOptions::default()).unwrap_err();
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E202", "{error}");
     let error = get(&mut client, b"k").unwrap_err();
     assert_eq!(error.code(), "KV-E145", "{error}");
     // Nobody listens there.
-    client.chart = Chart::of_peers(&[contact("x", "127.0.0.1:1")], 8);
+    client.routing = RoutingTable::of_peers(&[contact("x", "127.0.0.1:1")], 8);
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E145", "{error}");
     assert!(error.to_string().contains("node x (127.0.0.1:1) does not answer"), "{error}");

@@ -12,22 +12,22 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::exchange::{Ending, exchange};
-use super::hostile::Hostile;
-use super::refusal::Refusal;
-use super::{Endpoint, Options, head};
+use super::exchange::{ExchangeEnd, exchange};
+use super::hostile::HostileKind;
+use super::refusal::HttpError;
+use super::{HttpLimits, HttpServer, head};
 
 /// Serves the client at the other end of `stream`, which has to be a node if `is_for_nodes`. Once `stopping` is true, no
 /// further request is begun.
 pub(super) async fn serve(
-    endpoint: Endpoint,
+    endpoint: HttpServer,
     stream: TcpStream,
     is_for_nodes: bool,
     mut stopping: watch::Receiver<bool>,
 ) {
     // A refusal only means that small answers wait for others.
     _ = stream.set_nodelay(true);
-    let mut wire = Wire::new(stream);
+    let mut wire = BufferedStream::new(stream);
     while !*stopping.borrow() {
         let head = tokio::select! {
             biased;
@@ -41,13 +41,13 @@ pub(super) async fn serve(
             }
             Ok(Some(length)) => exchange(&mut wire, length, &endpoint).await,
             Ok(None) => return,
-            Err(refusal) => Ending::Refused(refusal),
+            Err(refusal) => ExchangeEnd::Refused(refusal),
         };
         match ending {
-            Ending::Again => {}
-            Ending::Over => return wire.close().await,
-            Ending::Cut => return,
-            Ending::Refused(refusal) => {
+            ExchangeEnd::Again => {}
+            ExchangeEnd::Over => return wire.close().await,
+            ExchangeEnd::Cut => return,
+            ExchangeEnd::Refused(refusal) => {
                 endpoint.counters.count_request(None, refusal.status());
                 refusal.kind.into_iter().for_each(|kind| endpoint.counters.count_hostile(kind));
                 return wire.refuse(&refusal, endpoint.options.answer).await;
@@ -57,39 +57,39 @@ pub(super) async fn serve(
 }
 
 /// Tells a client that there are too many of them.
-pub(super) async fn turn_away(stream: TcpStream, options: Options) {
-    Wire::new(stream).refuse(&too_many(&options), options.answer).await;
+pub(super) async fn turn_away(stream: TcpStream, options: HttpLimits) {
+    BufferedStream::new(stream).refuse(&too_many(&options), options.answer).await;
 }
 
-fn too_many(options: &Options) -> Refusal {
+fn too_many(options: &HttpLimits) -> HttpError {
     let most = options.connections;
     let text =
         format!("KV-E203 busy: {most} connections are open, the most there may be; try again when some have ended");
-    Refusal::unavailable(Some("KV-E203"), text)
+    HttpError::unavailable(Some("KV-E203"), text)
 }
 
 /// A stream, and what came from it before anybody wanted it.
-pub(super) struct Wire {
+pub(super) struct BufferedStream {
     pub(super) stream: TcpStream,
     /// At most a head and what came with its last part.
     pub(super) unread: Vec<u8>,
 }
 
-impl Wire {
-    fn new(stream: TcpStream) -> Wire {
-        Wire { stream, unread: Vec::new() }
+impl BufferedStream {
+    fn new(stream: TcpStream) -> BufferedStream {
+        BufferedStream { stream, unread: Vec::new() }
     }
 
     /// The length of the next head, which is then what `unread` begins with. `None`: there is no other request.
-    async fn head(&mut self, options: &Options) -> Result<Option<usize>, Refusal> {
+    async fn head(&mut self, options: &HttpLimits) -> Result<Option<usize>, HttpError> {
         if self.unread.is_empty() && !matches!(timeout(options.idle, self.fill()).await, Ok(Ok(1..))) {
             return Ok(None);
         }
-        let late = |_| Refusal::slow(Hostile::SlowHead, "head");
+        let late = |_| HttpError::slow(HostileKind::SlowHead, "head");
         timeout(options.head, self.rest_of_head()).await.map_err(late)?
     }
 
-    async fn rest_of_head(&mut self) -> Result<Option<usize>, Refusal> {
+    async fn rest_of_head(&mut self) -> Result<Option<usize>, HttpError> {
         loop {
             // RFC 9112, section 2.2: some clients end a body with a line of its own.
             let empty_lines = self.unread.chunks_exact(2).take_while(|line| line == b"\r\n").count();
@@ -100,7 +100,7 @@ impl Wire {
             match self.fill().await {
                 Ok(1..) => {}
                 _ if self.unread.is_empty() => return Ok(None),
-                _ => return Err(Refusal::truncated()),
+                _ => return Err(HttpError::truncated()),
             }
         }
     }
@@ -110,7 +110,7 @@ impl Wire {
         poll_fn(|cx| self.poll_fill(cx)).await
     }
 
-    /// As [`Wire::fill`].
+    /// As [`BufferedStream::fill`].
     pub(super) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let mut chunk = [MaybeUninit::uninit(); CHUNK];
         let mut part = ReadBuf::uninit(&mut chunk);
@@ -120,7 +120,7 @@ impl Wire {
     }
 
     /// Answers `refusal`, and closes.
-    async fn refuse(mut self, refusal: &Refusal, within: Duration) {
+    async fn refuse(mut self, refusal: &HttpError, within: Duration) {
         if let Ok(Ok(())) = timeout(within, self.stream.write_all(&refusal.bytes())).await {
             self.close().await;
         }

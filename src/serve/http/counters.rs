@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::hostile::Hostile;
+use super::hostile::HostileKind;
 use crate::serve::prometheus::{family, figure};
 
 /// Counts since the endpoint was made. None ever falls.
 #[derive(Debug, Default)]
-pub struct Counters {
+pub struct HttpCounters {
     /// By route, then by status. A route is its pattern, so that clients cannot make new ones.
     requests: Mutex<BTreeMap<String, BTreeMap<u16, u64>>>,
-    hostile: Mutex<BTreeMap<Hostile, u64>>,
+    hostile: Mutex<BTreeMap<HostileKind, u64>>,
     refused: AtomicU64,
 }
 
-impl Counters {
+impl HttpCounters {
     /// Requests of this kind that were refused or cut off.
-    pub fn hostile(&self, kind: Hostile) -> u64 {
+    pub fn hostile(&self, kind: HostileKind) -> u64 {
         locked(&self.hostile).get(&kind).copied().unwrap_or(0)
     }
 
@@ -41,7 +41,7 @@ impl Counters {
         }
     }
 
-    pub(super) fn count_hostile(&self, kind: Hostile) {
+    pub(super) fn count_hostile(&self, kind: HostileKind) {
         *locked(&self.hostile).entry(kind).or_default() += 1;
     }
 
@@ -55,7 +55,7 @@ impl Counters {
         let answered = requests.iter().flat_map(|(route, by_status)| {
             by_status.iter().map(move |(status, count)| (format!("{{route=\"{route}\",status=\"{status}\"}}"), *count))
         });
-        let hostile = Hostile::ALL.map(|kind| (format!("{{kind=\"{}\"}}", kind.name()), self.hostile(kind)));
+        let hostile = HostileKind::ALL.map(|kind| (format!("{{kind=\"{}\"}}", kind.name()), self.hostile(kind)));
         let refused = self.connections_refused();
         family("http_requests_total", "Requests answered, by route and status.", answered)
             + &family("http_hostile_requests_total", "Requests refused or cut off, by kind.", hostile)

@@ -22,14 +22,14 @@ use tokio::io::AsyncWrite;
 use tokio::time::Sleep;
 use tower_service::Service;
 
-use super::Endpoint;
-use super::connection::Wire;
-use super::hostile::Hostile;
-use super::refusal::Refusal;
+use super::HttpServer;
+use super::connection::BufferedStream;
+use super::hostile::HostileKind;
+use super::refusal::HttpError;
 use super::{identity, request, routes};
 
 /// What becomes of the connection.
-pub(super) enum Ending {
+pub(super) enum ExchangeEnd {
     /// It takes another request.
     Again,
     /// It is closed; the answer was sent.
@@ -37,13 +37,13 @@ pub(super) enum Ending {
     /// It is dropped: there is nobody who listens.
     Cut,
     /// It is closed with these words: there was no other answer.
-    Refused(Refusal),
+    Refused(HttpError),
 }
 
 /// Answers the request whose head is the first `length` bytes that are unread.
-pub(super) async fn exchange(wire: &mut Wire, length: usize, endpoint: &Endpoint) -> Ending {
-    let gate = &Gate::default();
-    let io = Portion { wire, gate, head: length, limit: endpoint.options.answer, patience: None };
+pub(super) async fn exchange(wire: &mut BufferedStream, length: usize, endpoint: &HttpServer) -> ExchangeEnd {
+    let gate = &BodyFraming::default();
+    let io = RequestStream { wire, gate, head: length, limit: endpoint.options.answer, patience: None };
     let answering = service_fn(move |request| {
         // Not in the future: hyper may ask for the body before it is polled.
         gate.open(&request);
@@ -51,22 +51,22 @@ pub(super) async fn exchange(wire: &mut Wire, length: usize, endpoint: &Endpoint
     });
     let outcome = http1::Builder::new().half_close(true).serve_connection(io, answering).await;
     if !gate.is_parsed() {
-        return Ending::Refused(Refusal::malformed("the request is no HTTP/1.1"));
+        return ExchangeEnd::Refused(HttpError::malformed("the request is no HTTP/1.1"));
     }
     if gate.is_unread.load(RELAXED) {
-        endpoint.counters.count_hostile(Hostile::SlowReader);
-        return Ending::Cut;
+        endpoint.counters.count_hostile(HostileKind::SlowReader);
+        return ExchangeEnd::Cut;
     }
     match outcome {
-        Ok(()) if gate.lasts.load(RELAXED) => Ending::Again,
+        Ok(()) if gate.lasts.load(RELAXED) => ExchangeEnd::Again,
         // A body that ended too early is an error of hyper's too, after the answer.
-        Ok(()) => Ending::Over,
-        Err(error) if error.is_incomplete_message() => Ending::Over,
-        Err(_) => Ending::Cut,
+        Ok(()) => ExchangeEnd::Over,
+        Err(error) if error.is_incomplete_message() => ExchangeEnd::Over,
+        Err(_) => ExchangeEnd::Cut,
     }
 }
 
-async fn answer(endpoint: &Endpoint, gate: &Gate, request: Request<Incoming>) -> Result<Response, Infallible> {
+async fn answer(endpoint: &HttpServer, gate: &BodyFraming, request: Request<Incoming>) -> Result<Response, Infallible> {
     let version = request.version();
     // What follows a CONNECT is not for this server.
     let is_last = version != Version::HTTP_11 || request.method() == Method::CONNECT || asks_to_close(&request);
@@ -84,7 +84,7 @@ async fn answer(endpoint: &Endpoint, gate: &Gate, request: Request<Incoming>) ->
     response.headers_mut().extend(names.iter().cloned());
     let route = routed.as_ref().and_then(|uri| routes::pattern(uri.path(), &response));
     endpoint.counters.count_request(route, response.status().as_u16());
-    let hostile = response.extensions().get::<Hostile>().copied();
+    let hostile = response.extensions().get::<HostileKind>().copied();
     hostile.into_iter().for_each(|kind| endpoint.counters.count_hostile(kind));
     // Where the next request begins is known for sure only where there was no body, or somebody wanted all of it.
     let is_read = wants_body && response.status().is_success() && gate.body_left.load(RELAXED) == 0;
@@ -106,7 +106,7 @@ fn asks_to_close(request: &Request<Incoming>) -> bool {
 
 /// What the request, once it is parsed, says about the bytes, and they about it.
 #[derive(Default)]
-struct Gate {
+struct BodyFraming {
     is_parsed: AtomicBool,
     /// Bytes of the body that hyper may still have; all there are, if it comes in chunks.
     body_left: AtomicU64,
@@ -118,7 +118,7 @@ struct Gate {
     is_unread: AtomicBool,
 }
 
-impl Gate {
+impl BodyFraming {
     fn open(&self, request: &Request<Incoming>) {
         let body = request.body().size_hint().exact().unwrap_or(u64::MAX);
         self.body_left.store(body, RELAXED);
@@ -132,9 +132,9 @@ impl Gate {
 }
 
 /// The part of a connection that is one exchange.
-struct Portion<'a> {
-    wire: &'a mut Wire,
-    gate: &'a Gate,
+struct RequestStream<'a> {
+    wire: &'a mut BufferedStream,
+    gate: &'a BodyFraming,
     /// Bytes of the head that hyper has yet to get.
     head: usize,
     /// How long an answer may be left unread.
@@ -143,7 +143,7 @@ struct Portion<'a> {
     patience: Option<Pin<Box<Sleep>>>,
 }
 
-impl Portion<'_> {
+impl RequestStream<'_> {
     /// How many bytes hyper may have now.
     fn allowed(&self) -> usize {
         let body = usize::try_from(self.gate.body_left.load(RELAXED)).unwrap_or(usize::MAX);
@@ -159,7 +159,7 @@ impl Portion<'_> {
     }
 }
 
-impl hyper::rt::Read for Portion<'_> {
+impl hyper::rt::Read for RequestStream<'_> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, mut buf: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
         let allowed = self.allowed();
         if allowed == 0 {
@@ -176,7 +176,7 @@ impl hyper::rt::Read for Portion<'_> {
     }
 }
 
-impl hyper::rt::Write for Portion<'_> {
+impl hyper::rt::Write for RequestStream<'_> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if !self.gate.is_parsed() {
             return Poll::Ready(Ok(bytes.len()));

@@ -3,19 +3,21 @@
 //! hyper parses it afterwards and refuses much by itself. Here is what it takes and we do not: lines that end in a bare
 //! line feed, a repeated `Content-Length`, one beside a `Transfer-Encoding`, no `Host` or two of them.
 
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 use super::{MAX_HEAD_BYTES, MAX_HEADERS};
 
 /// The length of the head that `bytes` begin with, in bytes, or `None` as long as it may still become one.
-pub(super) fn length(bytes: &[u8]) -> Result<Option<usize>, Refusal> {
+pub(super) fn length(bytes: &[u8]) -> Result<Option<usize>, HttpError> {
     let end = bytes.windows(END.len()).position(|window| window == END).map(|at| at + END.len());
     let head = bytes.get(..end.unwrap_or(bytes.len())).unwrap_or_default();
     if !is_text(head) {
-        return Err(Refusal::malformed("there are control characters in the head, or lines that do not end in CR LF"));
+        return Err(HttpError::malformed(
+            "there are control characters in the head, or lines that do not end in CR LF",
+        ));
     }
     // Without its end it is longer than what is there.
     if head.len() + usize::from(end.is_none()) > MAX_HEAD_BYTES {
-        return Err(Refusal::head_too_large());
+        return Err(HttpError::head_too_large());
     }
     if end.is_some() {
         check(head)?;
@@ -64,19 +66,19 @@ fn is_text(head: &[u8]) -> bool {
 }
 
 /// Looks at a whole head, line by line.
-fn check(head: &[u8]) -> Result<(), Refusal> {
+fn check(head: &[u8]) -> Result<(), HttpError> {
     let lines = head.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     // The first line is the request's, the last two are the end.
     let fields: Vec<&[u8]> = lines.skip(1).filter(|line| !line.is_empty()).collect();
     if fields.len() > MAX_HEADERS {
-        return Err(Refusal::too_many_headers());
+        return Err(HttpError::too_many_headers());
     }
     let (mut hosts, mut framings) = (Vec::new(), 0);
     for field in fields {
         let colon = field.iter().position(|byte| *byte == b':').unwrap_or(0);
         let (name, value) = field.split_at(colon);
         if name.is_empty() || name.iter().any(u8::is_ascii_whitespace) {
-            return Err(Refusal::malformed("a header field has no name"));
+            return Err(HttpError::malformed("a header field has no name"));
         }
         if name.eq_ignore_ascii_case(b"host") {
             hosts.push(value.get(1..).unwrap_or_default().trim_ascii());
@@ -85,12 +87,12 @@ fn check(head: &[u8]) -> Result<(), Refusal> {
         framings += usize::from(is_framing(b"content-length") || is_framing(b"transfer-encoding"));
     }
     if framings > 1 {
-        return Err(Refusal::malformed("the length of the body is given more than once"));
+        return Err(HttpError::malformed("the length of the body is given more than once"));
     }
     match hosts.as_slice() {
         [host] if std::str::from_utf8(host).is_ok_and(is_local) => Ok(()),
-        [_] => Err(Refusal::foreign_host()),
-        _ => Err(Refusal::malformed("a request has one Host, neither none nor several")),
+        [_] => Err(HttpError::foreign_host()),
+        _ => Err(HttpError::malformed("a request has one Host, neither none nor several")),
     }
 }
 

@@ -5,7 +5,7 @@ use crate::types::named_enum;
 named_enum! {
     /// Why a request was refused, or its connection cut, before the node had to do with it.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub enum Hostile {
+    pub enum HostileKind {
         /// Its head was not complete in time.
         SlowHead = "slow_head",
         /// Its body was not complete in time.

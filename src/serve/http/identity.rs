@@ -5,7 +5,7 @@ use std::fmt;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 use crate::types::NodeId;
 
 /// A node of a cluster, wherever it listens.
@@ -19,20 +19,20 @@ pub struct Identity {
 
 impl Identity {
     /// The one that a request or an answer names.
-    pub fn named(headers: &HeaderMap) -> Option<Identity> {
+    pub fn from_headers(headers: &HeaderMap) -> Option<Identity> {
         let text = |name| headers.get(name)?.to_str().ok();
         let node = text(NODE).map(str::parse).transpose().ok()?;
         Some(Identity { cluster: cluster_number(text(CLUSTER)?)?, node: node.map(NodeId) })
     }
 
     /// The header fields that name it.
-    pub fn fields(self) -> Vec<(HeaderName, HeaderValue)> {
+    pub fn headers(self) -> Vec<(HeaderName, HeaderValue)> {
         let cluster = HeaderValue::try_from(format!("{:016x}", self.cluster)).map(|digits| (CLUSTER, digits));
         cluster.into_iter().chain(self.node.map(|node| (NODE, node.0.into()))).collect()
     }
 
     /// Whether what is for `asked` is for this node.
-    pub fn answers_for(self, asked: Identity) -> bool {
+    pub fn matches(self, asked: Identity) -> bool {
         self.cluster == asked.cluster && (asked.node.is_none() || asked.node == self.node)
     }
 }
@@ -47,13 +47,13 @@ impl fmt::Display for Identity {
 }
 
 /// Refuses a request that is for another node.
-pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), Refusal> {
-    match Identity::named(headers) {
+pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError> {
+    match Identity::from_headers(headers) {
         None if headers.contains_key(CLUSTER) || headers.contains_key(NODE) => {
             let remedy = "give the cluster's number as 16 hexadecimal digits, and the node's";
-            Err(Refusal::bad("kvsim-cluster and kvsim-node name no node", remedy))
+            Err(HttpError::bad("kvsim-cluster and kvsim-node name no node", remedy))
         }
-        Some(asked) if !own.answers_for(asked) => Err(Refusal::for_another(own, asked)),
+        Some(asked) if !own.matches(asked) => Err(HttpError::for_another(own, asked)),
         _ => Ok(()),
     }
 }

@@ -24,7 +24,7 @@
 //! # Limits
 //!
 //! Requests are read one after the other. A head is read whole, checked, and only then given to hyper, whose connection
-//! lasts for one request; so the times and sizes of [`Options`] hold to the byte, and what two readers could
+//! lasts for one request; so the times and sizes of [`HttpLimits`] hold to the byte, and what two readers could
 //! understand in two ways is refused. A connection that broke a rule is closed after the answer.
 //!
 //! A page of the web can make a browser send requests here. What it cannot do is choose `Host` and `Origin`: both must
@@ -34,7 +34,7 @@
 //! # Caveats
 //!
 //! There is no encryption and nobody is asked who they are: whoever can connect can do everything, so listen on the
-//! loopback alone. A body is held in memory until it is whole: at most [`Options::max_value`] bytes, of nodes
+//! loopback alone. A body is held in memory until it is whole: at most [`HttpLimits::max_value`] bytes, of nodes
 //! [`MAX_PEER_BODY`], for each connection. After a body in chunks the connection is closed.
 
 mod connection;
@@ -60,20 +60,20 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::service::{Node, Service};
+use super::service::{PeerService, Service};
 use crate::types::DEFAULT_MAX_VALUE;
 use crate::wire::MAX_CONTENT_BYTES;
 
-pub use counters::Counters;
-pub use hostile::Hostile;
+pub use counters::HttpCounters;
+pub use hostile::HostileKind;
 pub use identity::Identity;
 
 /// What clients may take of the node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Options {
+pub struct HttpLimits {
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// Connections at once. Those beyond are told 503 and closed, except that at a node [`PLACES_FOR_NODES`] more may come
+    /// Connections at once. Those beyond are told 503 and closed, except that at a node [`PEER_CONNECTIONS`] more may come
     /// from others.
     pub connections: usize,
     /// From the first byte of a head to its last.
@@ -88,9 +88,9 @@ pub struct Options {
     pub finish: Duration,
 }
 
-impl Default for Options {
-    fn default() -> Options {
-        Options {
+impl Default for HttpLimits {
+    fn default() -> HttpLimits {
+        HttpLimits {
             max_value: DEFAULT_MAX_VALUE,
             connections: 256,
             head: Duration::from_secs(5),
@@ -104,55 +104,55 @@ impl Default for Options {
 
 /// The endpoint of a node, or of a cluster.
 #[derive(Clone, Debug)]
-pub struct Endpoint {
+pub struct HttpServer {
     router: Router,
     /// The node; `None` for a whole cluster.
     identity: Option<Identity>,
     /// The header fields that name the node in its answers.
     identity_fields: Vec<(HeaderName, HeaderValue)>,
-    options: Options,
-    counters: Arc<Counters>,
+    options: HttpLimits,
+    counters: Arc<HttpCounters>,
 }
 
-impl Endpoint {
+impl HttpServer {
     /// An endpoint for a cluster in this process. It does not listen yet.
-    pub fn new<S: Service>(service: S, options: Options) -> Endpoint {
-        let counters = Arc::new(Counters::default());
+    pub fn new<S: Service>(service: S, options: HttpLimits) -> HttpServer {
+        let counters = Arc::new(HttpCounters::default());
         let router = routes::router(service, options, Arc::clone(&counters));
-        Endpoint { options, counters, ..Endpoint::of_router(router) }
+        HttpServer { options, counters, ..HttpServer::of_router(router) }
     }
 
     /// An endpoint for a node, which others ask too. It does not listen yet.
-    pub fn of_node<N: Node>(node: N, options: Options) -> Endpoint {
-        let counters = Arc::new(Counters::default());
+    pub fn for_node<N: PeerService>(node: N, options: HttpLimits) -> HttpServer {
+        let counters = Arc::new(HttpCounters::default());
         let identity = node.identity();
         let router = routes::node_router(node, options, Arc::clone(&counters));
-        Endpoint { router, identity: Some(identity), identity_fields: identity.fields(), options, counters }
+        HttpServer { router, identity: Some(identity), identity_fields: identity.headers(), options, counters }
     }
 
-    fn of_router(router: Router) -> Endpoint {
-        Endpoint {
+    fn of_router(router: Router) -> HttpServer {
+        HttpServer {
             router,
             identity: None,
             identity_fields: Vec::new(),
-            options: Options::default(),
+            options: HttpLimits::default(),
             counters: Arc::default(),
         }
     }
 
     /// What it counts. They stay readable after it has stopped.
-    pub fn counters(&self) -> Arc<Counters> {
+    pub fn counters(&self) -> Arc<HttpCounters> {
         Arc::clone(&self.counters)
     }
 
-    /// Serves until `stop` resolves, then until all requests under way are answered, or [`Options::finish`] is over.
+    /// Serves until `stop` resolves, then until all requests under way are answered, or [`HttpLimits::finish`] is over.
     ///
     /// # Errors
     ///
     /// None so far: what goes wrong with a connection concerns that connection alone, and an operating system that has
     /// no more to give is asked again a moment later.
     pub async fn serve(&self, listener: TcpListener, stop: impl Future<Output = ()> + Send) -> io::Result<()> {
-        let places = self.options.connections + self.identity.map_or(0, |_| PLACES_FOR_NODES);
+        let places = self.options.connections + self.identity.map_or(0, |_| PEER_CONNECTIONS);
         let mut stop = pin!(stop);
         let (stopping, watching) = watch::channel(false);
         let (mut clients, mut turned_away) = (JoinSet::new(), JoinSet::new());
@@ -201,7 +201,7 @@ pub const MAX_HEADERS: usize = 64;
 pub const MAX_PEER_BODY: usize = (8 << 20) + MAX_CONTENT_BYTES;
 
 /// Connections beyond those of clients, in which only nodes may ask something: clients do not keep them from each other.
-pub const PLACES_FOR_NODES: usize = 64;
+pub const PEER_CONNECTIONS: usize = 64;
 
 /// Connections that are told at one time that there are too many. More are closed without a word.
 const MAX_TURNED_AWAY: usize = 64;

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 
-use super::hostile::Hostile;
+use super::hostile::HostileKind;
 use super::identity::Identity;
 use super::{JSON, MAX_HEAD_BYTES, MAX_HEADERS};
 use crate::command::render::json;
@@ -12,85 +12,85 @@ use crate::error::Error;
 
 /// Why a request is not done.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct HttpError {
     status: StatusCode,
     code: Option<&'static str>,
     text: String,
     /// For which count it is, if for any.
-    pub(super) kind: Option<Hostile>,
+    pub(super) kind: Option<HostileKind>,
 }
 
-impl Refusal {
+impl HttpError {
     /// The client's mistake: `what` it is, and what to do.
-    pub(super) fn usage(status: StatusCode, what: &str, remedy: &str) -> Refusal {
+    pub(super) fn usage(status: StatusCode, what: &str, remedy: &str) -> HttpError {
         let text = format!("{USAGE} {what}; {remedy}");
-        Refusal { status, code: Some(USAGE), text, kind: None }
+        HttpError { status, code: Some(USAGE), text, kind: None }
     }
 
     /// The node cannot do it now.
-    pub(super) fn unavailable(code: Option<&'static str>, text: String) -> Refusal {
-        Refusal { status: StatusCode::SERVICE_UNAVAILABLE, code, text, kind: None }
+    pub(super) fn unavailable(code: Option<&'static str>, text: String) -> HttpError {
+        HttpError { status: StatusCode::SERVICE_UNAVAILABLE, code, text, kind: None }
     }
 
     /// One mistake in what was asked.
-    pub(super) fn bad(what: &str, remedy: &str) -> Refusal {
-        Refusal::usage(StatusCode::BAD_REQUEST, what, remedy)
+    pub(super) fn bad(what: &str, remedy: &str) -> HttpError {
+        HttpError::usage(StatusCode::BAD_REQUEST, what, remedy)
     }
 
     /// What was asked for is not there. That is no error of anyone, and has no code.
-    pub(super) fn absent(text: String) -> Refusal {
-        Refusal { status: StatusCode::NOT_FOUND, code: None, text, kind: None }
+    pub(super) fn absent(text: String) -> HttpError {
+        HttpError { status: StatusCode::NOT_FOUND, code: None, text, kind: None }
     }
 
-    pub(super) fn malformed(what: &str) -> Refusal {
-        Refusal::bad(what, "send one well-formed HTTP/1.1 request at a time").of_kind(Hostile::Malformed)
+    pub(super) fn malformed(what: &str) -> HttpError {
+        HttpError::bad(what, "send one well-formed HTTP/1.1 request at a time").of_kind(HostileKind::Malformed)
     }
 
-    pub(super) fn truncated() -> Refusal {
-        Refusal::bad("the request was cut short", "send all of it").of_kind(Hostile::Truncated)
+    pub(super) fn truncated() -> HttpError {
+        HttpError::bad("the request was cut short", "send all of it").of_kind(HostileKind::Truncated)
     }
 
-    pub(super) fn slow(kind: Hostile, what: &str) -> Refusal {
+    pub(super) fn slow(kind: HostileKind, what: &str) -> HttpError {
         let what = format!("the {what} of the request was not complete in time");
-        Refusal::usage(StatusCode::REQUEST_TIMEOUT, &what, "send it at once").of_kind(kind)
+        HttpError::usage(StatusCode::REQUEST_TIMEOUT, &what, "send it at once").of_kind(kind)
     }
 
-    pub(super) fn head_too_large() -> Refusal {
+    pub(super) fn head_too_large() -> HttpError {
         let what = format!("the head of a request has at most {MAX_HEAD_BYTES} bytes");
-        Refusal::usage(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, &what, "leave some header fields out")
-            .of_kind(Hostile::TooLarge)
+        HttpError::usage(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, &what, "leave some header fields out")
+            .of_kind(HostileKind::TooLarge)
     }
 
-    pub(super) fn too_many_headers() -> Refusal {
+    pub(super) fn too_many_headers() -> HttpError {
         let what = format!("a request has at most {MAX_HEADERS} header fields");
-        Refusal::usage(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, &what, "leave some out")
-            .of_kind(Hostile::TooManyHeaders)
+        HttpError::usage(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, &what, "leave some out")
+            .of_kind(HostileKind::TooManyHeaders)
     }
 
-    pub(super) fn body_too_large(most: usize) -> Refusal {
+    pub(super) fn body_too_large(most: usize) -> HttpError {
         let what = format!("the body of such a request has at most {most} bytes");
-        Refusal::usage(StatusCode::PAYLOAD_TOO_LARGE, &what, "send less at once").of_kind(Hostile::TooLarge)
+        HttpError::usage(StatusCode::PAYLOAD_TOO_LARGE, &what, "send less at once").of_kind(HostileKind::TooLarge)
     }
 
-    pub(super) fn for_another(own: Identity, asked: Identity) -> Refusal {
+    pub(super) fn for_another(own: Identity, asked: Identity) -> HttpError {
         let what = format!("this is {own}, and the request is for {asked}");
-        Refusal::usage(StatusCode::MISDIRECTED_REQUEST, &what, "ask another node where that one is (GET /members)")
+        HttpError::usage(StatusCode::MISDIRECTED_REQUEST, &what, "ask another node where that one is (GET /members)")
     }
 
-    pub(super) fn foreign_host() -> Refusal {
+    pub(super) fn foreign_host() -> HttpError {
         let what = "the request is for another host";
-        Refusal::usage(StatusCode::MISDIRECTED_REQUEST, what, "ask 127.0.0.1, [::1] or localhost")
-            .of_kind(Hostile::ForeignHost)
+        HttpError::usage(StatusCode::MISDIRECTED_REQUEST, what, "ask 127.0.0.1, [::1] or localhost")
+            .of_kind(HostileKind::ForeignHost)
     }
 
-    pub(super) fn foreign_origin() -> Refusal {
+    pub(super) fn foreign_origin() -> HttpError {
         let what = "a page of another site may not change anything here";
-        Refusal::usage(StatusCode::FORBIDDEN, what, "send the request from a program, or from a page of this machine")
-            .of_kind(Hostile::ForeignOrigin)
+        HttpError::usage(StatusCode::FORBIDDEN, what, "send the request from a program, or from a page of this machine")
+            .of_kind(HostileKind::ForeignOrigin)
     }
 
-    pub(super) fn of_kind(self, kind: Hostile) -> Refusal {
-        Refusal { kind: Some(kind), ..self }
+    pub(super) fn of_kind(self, kind: HostileKind) -> HttpError {
+        HttpError { kind: Some(kind), ..self }
     }
 
     /// The whole answer as bytes, where there is no request to answer in the ordinary way. Its connection ends with it.
@@ -112,14 +112,14 @@ impl Refusal {
     }
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
+impl From<Error> for HttpError {
+    fn from(error: Error) -> HttpError {
         let code = error.code();
-        Refusal { status: status(code), code: Some(code), text: error.to_string(), kind: None }
+        HttpError { status: status(code), code: Some(code), text: error.to_string(), kind: None }
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let mut response = (self.status, [(CONTENT_TYPE, JSON)], self.body()).into_response();
         if let Some(kind) = self.kind {

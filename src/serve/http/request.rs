@@ -10,24 +10,24 @@ use axum::http::{HeaderMap, Method, Uri};
 use http_body_util::BodyExt as _;
 
 use super::head;
-use super::hostile::Hostile;
-use super::refusal::Refusal;
-use crate::command::grammar::{self, Kind};
+use super::hostile::HostileKind;
+use super::refusal::HttpError;
+use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
-use crate::serve::service::Terms;
+use crate::serve::service::CallOptions;
 use crate::types::{Key, Time};
 
 /// Refuses what only a page of another site sends: see the module's documentation.
-pub(super) fn guard(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Refusal> {
+pub(super) fn guard(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
     if *method == Method::CONNECT {
-        return Err(Refusal::malformed("this is no proxy"));
+        return Err(HttpError::malformed("this is no proxy"));
     }
     if uri.authority().is_some_and(|authority| !head::is_local(authority.as_str())) {
-        return Err(Refusal::foreign_host());
+        return Err(HttpError::foreign_host());
     }
     let is_safe = *method == Method::GET || *method == Method::HEAD;
     let is_own = headers.get_all(ORIGIN).iter().all(|origin| origin.to_str().is_ok_and(is_local_origin));
-    if is_safe || is_own { Ok(()) } else { Err(Refusal::foreign_origin()) }
+    if is_safe || is_own { Ok(()) } else { Err(HttpError::foreign_origin()) }
 }
 
 fn is_local_origin(origin: &str) -> bool {
@@ -36,29 +36,29 @@ fn is_local_origin(origin: &str) -> bool {
 }
 
 /// The bytes that `text` stands for, each `%` and two hexadecimal digits for one.
-pub(super) fn decoded(text: &str) -> Result<Vec<u8>, Refusal> {
+pub(super) fn decoded(text: &str) -> Result<Vec<u8>, HttpError> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(Refusal::bad("a % begins no escape", "write %25 for a % itself"));
+        return Err(HttpError::bad("a % begins no escape", "write %25 for a % itself"));
     }
     Ok(percent_encoding::percent_decode_str(text).collect())
 }
 
 /// The key in a path under `/kv/`.
-pub(super) fn key(uri: &Uri) -> Result<Key, Refusal> {
+pub(super) fn key(uri: &Uri) -> Result<Key, HttpError> {
     let raw = uri.path().strip_prefix("/kv/").unwrap_or_default();
     Key::new(decoded(raw)?).map_err(|error| crate::error::Error::Limit(error).into())
 }
 
 /// The name of a node, as the part of a path.
-pub(super) fn label(part: &str) -> Result<String, Refusal> {
-    String::from_utf8(decoded(part)?).map_err(|_| Refusal::bad("the node's name is not UTF-8", "look at /members"))
+pub(super) fn label(part: &str) -> Result<String, HttpError> {
+    String::from_utf8(decoded(part)?).map_err(|_| HttpError::bad("the node's name is not UTF-8", "look at /members"))
 }
 
 /// What can stand behind the `?`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Parameters {
-    pub(super) terms: Terms,
+    pub(super) terms: CallOptions,
     pub(super) ttl: Option<Time>,
     pub(super) force: bool,
     pub(super) after: Option<Key>,
@@ -67,17 +67,17 @@ pub(super) struct Parameters {
 
 impl Parameters {
     /// Those of `uri`, of which only the ones that are `known` may be there, and each once.
-    pub(super) fn of(uri: &Uri, known: &[&str]) -> Result<Parameters, Refusal> {
+    pub(super) fn of(uri: &Uri, known: &[&str]) -> Result<Parameters, HttpError> {
         let mut parameters = Parameters::default();
         let mut seen = Vec::new();
         for part in uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
             if !known.contains(&name) {
-                let what = format!("there is no parameter '{}' here", escape::shown(name.as_bytes()));
-                return Err(Refusal::bad(&what, &takes(known)));
+                let what = format!("there is no parameter '{}' here", escape::abbreviated(name.as_bytes()));
+                return Err(HttpError::bad(&what, &takes(known)));
             }
             if seen.contains(&name) {
-                return Err(Refusal::bad(&format!("the parameter '{name}' is there twice"), "give it once"));
+                return Err(HttpError::bad(&format!("the parameter '{name}' is there twice"), "give it once"));
             }
             seen.push(name);
             parameters.set(name, &decoded(value)?)?;
@@ -85,12 +85,12 @@ impl Parameters {
         Ok(parameters)
     }
 
-    fn set(&mut self, name: &str, value: &[u8]) -> Result<(), Refusal> {
+    fn set(&mut self, name: &str, value: &[u8]) -> Result<(), HttpError> {
         let text = std::str::from_utf8(value).unwrap_or_default();
         let expected = match name {
             "consistency" => {
                 self.terms.level = grammar::level(text);
-                self.terms.level.is_none().then_some(Kind::Level.name())
+                self.terms.level.is_none().then_some(ArgKind::Level.name())
             }
             "timeout" => {
                 self.terms.timeout = units::duration(text).filter(|time| (Time(1)..=MAX_TIMEOUT).contains(time));
@@ -98,7 +98,7 @@ impl Parameters {
             }
             "ttl" => {
                 self.ttl = units::duration(text).filter(|ttl| *ttl > Time(0));
-                self.ttl.is_none().then_some(Kind::Lifetime.name())
+                self.ttl.is_none().then_some(ArgKind::Lifetime.name())
             }
             "after" => {
                 self.after = Some(Key::new(value).map_err(crate::error::Error::from)?);
@@ -113,8 +113,8 @@ impl Parameters {
                 (!matches!(text, "true" | "false")).then_some("true or false")
             }
         };
-        let wrong = expected.map(|expected| format!("{name}: '{}' is not {expected}", escape::shown(value)));
-        wrong.map_or(Ok(()), |what| Err(Refusal::bad(&what, "choose another value")))
+        let wrong = expected.map(|expected| format!("{name}: '{}' is not {expected}", escape::abbreviated(value)));
+        wrong.map_or(Ok(()), |what| Err(HttpError::bad(&what, "choose another value")))
     }
 }
 
@@ -140,8 +140,8 @@ pub(super) async fn body(
     mut body: Body,
     most: usize,
     within: Duration,
-    too_large: impl Fn(usize) -> Refusal,
-) -> Result<Vec<u8>, Refusal> {
+    too_large: impl Fn(usize) -> HttpError,
+) -> Result<Vec<u8>, HttpError> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     if announced > most {
         return Err(too_large(announced));
@@ -158,19 +158,19 @@ pub(super) async fn body(
         }
         Ok(bytes)
     };
-    let late = |_| Refusal::slow(Hostile::SlowBody, "body");
+    let late = |_| HttpError::slow(HostileKind::SlowBody, "body");
     tokio::time::timeout(within, reading).await.map_err(late)?
 }
 
 /// A body that ends too early, or that is not in chunks although it says so.
-fn broken(error: axum::Error) -> Refusal {
+fn broken(error: axum::Error) -> HttpError {
     let mut cause = error.source();
     while let Some(error) = cause {
         let io = error.downcast_ref::<io::Error>();
         if io.is_some_and(|error| error.kind() == io::ErrorKind::UnexpectedEof) {
-            return Refusal::truncated();
+            return HttpError::truncated();
         }
         cause = error.source();
     }
-    Refusal::malformed("the body is not as its head says")
+    HttpError::malformed("the body is not as its head says")
 }

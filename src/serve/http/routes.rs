@@ -10,49 +10,49 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
 
-use super::counters::Counters;
+use super::counters::HttpCounters;
 use super::identity::Identity;
-use super::refusal::Refusal;
+use super::refusal::HttpError;
 use super::request::{self, Parameters};
-use super::{JSON, MAX_PEER_BODY, Options, ui};
+use super::{HttpLimits, JSON, MAX_PEER_BODY, ui};
 use crate::command::escape;
 use crate::command::render::json::Object;
 use crate::error::Error;
 use crate::page::{LiveState, PageData, html};
-use crate::serve::service::{Change, Listed, Node, Page, Service, Votes};
+use crate::serve::service::{AdminChange, KeyListing, PeerService, QuorumInfo, Service, StatusView};
 use crate::types::{LimitError, Stamp, Value};
 
 /// What every handler has at hand.
 struct AppState<S> {
     service: S,
-    options: Options,
-    counters: Arc<Counters>,
+    options: HttpLimits,
+    counters: Arc<HttpCounters>,
 }
 
 /// The router clones its state several times for each request.
-type Desk<S> = Arc<AppState<S>>;
+type SharedState<S> = Arc<AppState<S>>;
 
 /// Marks the answer to a path that has no route.
 #[derive(Clone)]
 struct Unrouted;
 
 /// The routes of a cluster.
-pub(super) fn router<S: Service>(service: S, options: Options, counters: Arc<Counters>) -> Router {
+pub(super) fn router<S: Service>(service: S, options: HttpLimits, counters: Arc<HttpCounters>) -> Router {
     finished(routes(), AppState { service, options, counters })
 }
 
 /// The routes of a node: also those for other nodes.
-pub(super) fn node_router<N: Node>(service: N, options: Options, counters: Arc<Counters>) -> Router {
+pub(super) fn node_router<N: PeerService>(service: N, options: HttpLimits, counters: Arc<HttpCounters>) -> Router {
     let peers = Router::new().route("/peer/frames", post(hear)).route("/peer/join", post(admit));
     finished(routes().merge(peers), AppState { service, options, counters })
 }
 
-fn finished<S: Service>(routes: Router<Desk<S>>, state: AppState<S>) -> Router {
+fn finished<S: Service>(routes: Router<SharedState<S>>, state: AppState<S>) -> Router {
     routes.method_not_allowed_fallback(wrong_method).fallback(nowhere).with_state(Arc::new(state))
 }
 
 /// A route with a parameter needs an arm in [`pattern`].
-fn routes<S: Service>() -> Router<Desk<S>> {
+fn routes<S: Service>() -> Router<SharedState<S>> {
     let key = get(read).put(write).post(write).delete(erase);
     Router::new()
         // A catch-all takes no empty rest, and an empty key has an error of its own.
@@ -60,26 +60,26 @@ fn routes<S: Service>() -> Router<Desk<S>> {
         .route("/kv/{*key}", key)
         .route("/", get(async || ui::page(html(&PageData::Watch).into())))
         .route("/updates", get(updates))
-        .route("/status", get(|desk, uri| page(desk, uri, Page::Status)))
-        .route("/ring", get(|desk, uri| page(desk, uri, Page::Ring)))
-        .route("/members", get(|desk, uri| page(desk, uri, Page::Members)))
+        .route("/status", get(|desk, uri| page(desk, uri, StatusView::Status)))
+        .route("/ring", get(|desk, uri| page(desk, uri, StatusView::Ring)))
+        .route("/members", get(|desk, uri| page(desk, uri, StatusView::Members)))
         .route("/members/{label}", delete(remove))
         .route("/members/{label}/remove", post(remove))
         .route("/keys", get(keys))
-        .route("/repair", post(|desk, uri| change(desk, uri, Change::Repair)))
-        .route("/clear", post(|desk, uri| change(desk, uri, Change::Clear)))
+        .route("/repair", post(|desk, uri| change(desk, uri, AdminChange::Repair)))
+        .route("/clear", post(|desk, uri| change(desk, uri, AdminChange::Clear)))
         .route("/healthz", get(health))
         .route("/metrics", get(metrics))
 }
 
-async fn read<S: Service>(desk: State<Desk<S>>, uri: Uri, headers: HeaderMap) -> Result<Response, Refusal> {
+async fn read<S: Service>(desk: State<SharedState<S>>, uri: Uri, headers: HeaderMap) -> Result<Response, HttpError> {
     let asked = Parameters::of(&uri, &["consistency", "timeout"])?;
     let key = request::key(&uri)?;
     let (read, votes) = desk.service.get(key.clone(), asked.terms).await?;
     let votes = voted(&votes);
     let Some(read) = read else {
-        let what = format!("there is no value under the key {}", escape::shown(key.bytes()));
-        return Ok((votes, Refusal::absent(what)).into_response());
+        let what = format!("there is no value under the key {}", escape::abbreviated(key.bytes()));
+        return Ok((votes, HttpError::absent(what)).into_response());
     };
     let etag = etag(read.version);
     if request::has_version(&headers, &etag) {
@@ -89,46 +89,47 @@ async fn read<S: Service>(desk: State<Desk<S>>, uri: Uri, headers: HeaderMap) ->
     Ok((votes, [(ETAG, etag)], Bytes::from_owner(read.value)).into_response())
 }
 
-async fn write<S: Service>(desk: State<Desk<S>>, uri: Uri, body: Body) -> Result<Response, Refusal> {
+async fn write<S: Service>(desk: State<SharedState<S>>, uri: Uri, body: Body) -> Result<Response, HttpError> {
     let asked = Parameters::of(&uri, &["consistency", "ttl", "timeout"])?;
     let key = request::key(&uri)?;
     let max = desk.options.max_value;
-    let too_large = |len| Refusal::from(Error::Limit(LimitError::Value { len, max })).of_kind(super::Hostile::TooLarge);
+    let too_large =
+        |len| HttpError::from(Error::Limit(LimitError::Value { len, max })).of_kind(super::HostileKind::TooLarge);
     let value = request::body(body, max, desk.options.body, too_large).await?;
     let (written, votes) = desk.service.write(key, Some(Value::from(value)), asked.ttl, asked.terms).await?;
     Ok(acknowledged(Object::new(), written.version, &votes))
 }
 
-async fn erase<S: Service>(desk: State<Desk<S>>, uri: Uri) -> Result<Response, Refusal> {
+async fn erase<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Response, HttpError> {
     let asked = Parameters::of(&uri, &["consistency", "timeout"])?;
     let (deleted, votes) = desk.service.write(request::key(&uri)?, None, None, asked.terms).await?;
     Ok(acknowledged(Object::new().with("existed", deleted.existed), deleted.version, &votes))
 }
 
-async fn page<S: Service>(desk: State<Desk<S>>, uri: Uri, page: Page) -> Result<Response, Refusal> {
+async fn page<S: Service>(desk: State<SharedState<S>>, uri: Uri, page: StatusView) -> Result<Response, HttpError> {
     Parameters::of(&uri, &[])?;
-    Ok(json(&desk.service.page(page).await?))
+    Ok(json(&desk.service.view(page).await?))
 }
 
 /// Sends one event and ends. The browser asks again after a second, and holds up no shutdown meanwhile.
-async fn updates<S: Service>(desk: State<Desk<S>>) -> Result<Response, Refusal> {
-    let state = LiveState { recording: desk.service.picture().await?, ..LiveState::default() };
+async fn updates<S: Service>(desk: State<SharedState<S>>) -> Result<Response, HttpError> {
+    let state = LiveState { recording: desk.service.snapshot().await?, ..LiveState::default() };
     Ok(ui::event_stream(state.update(&LiveState::default()).into()))
 }
 
-async fn remove<S: Service>(desk: State<Desk<S>>, uri: Uri) -> Result<Response, Refusal> {
+async fn remove<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Response, HttpError> {
     let asked = Parameters::of(&uri, &["force"])?;
     let part = uri.path().strip_prefix("/members/").unwrap_or_default();
     let label = request::label(part.strip_suffix("/remove").unwrap_or(part))?;
-    Ok(json(&desk.service.change(Change::Remove { label, force: asked.force }).await?))
+    Ok(json(&desk.service.change(AdminChange::Remove { label, force: asked.force }).await?))
 }
 
-async fn change<S: Service>(desk: State<Desk<S>>, uri: Uri, change: Change) -> Result<Response, Refusal> {
+async fn change<S: Service>(desk: State<SharedState<S>>, uri: Uri, change: AdminChange) -> Result<Response, HttpError> {
     Parameters::of(&uri, &[])?;
     Ok(json(&desk.service.change(change).await?))
 }
 
-async fn keys<S: Service>(desk: State<Desk<S>>, uri: Uri) -> Result<Response, Refusal> {
+async fn keys<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Response, HttpError> {
     let asked = Parameters::of(&uri, &["after", "limit"])?;
     let (listed, more) = desk.service.keys(asked.after, asked.limit.unwrap_or(KEYS)).await?;
     let page = Object::new().list("keys", &listed, told);
@@ -139,21 +140,21 @@ async fn keys<S: Service>(desk: State<Desk<S>>, uri: Uri) -> Result<Response, Re
     Ok(([(CONTENT_TYPE, JSON)], page.line()).into_response())
 }
 
-fn told(listed: &Listed) -> Object {
+fn told(listed: &KeyListing) -> Object {
     let version = listed.stamp.to_string();
     Object::new().bytes("key", listed.key.bytes()).with("version", version).with("value", listed.visible)
 }
 
-async fn health<S: Service>(desk: State<Desk<S>>, uri: Uri) -> Result<Response, Refusal> {
+async fn health<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::of(&uri, &[])?;
     if desk.service.is_ready().await {
         return Ok("ok\n".into_response());
     }
     let text = "the node does not serve clients: it is in no ring that it knows, or its log has failed; see /status";
-    Err(Refusal::unavailable(None, text.to_owned()))
+    Err(HttpError::unavailable(None, text.to_owned()))
 }
 
-async fn metrics<S: Service>(desk: State<Desk<S>>, uri: Uri) -> Result<Response, Refusal> {
+async fn metrics<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::of(&uri, &[])?;
     let mut text = desk.service.metrics().await;
     if !text.is_empty() && !text.ends_with('\n') {
@@ -163,32 +164,37 @@ async fn metrics<S: Service>(desk: State<Desk<S>>, uri: Uri) -> Result<Response,
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response())
 }
 
-async fn hear<N: Node>(desk: State<Desk<N>>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
+async fn hear<N: PeerService>(
+    desk: State<SharedState<N>>,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, HttpError> {
     Parameters::of(&uri, &[])?;
-    if Identity::named(&headers).is_none() {
-        return Err(Refusal::bad("kvsim-cluster is missing", "say which cluster the frames are for"));
+    if Identity::from_headers(&headers).is_none() {
+        return Err(HttpError::bad("kvsim-cluster is missing", "say which cluster the frames are for"));
     }
-    let frames = request::body(body, MAX_PEER_BODY, desk.options.body, |_| Refusal::body_too_large(MAX_PEER_BODY));
-    if desk.service.hear(frames.await?).await {
+    let frames = request::body(body, MAX_PEER_BODY, desk.options.body, |_| HttpError::body_too_large(MAX_PEER_BODY));
+    if desk.service.receive_frames(frames.await?).await {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    Err(Refusal::bad("this node does not understand these frames", "run the same version of kvsim on all nodes"))
+    Err(HttpError::bad("this node does not understand these frames", "run the same version of kvsim on all nodes"))
 }
 
-async fn admit<N: Node>(desk: State<Desk<N>>, uri: Uri, body: Body) -> Result<Response, Refusal> {
+async fn admit<N: PeerService>(desk: State<SharedState<N>>, uri: Uri, body: Body) -> Result<Response, HttpError> {
     Parameters::of(&uri, &[])?;
-    let joiner = request::body(body, MAX_PEER_BODY, desk.options.body, |_| Refusal::body_too_large(MAX_PEER_BODY));
+    let joiner = request::body(body, MAX_PEER_BODY, desk.options.body, |_| HttpError::body_too_large(MAX_PEER_BODY));
     let book = desk.service.admit(joiner.await?).await?;
     Ok(([(CONTENT_TYPE, "application/octet-stream")], book).into_response())
 }
 
-async fn wrong_method() -> Refusal {
-    Refusal::usage(StatusCode::METHOD_NOT_ALLOWED, "there is no such method here", "see the field Allow")
+async fn wrong_method() -> HttpError {
+    HttpError::usage(StatusCode::METHOD_NOT_ALLOWED, "there is no such method here", "see the field Allow")
 }
 
 async fn nowhere() -> impl IntoResponse {
     let remedy = "try /kv/KEY, /keys, /status, /ring, /members, /healthz or /metrics";
-    (Extension(Unrouted), Refusal::usage(StatusCode::NOT_FOUND, "there is nothing at this path", remedy))
+    (Extension(Unrouted), HttpError::usage(StatusCode::NOT_FOUND, "there is nothing at this path", remedy))
 }
 
 /// Returns the pattern of the route that has answered, for the counters. Asking the router would cost a layer for each request.
@@ -205,13 +211,13 @@ fn etag(version: Stamp) -> String {
     format!("\"{version}\"")
 }
 
-fn acknowledged(told: Object, version: Stamp, votes: &Votes) -> Response {
+fn acknowledged(told: Object, version: Stamp, votes: &QuorumInfo) -> Response {
     let body = told.with("version", version.to_string()).line();
     (voted(votes), [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(version))], body).into_response()
 }
 
 /// Who answered, as fields of the head.
-fn voted(votes: &Votes) -> HeaderMap {
+fn voted(votes: &QuorumInfo) -> HeaderMap {
     let fields =
         [(REPLICAS, votes.replicas.join(",")), (ACKS, votes.acks.join(",")), (NEEDED, votes.needed.to_string())];
     // Names of nodes are of letters, digits, '.', '_' and '-'.

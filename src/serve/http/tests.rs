@@ -13,7 +13,7 @@ use super::*;
 use fake::{Client, Server};
 
 fn server() -> Server {
-    Server::start(Options { max_value: 1000, ..Options::default() })
+    Server::start(HttpLimits { max_value: 1000, ..HttpLimits::default() })
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn errors_of_the_node_have_its_codes() {
         (Error::Storage(full), 507),
         (Error::Storage(failed), 500),
     ] {
-        assert_eq!(refusal::Refusal::from(error).status(), status);
+        assert_eq!(refusal::HttpError::from(error).status(), status);
     }
 }
 
@@ -380,7 +380,7 @@ fn the_limits_themselves_are_allowed() {
 
 #[test]
 fn too_many_connections_are_turned_away() {
-    let server = Server::start(Options { connections: 3, ..Options::default() });
+    let server = Server::start(HttpLimits { connections: 3, ..HttpLimits::default() });
     let mut clients = [(); 3].map(|()| server.connect());
     for client in &mut clients {
         assert_eq!(client.ask("GET", "/healthz", "", "").status, 200);
@@ -400,7 +400,7 @@ fn too_many_connections_are_turned_away() {
         let mut tries = tries.map(|mut node| (node.ask("POST", "/peer/frames", frames, "").status, node));
         tries.find(|(status, _)| *status == 204).expect("clients do not keep nodes out")
     };
-    let nodes: Vec<(u16, Client)> = (0..PLACES_FOR_NODES).map(|_| node()).collect();
+    let nodes: Vec<(u16, Client)> = (0..PEER_CONNECTIONS).map(|_| node()).collect();
     let told = server.connect().reply(false).unwrap();
     assert_eq!(told.code().as_deref(), Some("KV-E203"), "without a word when there are too many of all");
     drop(nodes);
@@ -431,7 +431,7 @@ fn a_cluster_in_one_process_is_asked_by_no_nodes() {
 #[test]
 fn an_idle_connection_is_closed_and_one_at_work_is_not() {
     let span = Duration::from_millis(200);
-    let server = Server::start(Options { idle: span, ..Options::default() });
+    let server = Server::start(HttpLimits { idle: span, ..HttpLimits::default() });
     let mut working = server.connect();
     working.send("GET /kv/wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
     let mut used = server.connect();
@@ -466,7 +466,7 @@ fn it_stops_when_the_requests_under_way_are_answered() {
 
 #[test]
 fn it_does_not_wait_for_ever_to_stop() {
-    let mut server = Server::start(Options { finish: Duration::from_millis(50), ..Options::default() });
+    let mut server = Server::start(HttpLimits { finish: Duration::from_millis(50), ..HttpLimits::default() });
     let mut client = server.connect();
     client.send("GET /kv/wait HTTP/1.1\r\nHost: localhost\r\n\r\n");
     while !server.fake.last_call().starts_with("get") {

@@ -33,8 +33,8 @@ use tokio::net::TcpListener;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, watch};
 
-use super::refusal::Refusal;
-use super::{Endpoint, JSON, Options, request};
+use super::refusal::HttpError;
+use super::{HttpLimits, HttpServer, JSON, request};
 use crate::drive::boot::random;
 use crate::page::LiveState;
 use crate::serve::Termination;
@@ -113,7 +113,7 @@ impl UiServer {
             .route("/stop", post(async |ui: State<Arc<UiState>>| ui.stop()))
             .layer(middleware::from_fn_with_state(Arc::clone(&shared), authorize))
             .with_state(Arc::clone(&shared));
-        runtime.spawn(async move { Endpoint::of_router(router).serve(listener, future::pending()).await });
+        runtime.spawn(async move { HttpServer::of_router(router).serve(listener, future::pending()).await });
         let ui = Arc::clone(&shared);
         runtime.spawn(async move {
             termination.wait().await;
@@ -161,9 +161,9 @@ impl UiState {
         }
     }
 
-    fn send(&self, input: PageInput) -> Result<StatusCode, Refusal> {
+    fn send(&self, input: PageInput) -> Result<StatusCode, HttpError> {
         let text = "KV-E203 busy: too many commands wait; wait for the one that runs, or stop it";
-        self.inputs.try_send(input).map_err(|_| Refusal::unavailable(Some("KV-E203"), text.to_owned()))?;
+        self.inputs.try_send(input).map_err(|_| HttpError::unavailable(Some("KV-E203"), text.to_owned()))?;
         Ok(StatusCode::NO_CONTENT)
     }
 
@@ -173,17 +173,17 @@ impl UiState {
     }
 }
 
-async fn authorize(ui: State<Arc<UiState>>, request: Request, next: Next) -> Result<Response, Refusal> {
+async fn authorize(ui: State<Arc<UiState>>, request: Request, next: Next) -> Result<Response, HttpError> {
     let host = request.headers().get(HOST).map(|host| host.as_bytes());
     if request.headers().get_all(ORIGIN).iter().any(|origin| origin.as_bytes().strip_prefix(b"http://") != host) {
-        return Err(Refusal::foreign_origin());
+        return Err(HttpError::foreign_origin());
     }
     // Without an early end, so that the time does not tell how much of a guess is right.
     let query = request.uri().query().unwrap_or_default();
     let difference = query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
     if query.len() != ui.query.len() || difference != 0 {
         let remedy = "open the whole address that kvsim ui has printed";
-        return Err(Refusal::usage(StatusCode::FORBIDDEN, "the token is missing or wrong", remedy));
+        return Err(HttpError::usage(StatusCode::FORBIDDEN, "the token is missing or wrong", remedy));
     }
     Ok(next.run(request).await)
 }
@@ -231,18 +231,20 @@ impl hyper::body::Body for ChannelBody {
     }
 }
 
-async fn speed(ui: State<Arc<UiState>>, body: Body) -> Result<StatusCode, Refusal> {
+async fn speed(ui: State<Arc<UiState>>, body: Body) -> Result<StatusCode, HttpError> {
     let speed = String::from_utf8_lossy(&read(body).await?).parse().ok().filter(|speed| (0.0..=10.0).contains(speed));
-    ui.send(PageInput::Speed(speed.ok_or_else(|| Refusal::bad("the speed is invalid", "send a number from 0 to 10"))?))
+    ui.send(PageInput::Speed(
+        speed.ok_or_else(|| HttpError::bad("the speed is invalid", "send a number from 0 to 10"))?,
+    ))
 }
 
-async fn completions(ui: State<Arc<UiState>>, body: Body) -> Result<Response, Refusal> {
+async fn completions(ui: State<Arc<UiState>>, body: Body) -> Result<Response, HttpError> {
     let completion = (ui.complete)(&String::from_utf8_lossy(&read(body).await?));
     Ok(([(CONTENT_TYPE, JSON)], serde_json::to_string(&completion).unwrap_or_default()).into_response())
 }
 
-async fn read(body: Body) -> Result<Vec<u8>, Refusal> {
-    request::body(body, MAX_LINE_BYTES, Options::default().body, |_| Refusal::body_too_large(MAX_LINE_BYTES)).await
+async fn read(body: Body) -> Result<Vec<u8>, HttpError> {
+    request::body(body, MAX_LINE_BYTES, HttpLimits::default().body, |_| HttpError::body_too_large(MAX_LINE_BYTES)).await
 }
 
 const MAX_WAITING_INPUTS: usize = 64;

@@ -7,13 +7,13 @@ use serde_json::Value as Json;
 use ureq::Agent;
 use ureq::http::Request;
 
-use super::words::{Call, Wish};
+use super::words::{Rpc, RpcRequest};
 use crate::error::Error;
 use crate::serve::http::Identity;
 
 /// Why a question has no answer.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum Silence {
+pub(super) enum RpcError {
     /// What went wrong on the way.
     #[error("{0}")]
     Unheard(String),
@@ -22,30 +22,30 @@ pub(super) enum Silence {
     Another,
 }
 
-impl From<ureq::Error> for Silence {
-    fn from(error: ureq::Error) -> Silence {
-        Silence::Unheard(error.to_string())
+impl From<ureq::Error> for RpcError {
+    fn from(error: ureq::Error) -> RpcError {
+        RpcError::Unheard(error.to_string())
     }
 }
 
 /// Asks `node` at `address`, and waits for what it says.
-pub(super) fn call_node(address: &str, node: Identity, call: &Call) -> Result<Json, Error> {
+pub(super) fn call_node(address: &str, node: Identity, call: &Rpc) -> Result<Json, Error> {
     let said = post(address, Some(node), call).map_err(|why| relayed(&format!("{address} does not answer: {why}")))?;
     said.map_err(|text| Error::Relayed { text })
 }
 
 /// What was said: the words, or the text of an error. Without `node` whoever listens there is asked.
-pub(super) fn post(address: &str, node: Option<Identity>, call: &Call) -> Result<Result<Json, String>, Silence> {
+pub(super) fn post(address: &str, node: Option<Identity>, call: &Rpc) -> Result<Result<Json, String>, RpcError> {
     let agent = http_agent(patience(&call.wish));
     let mut request = Request::post(format!("http://{address}{CALL_PATH}"));
-    for (name, value) in node.map(Identity::fields).unwrap_or_default() {
+    for (name, value) in node.map(Identity::headers).unwrap_or_default() {
         request = request.header(name, value);
     }
     let request = request.body(serde_json::json!(call).to_string()).map_err(ureq::Error::from)?;
     let mut answer = agent.run(request)?;
-    let who = Identity::named(answer.headers());
-    if node.is_some_and(|node| !who.is_some_and(|who| who.answers_for(node))) {
-        return Err(Silence::Another);
+    let who = Identity::from_headers(answer.headers());
+    if node.is_some_and(|node| !who.is_some_and(|who| who.matches(node))) {
+        return Err(RpcError::Another);
     }
     let is_done = answer.status().is_success();
     let bytes = answer.body_mut().read_to_vec()?;
@@ -84,11 +84,11 @@ fn http_agent(patience: Duration) -> Agent {
 /// Where nodes ask each other.
 const CALL_PATH: &str = "/peer/join";
 /// How long an answer is waited for: as long as what is asked for may take, and has to wait for its turn.
-fn patience(wish: &Wish) -> Duration {
+fn patience(wish: &RpcRequest) -> Duration {
     match wish {
         // Who starts asks everybody, and some may stand still.
-        Wish::Peers => Duration::from_millis(500),
-        Wish::Join { .. } => Duration::from_secs(20),
-        Wish::Change(_) => Duration::from_secs(120),
+        RpcRequest::Peers => Duration::from_millis(500),
+        RpcRequest::Join { .. } => Duration::from_secs(20),
+        RpcRequest::Change(_) => Duration::from_secs(120),
     }
 }

@@ -6,18 +6,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Limits a queue by bytes.
 #[derive(Clone, Debug)]
-pub(super) struct Backlog(Arc<Semaphore>);
+pub(super) struct ByteBudget(Arc<Semaphore>);
 
 /// A place in the queue; free again when this is dropped.
-pub(super) type Place = OwnedSemaphorePermit;
+pub(super) type BytePermit = OwnedSemaphorePermit;
 
-impl Backlog {
-    pub(super) fn new() -> Backlog {
-        Backlog(Arc::new(Semaphore::new(MOST_BYTES)))
+impl ByteBudget {
+    pub(super) fn new() -> ByteBudget {
+        ByteBudget(Arc::new(Semaphore::new(MOST_BYTES)))
     }
 
     /// A place for so many bytes; `None` where too many wait. What is larger than all places together has one alone.
-    pub(super) fn enter(&self, bytes: usize) -> Option<Place> {
+    pub(super) fn enter(&self, bytes: usize) -> Option<BytePermit> {
         Arc::clone(&self.0).try_acquire_many_owned(bytes.min(MOST_BYTES) as u32).ok()
     }
 }
@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn so_many_bytes_wait_and_no_more() {
-        let backlog = Backlog::new();
+        let backlog = ByteBudget::new();
         let first = backlog.enter(MOST_BYTES - 10).unwrap();
         let second = backlog.enter(10).unwrap();
         assert!(backlog.enter(1).is_none());

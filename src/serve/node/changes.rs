@@ -5,85 +5,90 @@ use std::collections::BTreeSet;
 use serde_json::{Value as Json, json};
 
 use super::super::service;
-use super::engine::{Answered, Asked, Engine, Reply, Wanted};
-use super::words::{Admission, Wish};
+use super::engine::{AwaitedChange, ChangePurpose, NodeLoop, Responder, RpcReply};
+use super::words::{JoinResponse, RpcRequest};
 use crate::error::{Error, outcome};
 use crate::node::{Rejection, admission};
 use crate::protocol::agent::ChangeId;
-use crate::protocol::ring_change::{Change, Compared, Ended, Moved, PairMoved};
+use crate::protocol::ring_change::{Change, ChangeOutcome, PairStats, RepairStats, TransferStats};
 use crate::topology::Topology;
 use crate::types::{NodeId, Time, check_label};
-use crate::wire::Listing;
+use crate::wire::PeerAddr;
 
-impl Engine {
-    pub(super) fn on_change_ended(&mut self, change: ChangeId, ended: Ended) {
+impl NodeLoop {
+    pub(super) fn on_change_ended(&mut self, change: ChangeId, ended: ChangeOutcome) {
         match ended {
-            Ended::Complete(moved) => self.answer_change(change, |engine, wish| match wish {
-                Wanted::Operator(wish) => Ok(engine.tell_moved(wish, &moved)),
-                Wanted::Join(number) => Ok(engine.admission(*number)),
+            ChangeOutcome::Complete(moved) => self.answer_change(change, |engine, wish| match wish {
+                ChangePurpose::Operator(wish) => Ok(engine.tell_moved(wish, &moved)),
+                ChangePurpose::Join(number) => Ok(engine.admission(*number)),
             }),
-            Ended::Aborted { silent } => self.answer_change(change, |engine, wish| {
+            ChangeOutcome::Aborted { silent } => self.answer_change(change, |engine, wish| {
                 let label = engine.name(silent);
-                let is_repair = matches!(wish, Wanted::Operator(service::Change::Repair));
+                let is_repair = matches!(wish, ChangePurpose::Operator(service::AdminChange::Repair));
                 Err(if is_repair { Error::NodeDown { label } } else { Error::ChangeAborted { label } })
             }),
         }
     }
 
-    fn answer_change(&mut self, change: ChangeId, answer: impl FnOnce(&Engine, &Wanted) -> Result<Json, Error>) {
-        if let Some(Asked { wish, reply, .. }) = self.asked.take_if(|asked| asked.change == change) {
-            let _ = reply.send(answer(self, &wish).map(Answered::Done));
+    fn answer_change(
+        &mut self,
+        change: ChangeId,
+        answer: impl FnOnce(&NodeLoop, &ChangePurpose) -> Result<Json, Error>,
+    ) {
+        if let Some(AwaitedChange { wish, reply, .. }) = self.asked.take_if(|asked| asked.change == change) {
+            let _ = reply.send(answer(self, &wish).map(RpcReply::Done));
         }
     }
 
     /// A topology is agreed on: if it names who would join, that one may begin.
     pub(super) fn answer_joiner(&mut self, topology: &Topology) {
-        let is_named =
-            |asked: &mut Asked| matches!(asked.wish, Wanted::Join(number) if topology.label(number).is_some());
-        if let Some(Asked { wish: Wanted::Join(number), reply, .. }) = self.asked.take_if(is_named) {
-            let _ = reply.send(Ok(Answered::Done(self.admission(number))));
+        let is_named = |asked: &mut AwaitedChange| matches!(asked.wish, ChangePurpose::Join(number) if topology.label(number).is_some());
+        if let Some(AwaitedChange { wish: ChangePurpose::Join(number), reply, .. }) = self.asked.take_if(is_named) {
+            let _ = reply.send(Ok(RpcReply::Done(self.admission(number))));
         }
     }
 
     /// What a change has come to, for who asked for it.
-    fn tell_moved(&self, wish: &service::Change, moved: &Moved) -> Json {
-        let pair = |((from, to), pair): (&(NodeId, NodeId), &PairMoved)| json!({ "from": self.name(*from), "to": self.name(*to), "keys": pair.keys, "bytes": pair.bytes });
+    fn tell_moved(&self, wish: &service::AdminChange, moved: &TransferStats) -> Json {
+        let pair = |((from, to), pair): (&(NodeId, NodeId), &PairStats)| json!({ "from": self.name(*from), "to": self.name(*to), "keys": pair.keys, "bytes": pair.bytes });
         let pairs: Vec<Json> = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(pair).collect();
         let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
-        let Compared { digests, tombstones, dropped, .. } = moved.compared;
+        let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
         match wish {
-            service::Change::Remove { label, .. } => json!({ "removed": label, "pairs": pairs }),
-            service::Change::Repair => json!({
+            service::AdminChange::Remove { label, .. } => json!({ "removed": label, "pairs": pairs }),
+            service::AdminChange::Repair => json!({
                 "pairs": pairs, "left_out": left_out, "digests": digests, "tombstones": tombstones, "dropped": dropped,
             }),
-            service::Change::Clear => json!({ "cleared": true }),
+            service::AdminChange::Clear => json!({ "cleared": true }),
         }
     }
 
-    pub(super) fn on_call(&mut self, wish: Wish, reply: Reply<Result<Answered, Error>>) {
+    pub(super) fn on_call(&mut self, wish: RpcRequest, reply: Responder<Result<RpcReply, Error>>) {
         let until = self.now().monotonic.plus(TURN_PATIENCE);
-        self.take_call(Caller { wish, reply, until });
+        self.take_call(QueuedRpc { wish, reply, until });
     }
 
-    fn take_call(&mut self, call: Caller) {
+    fn take_call(&mut self, call: QueuedRpc) {
         let agent = self.node.agent();
-        if !matches!(call.wish, Wish::Peers) && !agent.election().is_leader() {
+        if !matches!(call.wish, RpcRequest::Peers) && !agent.election().is_leader() {
             let leader = agent.leader().and_then(|leader| self.addresses.get(leader));
-            let elsewhere = leader.cloned().map(Answered::Elsewhere);
+            let elsewhere = leader.cloned().map(RpcReply::Elsewhere);
             let _ = call.reply.send(elsewhere.ok_or_else(no_leader));
             return;
         }
         let begun = match &call.wish {
-            Wish::Peers => {
-                let _ = call.reply.send(Ok(Answered::Done(json!(self.addresses.book().0))));
+            RpcRequest::Peers => {
+                let _ = call.reply.send(Ok(RpcReply::Done(json!(self.addresses.book().0))));
                 return;
             }
-            Wish::Join { label, address } => self.begin_join(label, address),
-            Wish::Change(wish) => self.begin_wanted(wish).map(|change| (change, Wanted::Operator(wish.clone()))),
+            RpcRequest::Join { label, address } => self.begin_join(label, address),
+            RpcRequest::Change(wish) => {
+                self.begin_wanted(wish).map(|change| (change, ChangePurpose::Operator(wish.clone())))
+            }
         };
         match begun {
             // There is one change at a time, so nobody else waits.
-            Ok((change, wish)) => self.asked = Some(Asked { change, wish, reply: call.reply }),
+            Ok((change, wish)) => self.asked = Some(AwaitedChange { change, wish, reply: call.reply }),
             // The leader sees to something of its own accord: that is over soon, and nobody's concern.
             Err(Error::ChangeInProgress { .. })
                 if self.asked.is_none() && self.calls.len() < MOST_CALLS && self.now().monotonic < call.until =>
@@ -101,7 +106,7 @@ impl Engine {
 
     /// As the leader: begins to take a process into the ring. One that asks again, because it has heard no answer or has
     /// lost what it had, has to wait until that is over: what its number has promised must not be forgotten.
-    fn begin_join(&mut self, label: &str, address: &str) -> Result<(ChangeId, Wanted), Error> {
+    fn begin_join(&mut self, label: &str, address: &str) -> Result<(ChangeId, ChangePurpose), Error> {
         check_label(label)?;
         let settled = self.node.agent().election().committed();
         let member =
@@ -110,14 +115,14 @@ impl Engine {
         let change = self.begin(Change::Add(member))?;
         // Known before the others are told of it: they ask it at once.
         let (label, address, since) = (label.to_owned(), address.to_owned(), self.now().wall);
-        self.learn(&[Listing { node: number, label, address, since }]);
-        Ok((change, Wanted::Join(number)))
+        self.learn(&[PeerAddr { node: number, label, address, since }]);
+        Ok((change, ChangePurpose::Join(number)))
     }
 
     fn admission(&self, number: NodeId) -> Json {
         let topology = self.topology();
         let record = topology.record();
-        json!(Admission {
+        json!(JoinResponse {
             cluster: self.cluster(),
             copies: record.copies,
             vnodes: record.vnodes,
@@ -127,15 +132,15 @@ impl Engine {
         })
     }
 
-    fn begin_wanted(&mut self, wish: &service::Change) -> Result<ChangeId, Error> {
+    fn begin_wanted(&mut self, wish: &service::AdminChange) -> Result<ChangeId, Error> {
         let now = self.now();
         let change = match wish {
-            service::Change::Remove { label, force } => {
+            service::AdminChange::Remove { label, force } => {
                 let leavers = BTreeSet::from([self.member(label)?]);
                 self.node.removal(&now, &leavers, *force).map_err(|rejection| self.rejected(rejection))?
             }
-            service::Change::Repair => Change::Repair,
-            service::Change::Clear => Change::Clear(self.node.stamp(&now)),
+            service::AdminChange::Repair => Change::Repair,
+            service::AdminChange::Clear => Change::Clear(self.node.stamp(&now)),
         };
         self.begin(change)
     }
@@ -170,9 +175,9 @@ impl Engine {
 
 /// Somebody's wish that waits until the leader has nothing else in hand.
 #[derive(Debug)]
-pub(super) struct Caller {
-    wish: Wish,
-    reply: Reply<Result<Answered, Error>>,
+pub(super) struct QueuedRpc {
+    wish: RpcRequest,
+    reply: Responder<Result<RpcReply, Error>>,
     until: Time,
 }
 

@@ -15,7 +15,7 @@ use super::super::http::Identity;
 
 /// Who brings batches to one peer.
 #[derive(Debug)]
-pub(super) struct Courier {
+pub(super) struct PeerConnection {
     address: String,
     /// The header fields that name whom it is for.
     identity: String,
@@ -26,18 +26,18 @@ pub(super) struct Courier {
     request: Vec<u8>,
 }
 
-impl Courier {
+impl PeerConnection {
     /// To `node`, which listens at `address`. There is no connection yet.
-    pub(super) fn new(address: &str, node: Identity, patience: Duration) -> Courier {
-        let fields = node.fields().into_iter();
+    pub(super) fn new(address: &str, node: Identity, patience: Duration) -> PeerConnection {
+        let fields = node.headers().into_iter();
         let identity = fields.map(|(name, value)| format!("{name}: {}\r\n", value.as_bytes().escape_ascii())).collect();
-        Courier { address: address.to_owned(), identity, patience, connection: None, request: Vec::new() }
+        PeerConnection { address: address.to_owned(), identity, patience, connection: None, request: Vec::new() }
     }
 
     /// Brings a batch, and waits for the peer's answer, an HTTP status: 204 if it has taken it. An error leaves it open whether
     /// it has.
     pub(super) fn post(&mut self, batch: &[u8]) -> io::Result<u16> {
-        let Courier { address, identity, .. } = self;
+        let PeerConnection { address, identity, .. } = self;
         let length = batch.len();
         self.request.clear();
         write!(
@@ -144,7 +144,7 @@ mod tests {
             });
             requests.map(|(head, body)| (head, body.len()))
         });
-        let mut courier = Courier::new(&address, NODE, PATIENCE);
+        let mut courier = PeerConnection::new(&address, NODE, PATIENCE);
         courier.post(b"one").unwrap();
         courier.post(&[7; 100_000]).unwrap();
         let [(first, _), (second, _)] = peer.join().unwrap();
@@ -169,7 +169,7 @@ mod tests {
                 body
             })
         });
-        let mut courier = Courier::new(&address, NODE, PATIENCE);
+        let mut courier = PeerConnection::new(&address, NODE, PATIENCE);
         assert_eq!([b"1", b"2", b"3"].map(|batch| courier.post(batch).unwrap()), [204, 400, 204]);
         assert_eq!(peer.join().unwrap(), [b"1", b"2", b"3"]);
         assert!(courier.post(b"4").is_err(), "nobody listens any more");
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn a_peer_that_does_not_answer_is_given_up() {
         let (listener, address) = listener();
-        let mut courier = Courier::new(&address, NODE, Duration::from_millis(50));
+        let mut courier = PeerConnection::new(&address, NODE, Duration::from_millis(50));
         let error = courier.post(b"1").unwrap_err();
         assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
         drop(listener);

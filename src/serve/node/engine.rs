@@ -15,72 +15,72 @@ use std::time::Duration;
 use serde_json::Value as Json;
 use tokio::sync::{mpsc::UnboundedSender, oneshot};
 
-use super::super::service::{self, Terms};
-use super::Settings;
-use super::backlog::Place;
-use super::book::Addresses;
-use super::changes::Caller;
+use super::super::service::{self, CallOptions};
+use super::NodeSettings;
+use super::backlog::BytePermit;
+use super::book::AddressBook;
+use super::changes::QueuedRpc;
 use super::home::is_member;
-use super::operations::{Ask, ClientReply, Operations};
+use super::operations::{ClientReply, KeyAction, Operations};
 use super::peers::{BATCH_BYTES, Peers};
-use super::words::Wish;
-use crate::drive::clock::{ProcessClock, SteadyClock};
+use super::words::RpcRequest;
+use crate::drive::clock::{MonotonicClock, ProcessClock};
 use crate::error::Error;
-use crate::node::{self, Node, Now, Output};
-use crate::protocol::agent::{self, ChangeId, Event};
-use crate::protocol::envelope::{About, Body};
+use crate::node::{self, Node, NodeOutput, Now};
+use crate::protocol::agent::{self, AgentEvent, ChangeId};
+use crate::protocol::envelope::{Body, RequestId};
 use crate::storage::directory::{Directory, Note};
 use crate::sync::Arc;
 use crate::topology::Topology;
 use crate::types::{Key, NodeId, Time};
-use crate::wire::{Book, Envelope, Frame, Listing};
+use crate::wire::{Envelope, Frame, PeerAddr, PeerList};
 
 /// Where an answer goes. Nobody may be there any more.
-pub(super) type Reply<T> = oneshot::Sender<T>;
+pub(super) type Responder<T> = oneshot::Sender<T>;
 
 /// What comes to a node.
-pub(super) enum Input {
+pub(super) enum NodeInput {
     /// From other nodes.
-    Frames(Vec<Frame>, Place),
+    Frames(Vec<Frame>, BytePermit),
     /// From a client.
-    Ask { key: Key, ask: Ask, terms: Terms, reply: ClientReply, _place: Place },
+    Ask { key: Key, ask: KeyAction, terms: CallOptions, reply: ClientReply, _place: BytePermit },
     /// Reads the state of the node.
-    Inspect(Box<dyn FnOnce(&Engine) + Send>),
+    Inspect(Box<dyn FnOnce(&NodeLoop) + Send>),
     /// From another node, or from a process that is to be one.
-    Call(Wish, Reply<Result<Answered, Error>>),
+    Call(RpcRequest, Responder<Result<RpcReply, Error>>),
     /// Nothing more comes: what is under way ends.
     Stop,
 }
 
 /// What is said to a call.
 #[derive(Debug)]
-pub(super) enum Answered {
+pub(super) enum RpcReply {
     /// It is done; these are the words.
     Done(Json),
     /// The leader is another, and where.
-    Elsewhere(Listing),
+    Elsewhere(PeerAddr),
 }
 
 /// A change that somebody waits for.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct AwaitedChange {
     pub(super) change: ChangeId,
-    pub(super) wish: Wanted,
-    pub(super) reply: Reply<Result<Answered, Error>>,
+    pub(super) wish: ChangePurpose,
+    pub(super) reply: Responder<Result<RpcReply, Error>>,
 }
 
 /// What a change is for.
 #[derive(Debug)]
-pub(super) enum Wanted {
+pub(super) enum ChangePurpose {
     /// An operator's wish: answered when the change is over.
-    Operator(service::Change),
+    Operator(service::AdminChange),
     /// A process is to be this node: answered when that is agreed on.
     Join(NodeId),
 }
 
 /// How a node has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Ending {
+pub(super) enum NodeExit {
     /// It was told to.
     Stopped,
     /// It is in the ring no more.
@@ -90,21 +90,21 @@ pub(super) enum Ending {
 }
 
 /// One node at work.
-pub(super) struct Engine {
+pub(super) struct NodeLoop {
     pub(super) node: Node,
     pub(super) label: Arc<str>,
-    pub(super) addresses: Addresses,
+    pub(super) addresses: AddressBook,
     pub(super) operations: Operations,
     pub(super) directory: Directory,
-    pub(super) settings: Arc<Settings>,
+    pub(super) settings: Arc<NodeSettings>,
     peers: Peers,
     wall: ProcessClock,
-    steady: SteadyClock,
-    inputs: Receiver<Input>,
+    steady: MonotonicClock,
+    inputs: Receiver<NodeInput>,
     /// The change that somebody waits for.
-    pub(super) asked: Option<Asked>,
+    pub(super) asked: Option<AwaitedChange>,
     /// Wishes that wait for their turn.
-    pub(super) calls: VecDeque<Caller>,
+    pub(super) calls: VecDeque<QueuedRpc>,
     /// When the others are told again where this node is.
     announce_at: Time,
     /// Who was seen to be out of the ring when that was done last.
@@ -116,18 +116,18 @@ pub(super) struct Engine {
     left_at: Option<Time>,
 }
 
-impl Engine {
+impl NodeLoop {
     pub(super) fn new(
         node: Node,
         label: Arc<str>,
         directory: Directory,
-        addresses: Addresses,
-        settings: Arc<Settings>,
-        (inputs, notes): (Receiver<Input>, UnboundedSender<String>),
-        steady: SteadyClock,
-    ) -> Engine {
+        addresses: AddressBook,
+        settings: Arc<NodeSettings>,
+        (inputs, notes): (Receiver<NodeInput>, UnboundedSender<String>),
+        steady: MonotonicClock,
+    ) -> NodeLoop {
         let peers = Peers::new(directory.format.cluster_uid, notes);
-        let mut engine = Engine {
+        let mut engine = NodeLoop {
             node,
             label,
             addresses,
@@ -149,7 +149,7 @@ impl Engine {
         engine.note_membership();
         let me = engine.me();
         engine.addresses.iter().filter(|listing| listing.node != me).for_each(|known| engine.peers.set_address(known));
-        engine.keep_addresses();
+        engine.save_addresses();
         engine
     }
 
@@ -172,18 +172,18 @@ impl Engine {
     }
 
     /// Works until it is stopped, or is out of the ring. Then the log is synced and closed.
-    pub(super) fn run(mut self) -> Result<Ending, Error> {
+    pub(super) fn run(mut self) -> Result<NodeExit, Error> {
         let now = self.now();
         if self.is_alone() {
             self.node.hurry(&now);
         }
         loop {
-            self.take_in();
+            self.receive_inputs();
             let now = self.now();
             if self.node.wake_at() <= now.monotonic {
                 self.node.on_time(&now);
             }
-            self.hand_on();
+            self.flush_outputs();
             if !self.is_member {
                 self.note_membership();
             }
@@ -201,10 +201,10 @@ impl Engine {
     }
 
     /// Whether it was told to stop, or is out of the ring, and what it had to do is done.
-    fn ending(&mut self, now: Now) -> Option<Ending> {
+    fn ending(&mut self, now: Now) -> Option<NodeExit> {
         let is_out = self.is_out();
         if is_out && !self.is_member && !self.is_stopping {
-            return Some(Ending::CalledOff);
+            return Some(NodeExit::CalledOff);
         }
         if is_out {
             // Others may yet ask what it answered, and it may lead the change that takes it out.
@@ -214,9 +214,9 @@ impl Engine {
             let left_at = *self.left_at.get_or_insert(now.monotonic);
             let is_needed = self.node.agent().change().is_some() && now.monotonic < left_at.plus(LONGEST_FAREWELL);
             let is_done = now.monotonic >= left_at.plus(FAREWELL) && self.node.tasks().len() == 0 && !is_needed;
-            return is_done.then_some(Ending::Left);
+            return is_done.then_some(NodeExit::Left);
         }
-        (self.is_stopping && self.node.tasks().len() == 0).then_some(Ending::Stopped)
+        (self.is_stopping && self.node.tasks().len() == 0).then_some(NodeExit::Stopped)
     }
 
     /// Whether the ring has gone on without it: by its topology, or because gossip says so.
@@ -231,7 +231,7 @@ impl Engine {
         self.is_member |= is_member(&self.topology(), self.me());
         if self.is_member {
             // Where it fails it is tried again with the next topology.
-            let _ = self.directory.note_nodes(true);
+            let _ = self.directory.set_has_nodes(true);
         }
     }
 
@@ -239,13 +239,13 @@ impl Engine {
     fn fetch_farewell(&self) {
         let others = self.addresses.iter().map(|listing| listing.node).filter(|node| *node != self.me());
         for to in others {
-            let body = Body::Agent(agent::Message::Fetch);
-            self.send_all(&[Envelope { from: self.me(), to, about: About::Agent, body }]);
+            let body = Body::Agent(agent::AgentMessage::Fetch);
+            self.send_all(&[Envelope { from: self.me(), to, request_id: RequestId::Agent, body }]);
         }
     }
 
     /// Waits for what comes next, until the node has something to do, and takes in all that is there.
-    fn take_in(&mut self) {
+    fn receive_inputs(&mut self) {
         let wait = self.node.wake_at().min(self.announce_at).since(self.now().monotonic);
         let longest = if self.calls.is_empty() { LONGEST_WAIT } else { TURN_CHECK };
         match self.inputs.recv_timeout(Duration::from_micros(wait.0.min(longest.0))) {
@@ -259,13 +259,13 @@ impl Engine {
         }
     }
 
-    fn on_input(&mut self, input: Input) {
+    fn on_input(&mut self, input: NodeInput) {
         match input {
-            Input::Frames(frames, _place) => frames.into_iter().for_each(|frame| self.on_frame(frame)),
-            Input::Ask { key, ask, terms, reply, .. } => self.on_ask(key, ask, terms, reply),
-            Input::Inspect(look) => look(self),
-            Input::Call(wish, reply) => self.on_call(wish, reply),
-            Input::Stop => self.stop(),
+            NodeInput::Frames(frames, _place) => frames.into_iter().for_each(|frame| self.on_frame(frame)),
+            NodeInput::Ask { key, ask, terms, reply, .. } => self.on_ask(key, ask, terms, reply),
+            NodeInput::Inspect(look) => look(self),
+            NodeInput::Call(wish, reply) => self.on_call(wish, reply),
+            NodeInput::Stop => self.stop(),
         }
     }
 
@@ -283,12 +283,12 @@ impl Engine {
     fn on_frame(&mut self, frame: Frame) {
         match frame {
             Frame::Envelope(envelope) => self.node.receive(&self.now(), envelope),
-            Frame::Book(Book(told)) => self.learn(&told),
+            Frame::Peers(PeerList(told)) => self.learn(&told),
         }
     }
 
     /// Others have told where somebody is.
-    pub(super) fn learn(&mut self, told: &[Listing]) {
+    pub(super) fn learn(&mut self, told: &[PeerAddr]) {
         let me = self.me();
         let own = self.addresses.get(me).cloned();
         let news = self.addresses.learn(told);
@@ -300,14 +300,14 @@ impl Engine {
             self.addresses.settle(me, &own.label, &own.address, own.since);
         }
         if !news.is_empty() {
-            self.keep_addresses();
+            self.save_addresses();
             self.announce_at = Time(0);
         }
     }
 
-    fn keep_addresses(&self) {
+    fn save_addresses(&self) {
         // What is not kept is told again.
-        let _ = self.directory.keep_note(Note::Peers, &self.addresses.to_text());
+        let _ = self.directory.write_note(Note::Peers, &self.addresses.to_text());
     }
 
     /// Tells the others where this node is, and where they are: one may be new, or have moved.
@@ -316,7 +316,7 @@ impl Engine {
             return;
         }
         self.announce_at = now.monotonic.plus(ANNOUNCED_EVERY);
-        self.forget_the_gone();
+        self.forget_removed();
         let mut frame = Vec::new();
         // A book of listings that were taken in has no flaw.
         if self.addresses.book().encode(&mut frame).is_ok() {
@@ -325,7 +325,7 @@ impl Engine {
     }
 
     /// Who is out of the ring since the last time is not sent anything any more. Not at once: it has to hear that it is out.
-    fn forget_the_gone(&mut self) {
+    fn forget_removed(&mut self) {
         let topology = self.topology();
         let is_gone = |node: NodeId| node < topology.record().next_node && topology.label(node).is_none();
         let forgotten = std::mem::take(&mut self.gone);
@@ -344,18 +344,18 @@ impl Engine {
     }
 
     /// Hands on what came of all that was taken in. Commits share what is staged until then.
-    fn hand_on(&mut self) {
+    fn flush_outputs(&mut self) {
         let (mut envelopes, mut outputs) = (Vec::new(), Vec::new());
         loop {
             self.node.swap_outputs(&mut outputs);
             let is_quiet = outputs.is_empty();
             for output in outputs.drain(..) {
                 match output {
-                    Output::Send(envelope) if envelope.to == self.me() => self.node.receive(&self.now(), envelope),
-                    Output::Send(envelope) => envelopes.push(envelope),
-                    Output::Answer(answer) => self.on_answer(*answer),
-                    Output::Event(node::Event::Agent(event)) => self.on_event(event),
-                    Output::Event(_) => {}
+                    NodeOutput::Send(envelope) if envelope.to == self.me() => self.node.receive(&self.now(), envelope),
+                    NodeOutput::Send(envelope) => envelopes.push(envelope),
+                    NodeOutput::Answer(answer) => self.on_answer(*answer),
+                    NodeOutput::Event(node::NodeEvent::Agent(event)) => self.on_event(event),
+                    NodeOutput::Event(_) => {}
                 }
             }
             // Not before it has heard all that it says to itself.
@@ -382,14 +382,14 @@ impl Engine {
         }
     }
 
-    fn on_event(&mut self, event: Event) {
+    fn on_event(&mut self, event: AgentEvent) {
         match event {
-            Event::Committed(topology) => {
+            AgentEvent::Committed(topology) => {
                 self.note_membership();
                 self.answer_joiner(&topology);
             }
-            Event::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
-            Event::ChangeLeft { change, .. } => self.on_change_left(change),
+            AgentEvent::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
+            AgentEvent::ChangeAbandoned { change, .. } => self.on_change_left(change),
             _ => {}
         }
     }
@@ -400,8 +400,8 @@ impl Engine {
         // A log that has failed says so when it is synced. The clock's record tells that those before it were: then damage
         // there is no torn end.
         let _ = store.sync();
-        let _ = store.note_clock(self.now().wall);
-        let _ = store.note_boot(None);
+        let _ = store.log_clock(self.now().wall);
+        let _ = store.log_boot(None);
         store.sync()?;
         self.peers.finish();
         Ok(())

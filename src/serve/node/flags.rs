@@ -6,7 +6,7 @@ use crate::types::check_label;
 
 /// The flags of `kvsim node` itself.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Flags {
+pub struct NodeFlags {
     /// Its port, on 127.0.0.1
     #[arg(value_parser = value_parser!(u16).range(1..))]
     pub port: u16,

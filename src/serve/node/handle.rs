@@ -6,13 +6,15 @@ use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
 use super::super::http::Identity;
-use super::super::service::{Change, Listed, Node, Page, Read, Service, Terms, Votes, WriteResult};
+use super::super::service::{
+    AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, Service, StatusView, WriteResult,
+};
 use super::asking::{call_node, relayed};
-use super::backlog::Backlog;
-use super::engine::{Answered, Engine, Input, Reply};
+use super::backlog::ByteBudget;
+use super::engine::{NodeInput, NodeLoop, Responder, RpcReply};
 use super::look;
-use super::operations::{Ask, Told};
-use super::words::{Call, Wish};
+use super::operations::{KeyAction, KeyOutcome};
+use super::words::{Rpc, RpcRequest};
 use crate::error::Error;
 use crate::sim::recording::Recording;
 use crate::types::{Key, Time, TokenRange, Value};
@@ -20,42 +22,42 @@ use crate::wire::Frames;
 
 /// See the module's page.
 #[derive(Clone, Debug)]
-pub(super) struct Handle {
+pub(super) struct NodeHandle {
     identity: Identity,
-    inputs: SyncSender<Input>,
-    backlog: Backlog,
+    inputs: SyncSender<NodeInput>,
+    backlog: ByteBudget,
 }
 
-impl Handle {
+impl NodeHandle {
     /// To the node that takes its inputs there.
-    pub(super) fn new(identity: Identity, inputs: SyncSender<Input>) -> Handle {
-        Handle { identity, inputs, backlog: Backlog::new() }
+    pub(super) fn new(identity: Identity, inputs: SyncSender<NodeInput>) -> NodeHandle {
+        NodeHandle { identity, inputs, backlog: ByteBudget::new() }
     }
 
     /// Tells the node that nothing more comes.
     pub(super) fn stop(&self) {
         // A node that is gone needs no telling.
-        let _ = self.inputs.send(Input::Stop);
+        let _ = self.inputs.send(NodeInput::Stop);
     }
 
     /// Puts a question; `None` where the node has too much to do, or is gone.
-    async fn question<T>(&self, input: impl FnOnce(Reply<T>) -> Input) -> Option<T> {
+    async fn question<T>(&self, input: impl FnOnce(Responder<T>) -> NodeInput) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         self.inputs.try_send(input(reply)).ok()?;
         answer.await.ok()
     }
 
     /// Runs `look` on the node's thread, as a question.
-    async fn inspect<T: Send + 'static>(&self, look: impl FnOnce(&Engine) -> T + Send + 'static) -> Option<T> {
-        self.question(|reply| Input::Inspect(Box::new(|engine| drop(reply.send(look(engine)))))).await
+    async fn inspect<T: Send + 'static>(&self, look: impl FnOnce(&NodeLoop) -> T + Send + 'static) -> Option<T> {
+        self.question(|reply| NodeInput::Inspect(Box::new(|engine| drop(reply.send(look(engine)))))).await
     }
 
-    async fn ask(&self, key: Key, ask: Ask, terms: Terms) -> Result<(Told, Votes), Error> {
-        let is_write = !matches!(ask, Ask::Get);
-        let value = if let Ask::Put { value, .. } = &ask { value.len() } else { 0 };
+    async fn ask(&self, key: Key, ask: KeyAction, terms: CallOptions) -> Result<(KeyOutcome, QuorumInfo), Error> {
+        let is_write = !matches!(ask, KeyAction::Get);
+        let value = if let KeyAction::Put { value, .. } = &ask { value.len() } else { 0 };
         let place = self.backlog.enter(key.bytes().len() + value).ok_or_else(overloaded)?;
         let (reply, told) = oneshot::channel();
-        self.inputs.try_send(Input::Ask { key, ask, terms, reply, _place: place }).map_err(|_| overloaded())?;
+        self.inputs.try_send(NodeInput::Ask { key, ask, terms, reply, _place: place }).map_err(|_| overloaded())?;
         // It ends without a word only where the node has broken down, and nobody knows what of it.
         let lost = || match is_write {
             true => Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
@@ -65,26 +67,26 @@ impl Handle {
     }
 
     /// Puts a question of nodes; where the leader is another, to that one, once.
-    async fn call(&self, call: Call) -> Result<Json, Error> {
-        let Call { wish, passed_on } = call.clone();
-        match self.question(|reply| Input::Call(wish, reply)).await.unwrap_or(Err(overloaded()))? {
-            Answered::Done(words) => Ok(words),
-            Answered::Elsewhere(leader) if passed_on == 0 => {
-                let call = Call { passed_on: 1, ..call };
+    async fn call(&self, call: Rpc) -> Result<Json, Error> {
+        let Rpc { wish, passed_on } = call.clone();
+        match self.question(|reply| NodeInput::Call(wish, reply)).await.unwrap_or(Err(overloaded()))? {
+            RpcReply::Done(words) => Ok(words),
+            RpcReply::Elsewhere(leader) if passed_on == 0 => {
+                let call = Rpc { passed_on: 1, ..call };
                 let identity = Identity { node: Some(leader.node), ..self.identity };
                 let asked = tokio::task::spawn_blocking(move || call_node(&leader.address, identity, &call));
                 asked.await.unwrap_or_else(|_| Err(relayed("the conversation broke off")))
             }
-            Answered::Elsewhere(_) => Err(relayed("the leader has changed while it was looked for")),
+            RpcReply::Elsewhere(_) => Err(relayed("the leader has changed while it was looked for")),
         }
     }
 }
 
-impl Service for Handle {
-    async fn get(&self, key: Key, terms: Terms) -> Result<(Option<Read>, Votes), Error> {
-        match self.ask(key, Ask::Get, terms).await? {
-            (Told::Read(read), votes) => Ok((read, votes)),
-            (Told::Stored(_), votes) => Ok((None, votes)),
+impl Service for NodeHandle {
+    async fn get(&self, key: Key, terms: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
+        match self.ask(key, KeyAction::Get, terms).await? {
+            (KeyOutcome::Read(read), votes) => Ok((read, votes)),
+            (KeyOutcome::Stored(_), votes) => Ok((None, votes)),
         }
     }
 
@@ -93,19 +95,19 @@ impl Service for Handle {
         key: Key,
         value: Option<Value>,
         ttl: Option<Time>,
-        terms: Terms,
-    ) -> Result<(WriteResult, Votes), Error> {
-        match self.ask(key, value.map_or(Ask::Delete, |value| Ask::Put { value, ttl }), terms).await? {
-            (Told::Stored(written), votes) => Ok((written, votes)),
-            (Told::Read(_), _) => Err(overloaded()),
+        terms: CallOptions,
+    ) -> Result<(WriteResult, QuorumInfo), Error> {
+        match self.ask(key, value.map_or(KeyAction::Delete, |value| KeyAction::Put { value, ttl }), terms).await? {
+            (KeyOutcome::Stored(written), votes) => Ok((written, votes)),
+            (KeyOutcome::Read(_), _) => Err(overloaded()),
         }
     }
 
-    async fn page(&self, page: Page) -> Result<Json, Error> {
+    async fn view(&self, page: StatusView) -> Result<Json, Error> {
         self.inspect(move |engine| look::page(engine, page)).await.ok_or_else(overloaded)
     }
 
-    async fn picture(&self) -> Result<Recording, Error> {
+    async fn snapshot(&self) -> Result<Recording, Error> {
         self.inspect(look::picture).await.ok_or_else(overloaded)
     }
 
@@ -114,36 +116,36 @@ impl Service for Handle {
     }
 
     async fn is_ready(&self) -> bool {
-        self.inspect(Engine::is_serving).await.unwrap_or_default()
+        self.inspect(NodeLoop::is_serving).await.unwrap_or_default()
     }
 
-    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<Listed>, bool), Error> {
-        let list = move |engine: &Engine| {
+    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
+        let list = move |engine: &NodeLoop| {
             engine.node.replica().store().list(&[TokenRange::ALL], after.as_ref(), limit, engine.now().wall)
         };
         self.inspect(list).await.ok_or_else(overloaded)
     }
 
-    async fn change(&self, change: Change) -> Result<Json, Error> {
-        self.call(Call { wish: Wish::Change(change), passed_on: 0 }).await
+    async fn change(&self, change: AdminChange) -> Result<Json, Error> {
+        self.call(Rpc { wish: RpcRequest::Change(change), passed_on: 0 }).await
     }
 }
 
-impl Node for Handle {
+impl PeerService for NodeHandle {
     fn identity(&self) -> Identity {
         self.identity
     }
 
-    async fn hear(&self, frames: Vec<u8>) -> bool {
+    async fn receive_frames(&self, frames: Vec<u8>) -> bool {
         let Ok(read) = Frames::new(&frames).collect() else { return false };
         // What comes while there is too much, or when the node has ended, is lost, as any message may be.
         let Some(place) = self.backlog.enter(frames.len()) else { return true };
-        let _ = self.inputs.try_send(Input::Frames(read, place));
+        let _ = self.inputs.try_send(NodeInput::Frames(read, place));
         true
     }
 
     async fn admit(&self, joiner: Vec<u8>) -> Result<Vec<u8>, Error> {
-        let call: Call =
+        let call: Rpc =
             serde_json::from_slice(&joiner).map_err(|error| relayed(&format!("not understood: {error}")))?;
         let words = self.call(call).await?;
         Ok(words.to_string().into_bytes())

@@ -13,30 +13,30 @@
 
 use std::path::PathBuf;
 
-use super::Settings;
-use super::book::Addresses;
+use super::NodeSettings;
+use super::book::AddressBook;
 use super::error::NodeError;
-use super::words::Admission;
+use super::words::JoinResponse;
 use crate::drive::boot;
 use crate::drive::clock::ProcessClock;
-use crate::node::{Node, Now, Start};
+use crate::node::{Node, NodeConfig, Now};
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
 use crate::ring::Member;
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Format, Note, node_uid};
+use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::{Log, LogIdentity, LogOptions};
 use crate::storage::record::Body;
 use crate::storage::store::StoreOptions;
 use crate::sync::Arc;
-use crate::topology::{Decoded, Stage, Topology};
-use crate::types::rng::Streams;
+use crate::topology::{Stage, Topology, TopologyCache};
+use crate::types::rng::RngStreams;
 use crate::types::{Epoch, NodeId, Time, check_label};
 
 /// A directory that is open, and whose it is.
 #[derive(Debug)]
-pub(super) struct Home {
+pub(super) struct NodeDir {
     pub(super) directory: Directory,
     pub(super) label: Arc<str>,
     /// By its log; `None` before it has joined.
@@ -47,36 +47,36 @@ pub(super) struct Home {
     pub(super) note: Option<String>,
 }
 
-impl Home {
+impl NodeDir {
     /// Whether there is a directory that was founded: it is not to be asked what it is to be.
     pub(super) fn is_founded(path: &std::path::Path) -> bool {
         path.join("FORMAT").exists()
     }
 
     /// Opens the directory; as `admission` says, if it is new and to join.
-    pub(super) fn open(settings: &Settings, admission: Option<&Admission>) -> Result<Home, NodeError> {
-        let fresh = Format {
+    pub(super) fn open(settings: &NodeSettings, admission: Option<&JoinResponse>) -> Result<NodeDir, NodeError> {
+        let fresh = Manifest {
             clock: ClockKind::Wall,
             copies: admission.map_or(settings.copies.unwrap_or(COPIES), |admission| admission.copies),
             vnodes: admission.map_or(settings.vnodes.unwrap_or(VNODES), |admission| admission.vnodes),
-            cluster_uid: admission.and_then(Admission::cluster_uid).unwrap_or_else(boot::random),
+            cluster_uid: admission.and_then(JoinResponse::cluster_uid).unwrap_or_else(boot::random),
         };
         let (directory, labels) = match &settings.data_dir {
             Some(path) => Directory::open(path, &fresh)?,
             None => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
         };
-        directory.check(settings.copies, settings.vnodes)?;
-        let label = Home::label(settings, &labels)?;
-        let mut home = Home { directory, label, member: None, is_begun: false, note: None };
+        directory.check_flags(settings.copies, settings.vnodes)?;
+        let label = NodeDir::label(settings, &labels)?;
+        let mut home = NodeDir { directory, label, member: None, is_begun: false, note: None };
         home.read(settings)?;
         if !home.is_begun {
-            home.directory.expect_none()?;
+            home.directory.expect_no_nodes()?;
         }
         Ok(home)
     }
 
     /// The only node that the directory has, or the one that it is to have.
-    fn label(settings: &Settings, found: &[String]) -> Result<Arc<str>, NodeError> {
+    fn label(settings: &NodeSettings, found: &[String]) -> Result<Arc<str>, NodeError> {
         let given = settings.label.clone().unwrap_or_else(|| settings.port.to_string());
         check_label(&given).map_err(crate::error::Error::from)?;
         match found {
@@ -87,8 +87,8 @@ impl Home {
     }
 
     /// Whose number the log says this is.
-    fn read(&mut self, settings: &Settings) -> Result<(), NodeError> {
-        if !Log::is_begun(&*self.directory.disk, &self.label)? {
+    fn read(&mut self, settings: &NodeSettings) -> Result<(), NodeError> {
+        if !Log::exists(&*self.directory.disk, &self.label)? {
             return Ok(());
         }
         self.is_begun = true;
@@ -105,7 +105,7 @@ impl Home {
         self.member = topology.as_ref().and_then(|topology| topology.find(&self.label).cloned());
         if topology.is_none_or(|topology| topology.epoch() == Epoch(0)) {
             // What is left of the log tells of no ring: it was never in one, or that was lost.
-            self.directory.expect_none()?;
+            self.directory.expect_no_nodes()?;
         } else if self.member.is_none() && self.directory.has_nodes() {
             let (label, directory) = (self.label.to_string(), settings.place());
             return Err(NodeError::HasLeft { label, directory });
@@ -133,27 +133,27 @@ impl Home {
         if std::mem::take(&mut self.is_begun) {
             let removed =
                 self.directory.disk.remove_dir_all(&self.label).and_then(|()| self.directory.disk.sync_dir(""));
-            removed.map_err(|error| StorageError::making(&self.label, &error))?;
+            removed.map_err(|error| StorageError::creating(&self.label, &error))?;
         }
         Ok(())
     }
 
     /// Where the others were.
-    pub(super) fn addresses(&self) -> Result<Addresses, NodeError> {
-        Ok(Addresses::from_text(&self.directory.note(Note::Peers)?))
+    pub(super) fn addresses(&self) -> Result<AddressBook, NodeError> {
+        Ok(AddressBook::from_text(&self.directory.read_note(Note::Peers)?))
     }
 
     /// Opens the node `number`, which joins through `contact`. `founds`: it is the first of a new cluster, and durably knows it
     /// before this returns.
     pub(super) fn open_node(
         &self,
-        settings: &Settings,
+        settings: &NodeSettings,
         number: NodeId,
         founds: bool,
         contact: Option<NodeId>,
         monotonic: Time,
     ) -> Result<Node, NodeError> {
-        let Format { copies, vnodes, .. } = self.directory.format;
+        let Manifest { copies, vnodes, .. } = self.directory.format;
         let mut record = Topology::empty(copies, vnodes).record().clone();
         if founds {
             record.epoch = Epoch(1);
@@ -162,7 +162,7 @@ impl Home {
             record.voters = vec![number];
         }
         let now = Now::new(monotonic, ProcessClock::new().now());
-        let start = Start {
+        let start = NodeConfig {
             disk: Arc::clone(&self.directory.disk),
             id: number,
             label: Arc::clone(&self.label),
@@ -170,27 +170,27 @@ impl Home {
             store: StoreOptions { log: settings.log_options(), cache_entries: settings.cache_entries, shards: SHARDS },
             topology: Arc::new(Topology::new(record)),
             contact,
-            agent: AgentOptions { change_patience: CHANGE_PATIENCE, ..AgentOptions::default() },
+            agent: AgentOptions { change_timeout: CHANGE_PATIENCE, ..AgentOptions::default() },
             hints: HintOptions::default(),
             // No term was as late as this moment.
             newest_term: (now.wall.0, false),
             boot: boot::id(),
             is_first: self.directory.is_new,
             // Randomness that no other start has.
-            rng: Streams::new(boot::random()).stream(&format!("node {}", number.0)),
+            rng: RngStreams::new(boot::random()).stream(&format!("node {}", number.0)),
         };
-        let (node, _) = Node::open(start, &now, &mut Decoded::default())?;
+        let (node, _) = Node::open(start, &now, &mut TopologyCache::default())?;
         if self.directory.is_new {
-            self.directory.found()?;
+            self.directory.finish_creation()?;
         }
         if founds {
-            self.directory.note_nodes(true)?;
+            self.directory.set_has_nodes(true)?;
         }
         Ok(node)
     }
 }
 
-impl Settings {
+impl NodeSettings {
     pub(super) fn log_options(&self) -> LogOptions {
         LogOptions { sync: self.sync, recover_prefix: self.recover_prefix, ..LogOptions::default() }
     }

@@ -4,32 +4,32 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use super::Settings;
-use super::asking::{Silence, post};
-use super::book::Addresses;
+use super::NodeSettings;
+use super::asking::{RpcError, post};
+use super::book::AddressBook;
 use super::error::NodeError;
-use super::home::Home;
-use super::words::{Admission, Call, Wish};
-use crate::drive::clock::SteadyClock;
+use super::home::NodeDir;
+use super::words::{JoinResponse, Rpc, RpcRequest};
+use crate::drive::clock::MonotonicClock;
 use crate::error::Error;
 use crate::error::unchanged;
 use crate::serve::http::Identity;
 use crate::storage::StorageError;
 use crate::storage::directory::Note;
 use crate::types::{NodeId, Time, check_label};
-use crate::wire::Listing;
+use crate::wire::PeerAddr;
 
 /// Opens the directory, and finds out as whom: from its log, from the cluster that is to be joined, or as the founder of a new
 /// one, which is what the last value says.
 pub(super) fn find_home(
-    settings: &Settings,
+    settings: &NodeSettings,
     address: &str,
     is_called_off: bool,
     say: &mut dyn FnMut(&str),
-) -> Result<(Home, NodeId, bool), NodeError> {
-    let is_founded = settings.data_dir.as_deref().is_some_and(Home::is_founded);
+) -> Result<(NodeDir, NodeId, bool), NodeError> {
+    let is_founded = settings.data_dir.as_deref().is_some_and(NodeDir::is_founded);
     if is_founded {
-        let mut home = Home::open(settings, None)?;
+        let mut home = NodeDir::open(settings, None)?;
         if let Some(number) = home.number().filter(|_| !is_called_off) {
             find_others(&home, settings, number, address)?;
             return Ok((home, number, false));
@@ -46,41 +46,41 @@ pub(super) fn find_home(
         return joined(home, &admission);
     }
     match &settings.join {
-        None => Ok(found(Home::open(settings, None)?, address, say)),
+        None => Ok(found(NodeDir::open(settings, None)?, address, say)),
         Some(contact) => {
             let label = settings.label.clone().unwrap_or_else(|| settings.port.to_string());
             check_label(&label).map_err(Error::from)?;
             let admission = join(std::slice::from_ref(contact), None, &label, address, say)?;
-            joined(Home::open(settings, Some(&admission))?, &admission)
+            joined(NodeDir::open(settings, Some(&admission))?, &admission)
         }
     }
 }
 
 /// The first node of a new cluster.
-fn found(home: Home, address: &str, say: &mut dyn FnMut(&str)) -> (Home, NodeId, bool) {
+fn found(home: NodeDir, address: &str, say: &mut dyn FnMut(&str)) -> (NodeDir, NodeId, bool) {
     say(&format!("a new cluster begins here; others join it: kvsim node PORT --join {address}"));
     (home, NodeId(1), true)
 }
 
-fn joined(home: Home, admission: &Admission) -> Result<(Home, NodeId, bool), NodeError> {
-    let mut addresses = Addresses::default();
+fn joined(home: NodeDir, admission: &JoinResponse) -> Result<(NodeDir, NodeId, bool), NodeError> {
+    let mut addresses = AddressBook::default();
     addresses.learn(&admission.book);
-    home.directory.keep_note(Note::Peers, &addresses.to_text())?;
+    home.directory.write_note(Note::Peers, &addresses.to_text())?;
     Ok((home, NodeId(admission.number), false))
 }
 
 /// Who may know more: whom the user names, then everybody who is known.
-fn contacts(settings: &Settings, known: &Addresses, address: &str) -> Vec<String> {
+fn contacts(settings: &NodeSettings, known: &AddressBook, address: &str) -> Vec<String> {
     let others = known.iter().map(|listing| &listing.address).filter(|known| *known != address);
     settings.join.iter().chain(others).cloned().collect()
 }
 
 /// A node that returns asks where the others are, and whether its own process still runs.
 #[expect(clippy::disallowed_methods, reason = "another process has no other way to tell that it is there")]
-fn find_others(home: &Home, settings: &Settings, number: NodeId, address: &str) -> Result<(), NodeError> {
+fn find_others(home: &NodeDir, settings: &NodeSettings, number: NodeId, address: &str) -> Result<(), NodeError> {
     let mut known = home.addresses()?;
     let of_cluster = Identity { cluster: home.directory.format.cluster_uid, node: None };
-    let call = Call { wish: Wish::Peers, passed_on: 0 };
+    let call = Rpc { wish: RpcRequest::Peers, passed_on: 0 };
     let (sender, answers) = channel();
     for contact in contacts(settings, &known, address) {
         let (sender, call) = (sender.clone(), call.clone());
@@ -93,8 +93,8 @@ fn find_others(home: &Home, settings: &Settings, number: NodeId, address: &str) 
     drop(sender);
     for (contact, answer) in answers {
         match answer {
-            Ok(Ok(told)) => drop(known.learn(&serde_json::from_value::<Vec<Listing>>(told).unwrap_or_default())),
-            Err(Silence::Another) if settings.join.as_ref() == Some(&contact) => {
+            Ok(Ok(told)) => drop(known.learn(&serde_json::from_value::<Vec<PeerAddr>>(told).unwrap_or_default())),
+            Err(RpcError::Another) if settings.join.as_ref() == Some(&contact) => {
                 return Err(NodeError::OtherCluster { address: contact, directory: settings.place() });
             }
             _ => {}
@@ -117,7 +117,7 @@ fn find_others(home: &Home, settings: &Settings, number: NodeId, address: &str) 
             directory: settings.place(),
         });
     }
-    match home.directory.keep_note(Note::Peers, &known.to_text()) {
+    match home.directory.write_note(Note::Peers, &known.to_text()) {
         // What was kept before stays, and the others tell the rest.
         Err(StorageError::NoRoom { .. }) => Ok(()),
         noted => Ok(noted?),
@@ -133,11 +133,11 @@ fn join(
     label: &str,
     address: &str,
     say: &mut dyn FnMut(&str),
-) -> Result<Admission, NodeError> {
-    let wish = Wish::Join { label: label.to_owned(), address: address.to_owned() };
-    let call = Call { wish, passed_on: 0 };
+) -> Result<JoinResponse, NodeError> {
+    let wish = RpcRequest::Join { label: label.to_owned(), address: address.to_owned() };
+    let call = Rpc { wish, passed_on: 0 };
     let asked = known.as_ref().map(|(cluster, _)| Identity { cluster: *cluster, node: None });
-    let clock = SteadyClock::start();
+    let clock = MonotonicClock::start();
     loop {
         let mut unheard = None;
         for contact in contacts {
@@ -159,7 +159,7 @@ fn join(
                 Err(error) => {
                     let address = contact.clone();
                     unheard = Some(match &known {
-                        Some((_, directory)) if error == Silence::Another => {
+                        Some((_, directory)) if error == RpcError::Another => {
                             NodeError::OtherCluster { address, directory: directory.clone() }
                         }
                         _ => NodeError::NoContact { address, why: error.to_string() },

@@ -2,27 +2,27 @@
 
 use serde_json::{Value as Json, json};
 
-use super::super::service::Page;
-use super::engine::Engine;
+use super::super::service::StatusView;
+use super::engine::NodeLoop;
 use crate::cluster::primary_shares;
 use crate::cluster::{figures_event, view_of};
-use crate::protocol::membership::{MemberView, Standing};
+use crate::protocol::membership::{MemberState, MemberView};
 use crate::serve::prometheus::{family, figure};
 use crate::sim::recording::{RecordedEvent, Recording};
 use crate::storage::StorageError;
 use crate::topology::Stage;
 
 /// A page.
-pub(super) fn page(engine: &Engine, page: Page) -> Json {
+pub(super) fn page(engine: &NodeLoop, page: StatusView) -> Json {
     match page {
-        Page::Status => status(engine),
-        Page::Ring => ring(engine),
-        Page::Members => members(engine),
+        StatusView::Status => status(engine),
+        StatusView::Ring => ring(engine),
+        StatusView::Members => members(engine),
     }
 }
 
 /// Returns the cluster as this node sees it. It knows the figures and beliefs of no other node.
-pub(super) fn picture(engine: &Engine) -> Recording {
+pub(super) fn picture(engine: &NodeLoop) -> Recording {
     let (topology, label) = (engine.topology(), |node| engine.name(node).into());
     let view = view_of(&engine.node, engine.now().monotonic, label);
     let mut events = vec![RecordedEvent::ring(&topology)];
@@ -40,7 +40,7 @@ pub(super) fn picture(engine: &Engine) -> Recording {
     Recording::of_state(format!("The cluster as node {} sees it", engine.label), events)
 }
 
-fn status(engine: &Engine) -> Json {
+fn status(engine: &NodeLoop) -> Json {
     let (topology, agent) = (engine.topology(), engine.node.agent());
     let store = engine.node.replica().store();
     let (stats, counts) = (store.stats(), engine.operations.counts);
@@ -64,7 +64,7 @@ fn status(engine: &Engine) -> Json {
     })
 }
 
-fn state(engine: &Engine) -> &'static str {
+fn state(engine: &NodeLoop) -> &'static str {
     if let Some(failure) = engine.node.replica().store().failure() {
         if matches!(failure, StorageError::DiskFull { .. }) { "read-only" } else { "stopped" }
     } else if !engine.is_serving() {
@@ -77,7 +77,7 @@ fn state(engine: &Engine) -> &'static str {
 }
 
 /// What a client needs to route by the ring: members in the order of their numbers, with their tokens' count.
-fn ring(engine: &Engine) -> Json {
+fn ring(engine: &NodeLoop) -> Json {
     let topology = engine.topology();
     let record = topology.record();
     let shares = primary_shares(topology.ring());
@@ -95,10 +95,10 @@ fn ring(engine: &Engine) -> Json {
     })
 }
 
-fn members(engine: &Engine) -> Json {
+fn members(engine: &NodeLoop) -> Json {
     let topology = engine.topology();
     let view = engine.node.agent().view(engine.now().monotonic);
-    let member = |MemberView { node, standing, phi, incarnation, epoch, .. }: MemberView| {
+    let member = |MemberView { node, state: standing, phi, incarnation, epoch, .. }: MemberView| {
         json!({
             "node": engine.name(node),
             "number": node.0,
@@ -115,7 +115,7 @@ fn members(engine: &Engine) -> Json {
 }
 
 /// Figures in the text format of Prometheus.
-pub(super) fn metrics(engine: &Engine) -> String {
+pub(super) fn metrics(engine: &NodeLoop) -> String {
     let (agent, store) = (engine.node.agent(), engine.node.replica().store());
     let (stats, hints) = (store.stats(), engine.node.hints().counts());
     let counts = engine.operations.counts;
@@ -126,7 +126,7 @@ pub(super) fn metrics(engine: &Engine) -> String {
     ];
     let reads = [("{from=\"cache\"}", stats.hits), ("{from=\"log\"}", stats.misses)];
     let late = engine.node.late_answers();
-    let up = agent.view(engine.now().monotonic).iter().filter(|member| member.standing <= Standing::Suspect).count();
+    let up = agent.view(engine.now().monotonic).iter().filter(|member| member.state <= MemberState::Suspect).count();
     [
         family("operations_total", "Operations that this node coordinated, by how they ended.", ended),
         figure("operations_in_flight", "Operations under way.", engine.node.tasks().len() as u64),

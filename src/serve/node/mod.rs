@@ -40,15 +40,15 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use self::engine::{Ending, Engine};
+use self::engine::{NodeExit, NodeLoop};
 pub use self::error::NodeError;
-pub use self::flags::Flags;
-use self::handle::{Handle, INPUTS};
-use self::home::Home;
+pub use self::flags::NodeFlags;
+use self::handle::{INPUTS, NodeHandle};
+use self::home::NodeDir;
 use self::joining::find_home;
 use super::Termination;
 use super::http::{self, Identity};
-use crate::drive::clock::{ProcessClock, SteadyClock};
+use crate::drive::clock::{MonotonicClock, ProcessClock};
 use crate::error::Error;
 use crate::storage::log::SyncPolicy;
 use crate::sync::Arc;
@@ -56,7 +56,7 @@ use crate::types::{Levels, NodeId, Time};
 
 /// What a node is started with.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct NodeSettings {
     /// Where it listens, on the loopback.
     pub port: u16,
     /// Its name; the port, where none is given.
@@ -86,12 +86,12 @@ pub struct Settings {
 /// Runs a node until the process is told to end, or the node has left its ring. `say` hears what there is to tell, a line each.
 ///
 /// A process that is told to end before it serves ends at once: nothing is under way then.
-pub fn run(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(), NodeError> {
+pub fn run(settings: &NodeSettings, say: &mut dyn FnMut(&str)) -> Result<(), NodeError> {
     let port = settings.port;
     say(&format!("Starting Node on Port {port}..."));
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().map_err(|error| refused(port, &error))?;
-    let process = Arc::new(Process::default());
+    let process = Arc::new(ProcessState::default());
     let told = Arc::clone(&process);
     let termination = {
         let _entered = runtime.enter();
@@ -107,13 +107,13 @@ pub fn run(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(), NodeErr
     let mut is_called_off = false;
     loop {
         match serve(settings, &runtime, (&process, is_called_off), say)? {
-            Ending::CalledOff => is_called_off = true,
-            Ending::Left => {
+            NodeExit::CalledOff => is_called_off = true,
+            NodeExit::Left => {
                 let place = settings.place();
                 say(&format!("the node has left its cluster and ends; remove {place} to use it for a new one"));
                 return Ok(());
             }
-            Ending::Stopped => {
+            NodeExit::Stopped => {
                 say(&format!("the log is synced in {}", settings.place()));
                 return Ok(());
             }
@@ -125,18 +125,18 @@ pub fn run(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(), NodeErr
 
 /// What this process is about, and was told.
 #[derive(Debug, Default)]
-struct Process {
+struct ProcessState {
     serves: AtomicBool,
     is_to_end: AtomicBool,
 }
 
 /// Serves as one node until that has ended. `is_called_off`: whoever its log says that it is, is out of the ring.
 fn serve(
-    settings: &Settings,
+    settings: &NodeSettings,
     runtime: &Runtime,
-    (process, is_called_off): (&Process, bool),
+    (process, is_called_off): (&ProcessState, bool),
     say: &mut dyn FnMut(&str),
-) -> Result<Ending, NodeError> {
+) -> Result<NodeExit, NodeError> {
     let port = settings.port;
     let refused = |error| refused(port, &error);
     // It listens by then, and would wait for its own answer.
@@ -154,8 +154,8 @@ fn serve(
     let served = runtime.block_on(async {
         listener.set_nonblocking(true)?;
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        let options = http::Options { max_value: settings.max_value, ..http::Options::default() };
-        let endpoint = http::Endpoint::of_node(handle.clone(), options);
+        let options = http::HttpLimits { max_value: settings.max_value, ..http::HttpLimits::default() };
+        let endpoint = http::HttpServer::for_node(handle.clone(), options);
         let telling = async {
             while let Some(note) = noted.recv().await {
                 say(&note);
@@ -181,28 +181,28 @@ fn refused(port: u16, error: &std::io::Error) -> NodeError {
 
 /// Starts the node's thread.
 fn start(
-    settings: &Settings,
-    home: Home,
+    settings: &NodeSettings,
+    home: NodeDir,
     (number, founds): (NodeId, bool),
     address: &str,
     notes: UnboundedSender<String>,
-) -> Result<(Handle, JoinHandle<Result<Ending, Error>>), NodeError> {
+) -> Result<(NodeHandle, JoinHandle<Result<NodeExit, Error>>), NodeError> {
     let mut addresses = home.addresses()?;
     addresses.settle(number, &home.label, address, ProcessClock::new().now());
     let contact = addresses.iter().map(|listing| listing.node).find(|node| *node != number);
-    let steady = SteadyClock::start();
+    let steady = MonotonicClock::start();
     let node = home.open_node(settings, number, founds, contact, steady.now())?;
     let (inputs, queue) = sync_channel(INPUTS);
-    let handle = Handle::new(Identity { cluster: home.directory.format.cluster_uid, node: Some(number) }, inputs);
+    let handle = NodeHandle::new(Identity { cluster: home.directory.format.cluster_uid, node: Some(number) }, inputs);
     let engine =
-        Engine::new(node, home.label, home.directory, addresses, Arc::new(settings.clone()), (queue, notes), steady);
+        NodeLoop::new(node, home.label, home.directory, addresses, Arc::new(settings.clone()), (queue, notes), steady);
     let thread = thread::Builder::new().name("node".to_owned()).spawn(move || engine.run());
     let port = settings.port;
     Ok((handle, thread.map_err(|error| refused(port, &error))?))
 }
 
 /// Ends when the node has: by itself, or because the process was told to. What is under way needs the endpoint to its end.
-async fn ended(engine: &JoinHandle<Result<Ending, Error>>, handle: &Handle, is_told: &AtomicBool) {
+async fn ended(engine: &JoinHandle<Result<NodeExit, Error>>, handle: &NodeHandle, is_told: &AtomicBool) {
     let mut is_stopping = false;
     while !engine.is_finished() {
         if !is_stopping && is_told.load(Ordering::SeqCst) {

@@ -3,18 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use super::super::service::{Read, Terms, Votes, WriteResult};
-use super::engine::{Engine, Reply};
+use super::super::service::{CallOptions, FoundValue, QuorumInfo, WriteResult};
+use super::engine::{NodeLoop, Responder};
 use crate::error::Error;
-use crate::error::outcome::{self, Attempt, NodeFacts};
-use crate::node::{Answer, ClientOp, ClientRequest};
+use crate::error::outcome::{self, NodeFacts, ReadOrWrite};
+use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::{NodeList, Outcome};
 use crate::types::{Entry, Key, NodeId, Time, Value};
 
 /// What a client wants of a key.
 #[derive(Debug)]
-pub(super) enum Ask {
+pub(super) enum KeyAction {
     Get,
     Put { value: Value, ttl: Option<Time> },
     Delete,
@@ -22,32 +22,32 @@ pub(super) enum Ask {
 
 /// What a client is told.
 #[derive(Debug)]
-pub(super) enum Told {
+pub(super) enum KeyOutcome {
     Stored(WriteResult),
-    Read(Option<Read>),
+    Read(Option<FoundValue>),
 }
 
 /// Takes the answer to a client.
-pub(super) type ClientReply = Reply<Result<(Told, Votes), Error>>;
+pub(super) type ClientReply = Responder<Result<(KeyOutcome, QuorumInfo), Error>>;
 
 /// Those that are not over, and how the others ended.
 #[derive(Debug, Default)]
 pub(super) struct Operations {
-    pub(super) counts: Counts,
+    pub(super) counts: OutcomeCounts,
     waiting: BTreeMap<OperationId, ClientReply>,
     next: u64,
 }
 
 /// Operations that this node coordinated, by how they ended.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
+pub(super) struct OutcomeCounts {
     pub(super) ok: u64,
     pub(super) failed: u64,
     pub(super) indeterminate: u64,
 }
 
-impl Engine {
-    pub(super) fn on_ask(&mut self, key: Key, ask: Ask, terms: Terms, reply: ClientReply) {
+impl NodeLoop {
+    pub(super) fn on_ask(&mut self, key: Key, ask: KeyAction, terms: CallOptions, reply: ClientReply) {
         let in_flight = self.operations.waiting.len();
         if self.is_stopping || !self.is_member {
             let why = if self.is_stopping { "it is stopping" } else { "it is not in the ring yet" };
@@ -61,36 +61,36 @@ impl Engine {
         let operation = OperationId(self.operations.next);
         self.operations.next += 1;
         let (now, levels) = (self.now(), self.settings.levels);
-        let level = terms.level.unwrap_or(if matches!(ask, Ask::Get) { levels.read } else { levels.write });
+        let level = terms.level.unwrap_or(if matches!(ask, KeyAction::Get) { levels.read } else { levels.write });
         let deadline = now.monotonic.plus(terms.timeout.unwrap_or(self.settings.timeout));
         let op = match ask {
-            Ask::Get => ClientOp::Get,
-            Ask::Put { value, ttl } => {
-                ClientOp::Put { value: Some(value), expires: ttl.map(|ttl| now.stamping.plus(ttl)) }
+            KeyAction::Get => ClientOp::Get,
+            KeyAction::Put { value, ttl } => {
+                ClientOp::Put { value: Some(value), expires: ttl.map(|ttl| now.shared.plus(ttl)) }
             }
-            Ask::Delete => ClientOp::Delete,
+            KeyAction::Delete => ClientOp::Delete,
         };
         self.operations.waiting.insert(operation, reply);
         self.node.request(&now, operation, ClientRequest { key, op, level, deadline });
     }
 
-    pub(super) fn on_answer(&mut self, answer: Answer) {
+    pub(super) fn on_answer(&mut self, answer: ClientAnswer) {
         let Some(reply) = self.operations.waiting.remove(&answer.operation) else { return };
         let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
-        let votes = |acks: NodeList| Votes {
+        let votes = |acks: NodeList| QuorumInfo {
             replicas: names(answer.planned.replicas.as_slice()),
             acks: names(acks.as_slice()),
             needed: answer.planned.needed,
         };
         let told = match answer.outcome {
             Ok(Outcome::Stored { stamp: version, acks, .. }) => {
-                Ok((Told::Stored(WriteResult { version, existed: answer.existed }), votes(acks)))
+                Ok((KeyOutcome::Stored(WriteResult { version, existed: answer.existed }), votes(acks)))
             }
             Ok(Outcome::Found { entry, acks, .. }) => {
-                Ok((Told::Read(entry.and_then(|entry| self.visible(entry))), votes(acks)))
+                Ok((KeyOutcome::Read(entry.and_then(|entry| self.visible(entry))), votes(acks)))
             }
             failed => {
-                let attempt = if answer.is_write { Attempt::Write } else { Attempt::Read };
+                let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
                 Err(outcome::error(&failed, attempt, self.me(), self))
             }
         };
@@ -103,16 +103,16 @@ impl Engine {
         let _ = reply.send(told);
     }
 
-    fn visible(&self, entry: Entry) -> Option<Read> {
+    fn visible(&self, entry: Entry) -> Option<FoundValue> {
         let Entry { value, stamp, expires } = entry;
         let value = value.filter(|_| expires.is_none_or(|expires| self.now().wall < expires))?;
-        Some(Read { value, version: stamp, expires })
+        Some(FoundValue { value, version: stamp, expires })
     }
 }
 
-impl NodeFacts for Engine {
+impl NodeFacts for NodeLoop {
     fn name(&self, node: NodeId) -> String {
-        Engine::name(self, node)
+        NodeLoop::name(self, node)
     }
 
     fn is_alive(&self, node: NodeId) -> bool {

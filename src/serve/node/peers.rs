@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::backlog::{Backlog, Place};
-use super::courier::{Courier, TAKEN};
+use super::backlog::{ByteBudget, BytePermit};
+use super::courier::{PeerConnection, TAKEN};
 use crate::serve::http::Identity;
 use crate::types::NodeId;
-use crate::wire::Listing;
+use crate::wire::PeerAddr;
 
 /// The other nodes, as far as their addresses are known.
 #[derive(Debug)]
@@ -34,8 +34,8 @@ pub(super) struct Peers {
 struct Link {
     address: String,
     /// Its end ends the thread, once what waits is brought.
-    queue: SyncSender<(Vec<u8>, Place)>,
-    backlog: Backlog,
+    queue: SyncSender<(Vec<u8>, BytePermit)>,
+    backlog: ByteBudget,
     thread: JoinHandle<()>,
 }
 
@@ -46,16 +46,16 @@ impl Peers {
     }
 
     /// From here on a node is reached where its listing says.
-    pub(super) fn set_address(&mut self, listing: &Listing) {
-        let Listing { node, address, .. } = listing;
+    pub(super) fn set_address(&mut self, listing: &PeerAddr) {
+        let PeerAddr { node, address, .. } = listing;
         if self.links.get(node).is_some_and(|link| link.address == *address) {
             return;
         }
         let (queue, waiting) = sync_channel(MOST_WAITING);
-        let courier = Courier::new(address, Identity { cluster: self.cluster, node: Some(*node) }, PATIENCE);
+        let courier = PeerConnection::new(address, Identity { cluster: self.cluster, node: Some(*node) }, PATIENCE);
         let (listing, notes) = (listing.clone(), self.notes.clone());
         let thread = thread::spawn(move || carry(&waiting, courier, &listing, &notes));
-        self.links.insert(*node, Link { address: address.clone(), queue, backlog: Backlog::new(), thread });
+        self.links.insert(*node, Link { address: address.clone(), queue, backlog: ByteBudget::new(), thread });
     }
 
     /// Nobody is sent anything any more who `is_gone`.
@@ -89,7 +89,12 @@ impl Peers {
 }
 
 /// Brings what waits to a peer, until nobody sends any more. Why it does not take that is noted once.
-fn carry(waiting: &Receiver<(Vec<u8>, Place)>, mut courier: Courier, peer: &Listing, notes: &UnboundedSender<String>) {
+fn carry(
+    waiting: &Receiver<(Vec<u8>, BytePermit)>,
+    mut courier: PeerConnection,
+    peer: &PeerAddr,
+    notes: &UnboundedSender<String>,
+) {
     let mut last = TAKEN;
     while let Ok((mut batch, _)) = waiting.recv() {
         while batch.len() < BATCH_BYTES

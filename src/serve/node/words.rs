@@ -3,13 +3,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::super::service::Change;
-use crate::wire::Listing;
+use super::super::service::AdminChange;
+use crate::wire::PeerAddr;
 
 /// A question of one node to another, or of a process that is to be a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Call {
-    pub(super) wish: Wish,
+pub(super) struct Rpc {
+    pub(super) wish: RpcRequest,
     /// How often it was passed on: a leader is looked for once.
     pub(super) passed_on: u8,
 }
@@ -17,8 +17,8 @@ pub(super) struct Call {
 /// What is asked.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Wish {
-    /// To be taken into the ring: an [`Admission`] says as whom, once a majority knows of it. It has begun by then, so who
+pub(super) enum RpcRequest {
+    /// To be taken into the ring: an [`JoinResponse`] says as whom, once a majority knows of it. It has begun by then, so who
     /// asks is about to listen.
     Join {
         /// The name of the joiner.
@@ -27,14 +27,14 @@ pub(super) enum Wish {
         address: String,
     },
     /// What an operator wants of the leader.
-    Change(Change),
-    /// Where the others listen: a list of [`Listing`]s.
+    Change(AdminChange),
+    /// Where the others listen: a list of [`PeerAddr`]s.
     Peers,
 }
 
 /// What whoever joins has to know.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Admission {
+pub(super) struct JoinResponse {
     /// The cluster's number, in hexadecimal: readers of JSON round large ones.
     pub(super) cluster: String,
     /// Copies of each key.
@@ -46,10 +46,10 @@ pub(super) struct Admission {
     /// The number of who answers.
     pub(super) contact: u32,
     /// Where the others listen.
-    pub(super) book: Vec<Listing>,
+    pub(super) book: Vec<PeerAddr>,
 }
 
-impl Admission {
+impl JoinResponse {
     /// The cluster's number.
     pub(super) fn cluster_uid(&self) -> Option<u64> {
         u64::from_str_radix(&self.cluster, 16).ok()

@@ -6,19 +6,19 @@ use std::io::{self, ErrorKind, Read, Write};
 use bytes::{Buf, BytesMut};
 use mio::net::TcpStream;
 
-use super::engine::{Call, Ticket};
-use super::session::Session;
-use crate::wire::resp::{Protocol, Reply, Requests};
+use super::engine::{RedisCall, ReplyTo};
+use super::session::RespSession;
+use crate::wire::resp::{Protocol, RequestParser, Resp};
 
 /// See the module's page.
 #[derive(Debug)]
-pub(super) struct Client {
+pub(super) struct Connection {
     pub(super) stream: TcpStream,
-    pub(super) session: Session,
-    pub(super) requests: Requests,
+    pub(super) session: RespSession,
+    pub(super) requests: RequestParser,
     output: BytesMut,
     /// Requests that were taken, and are not written to `output` yet.
-    owed: VecDeque<Owed>,
+    owed: VecDeque<ReplySlot>,
     /// The number of the first of these.
     first: u64,
     /// Those of them that may be answered with a value.
@@ -36,7 +36,7 @@ pub(super) struct Client {
     /// A request that has to be answered before the next is looked at.
     pub(super) stalled: Option<u64>,
     /// A request that is looked at when all before it are answered, and no other before that.
-    pub(super) put_off: Option<(Ticket, Call)>,
+    pub(super) put_off: Option<(ReplyTo, RedisCall)>,
     /// It is not read from any more, and closed once it has all its answers.
     pub(super) is_ending: bool,
     /// The other side is gone.
@@ -49,18 +49,18 @@ pub(super) struct Client {
 
 /// A request's place in the order of answers.
 #[derive(Debug)]
-struct Owed {
+struct ReplySlot {
     protocol: Protocol,
     /// Its client wants an answer.
     is_wanted: bool,
     /// Which may be a value.
     may_be_value: bool,
-    reply: Option<Reply>,
+    reply: Option<Resp>,
 }
 
-impl Owed {
+impl ReplySlot {
     /// Writes the answer, if it is wanted. How many bytes.
-    fn write(&self, reply: &Reply, output: &mut BytesMut) -> usize {
+    fn write(&self, reply: &Resp, output: &mut BytesMut) -> usize {
         let before = output.len();
         if self.is_wanted {
             reply.encode(self.protocol, output);
@@ -69,12 +69,12 @@ impl Owed {
     }
 }
 
-impl Client {
-    pub(super) fn new(stream: TcpStream, session: Session) -> Client {
-        Client {
+impl Connection {
+    pub(super) fn new(stream: TcpStream, session: RespSession) -> Connection {
+        Connection {
             stream,
             session,
-            requests: Requests::default(),
+            requests: RequestParser::default(),
             output: BytesMut::new(),
             owed: VecDeque::new(),
             first: 0,
@@ -117,12 +117,12 @@ impl Client {
     /// Keeps a place for the answer to the next request. Its number.
     pub(super) fn owe(&mut self) -> u64 {
         let is_wanted = self.session.begin_command();
-        self.owed.push_back(Owed { protocol: self.session.protocol, is_wanted, may_be_value: false, reply: None });
+        self.owed.push_back(ReplySlot { protocol: self.session.protocol, is_wanted, may_be_value: false, reply: None });
         self.first + self.owed.len() as u64 - 1
     }
 
     /// Answers a request.
-    pub(super) fn answer(&mut self, request: u64, reply: Reply) {
+    pub(super) fn answer(&mut self, request: u64, reply: Resp) {
         self.stalled.take_if(|stalled| *stalled == request);
         let place = usize::try_from(request.saturating_sub(self.first)).unwrap_or(usize::MAX);
         match self.owed.get_mut(place) {
@@ -154,7 +154,7 @@ impl Client {
     /// Values are copied no sooner than the client takes what is in front of them.
     fn write_out_answered(&mut self) {
         while self.output.len() < MOST_UNSENT
-            && let Some(owed @ Owed { reply: Some(reply), .. }) = self.owed.front()
+            && let Some(owed @ ReplySlot { reply: Some(reply), .. }) = self.owed.front()
         {
             let written = owed.write(reply, &mut self.output);
             self.go_on(written);
@@ -179,7 +179,7 @@ impl Client {
     }
 
     /// Answers without having been asked.
-    pub(super) fn tell(&mut self, reply: &Reply) {
+    pub(super) fn tell(&mut self, reply: &Resp) {
         reply.encode(self.session.protocol, &mut self.output);
     }
 

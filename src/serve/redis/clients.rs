@@ -3,12 +3,12 @@
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-use super::client::Client;
-use super::endpoint::Endpoint;
-use super::engine::Ticket;
-use super::server::Server;
+use super::client::Connection;
+use super::endpoint::RespLoop;
+use super::engine::ReplyTo;
+use super::server::ServerInfo;
 use crate::types::Time;
-use crate::wire::resp::{Protocol, Reply};
+use crate::wire::resp::{Protocol, Resp};
 
 /// What a client wants to know of all clients, or done to them.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -16,16 +16,16 @@ pub(super) enum ClientsCall {
     /// `CLIENT INFO`: of itself.
     Info,
     /// `CLIENT LIST`.
-    List(Chosen),
+    List(ClientFilter),
     /// `CLIENT KILL` with options: answered by how many.
-    Kill { chosen: Chosen, skips_me: bool },
+    Kill { chosen: ClientFilter, skips_me: bool },
     /// `CLIENT KILL` of an address.
     KillOne(String),
 }
 
 /// Some of the clients: those that everything said is true of.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Chosen {
+pub(super) struct ClientFilter {
     pub(super) ids: Option<Vec<u64>>,
     /// Where they come from.
     pub(super) address: Option<String>,
@@ -35,8 +35,8 @@ pub(super) struct Chosen {
     pub(super) nobody: bool,
 }
 
-impl Chosen {
-    fn includes(&self, client: &Client, server: &Server) -> bool {
+impl ClientFilter {
+    fn includes(&self, client: &Connection, server: &ServerInfo) -> bool {
         let is = |wanted: &Option<String>, address: SocketAddr| {
             wanted.as_ref().is_none_or(|wanted| *wanted == address.to_string())
         };
@@ -47,31 +47,31 @@ impl Chosen {
     }
 }
 
-impl Endpoint {
+impl RespLoop {
     /// What is answered to the client who asks.
-    pub(super) fn answer_on_clients(&mut self, ticket: Ticket, call: &ClientsCall) -> Reply {
+    pub(super) fn answer_on_clients(&mut self, ticket: ReplyTo, call: &ClientsCall) -> Resp {
         match call {
             ClientsCall::Info => {
                 let own = self.clients.get(ticket.place).and_then(Option::as_ref);
-                Reply::Text(own.map(|client| line(client, &self.server)).unwrap_or_default())
+                Resp::Text(own.map(|client| line(client, &self.server)).unwrap_or_default())
             }
             ClientsCall::List(chosen) => {
                 let clients = self.clients.iter().flatten().filter(|client| chosen.includes(client, &self.server));
-                Reply::Text(clients.map(|client| line(client, &self.server)).collect())
+                Resp::Text(clients.map(|client| line(client, &self.server)).collect())
             }
-            ClientsCall::Kill { chosen, skips_me } => Reply::Integer(self.kill(ticket, chosen, *skips_me)),
+            ClientsCall::Kill { chosen, skips_me } => Resp::Integer(self.kill(ticket, chosen, *skips_me)),
             ClientsCall::KillOne(address) => {
-                let chosen = Chosen { address: Some(address.clone()), ..Chosen::default() };
+                let chosen = ClientFilter { address: Some(address.clone()), ..ClientFilter::default() };
                 match self.kill(ticket, &chosen, false) {
-                    0 => Reply::Error("ERR No such client".to_owned()),
-                    _ => Reply::Simple("OK"),
+                    0 => Resp::Error("ERR No such client".to_owned()),
+                    _ => Resp::Simple("OK"),
                 }
             }
         }
     }
 
     /// Closes the connections of those chosen, and tells how many. Who asked has its answer first.
-    fn kill(&mut self, ticket: Ticket, chosen: &Chosen, skips_me: bool) -> i64 {
+    fn kill(&mut self, ticket: ReplyTo, chosen: &ClientFilter, skips_me: bool) -> i64 {
         let mut killed = 0;
         for place in 0..self.clients.len() {
             let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut) else { continue };
@@ -92,7 +92,7 @@ impl Endpoint {
 }
 
 /// A client, as `CLIENT LIST` shows it.
-fn line(client: &Client, server: &Server) -> String {
+fn line(client: &Connection, server: &ServerInfo) -> String {
     let session = &client.session;
     let seconds = |since: Time| server.now.since(since).0 / Time::SECOND.0;
     let queued = session.transaction.as_ref().map_or(-1, |transaction| transaction.calls.len() as i64);

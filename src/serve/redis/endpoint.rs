@@ -15,29 +15,29 @@ use std::time::Duration;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token, Waker};
 
-use super::client::Client;
-use super::engine::{Answer, Engine, Ticket};
+use super::client::Connection;
+use super::engine::{JobReply, RedisEngine, ReplyTo};
 use super::error::ServeError;
-use super::mailbox::{Letter, Slot};
-use super::server::{Figures, Server};
-use super::session::Session;
-use crate::drive::clock::SteadyClock;
+use super::mailbox::{LoopMessage, LoopSender};
+use super::server::{RespCounters, ServerInfo};
+use super::session::RespSession;
+use crate::drive::clock::MonotonicClock;
 use crate::types::Time;
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// See the module's page.
-pub(super) struct Endpoint {
+pub(super) struct RespLoop {
     poll: Poll,
     listener: TcpListener,
-    pub(super) engine: Box<dyn Engine>,
-    pub(super) clients: Vec<Option<Client>>,
+    pub(super) engine: Box<dyn RedisEngine>,
+    pub(super) clients: Vec<Option<Connection>>,
     free: Vec<usize>,
     /// Places of clients that something has happened to in this turn, or that were not done with in the last.
     marked: Vec<usize>,
-    pub(super) server: Server,
-    clock: SteadyClock,
+    pub(super) server: ServerInfo,
+    clock: MonotonicClock,
     next_client: u64,
-    pub(super) mailbox: Receiver<Letter>,
+    pub(super) mailbox: Receiver<LoopMessage>,
     scratch: Box<[u8]>,
     /// Clients that say no more while they wait for an operator's command: since when, their places and numbers.
     leaving: Vec<(Time, usize, u64)>,
@@ -47,12 +47,12 @@ pub(super) struct Endpoint {
 
 /// How others stop the loop, or have it turn.
 #[derive(Clone)]
-pub(super) struct Bell {
+pub(super) struct LoopHandle {
     waker: Arc<Waker>,
     is_to_end: Arc<AtomicBool>,
 }
 
-impl Bell {
+impl LoopHandle {
     /// There is something to look at.
     pub(super) fn ring(&self) {
         // It fails only where the loop is gone.
@@ -67,33 +67,33 @@ impl Bell {
 }
 
 /// The loop's place for clients, before it has an engine.
-pub(super) struct Place {
+pub(super) struct RespListener {
     poll: Poll,
     listener: TcpListener,
-    bell: Bell,
-    slot: Slot,
-    mailbox: Receiver<Letter>,
+    bell: LoopHandle,
+    slot: LoopSender,
+    mailbox: Receiver<LoopMessage>,
 }
 
-impl Place {
+impl RespListener {
     /// Listens. Nobody is answered yet.
-    pub(super) fn listen(address: SocketAddr) -> Result<Place, ServeError> {
+    pub(super) fn listen(address: SocketAddr) -> Result<RespListener, ServeError> {
         let refused = |error: io::Error| ServeError::Address { address, why: error.to_string() };
         let poll = Poll::new().map_err(refused)?;
         let mut listener = TcpListener::bind(address).map_err(refused)?;
         poll.registry().register(&mut listener, LISTENER, Interest::READABLE).map_err(refused)?;
         let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(refused)?);
-        let bell = Bell { waker, is_to_end: Arc::new(AtomicBool::new(false)) };
-        let (slot, mailbox) = Slot::new(bell.clone());
-        Ok(Place { poll, listener, bell, slot, mailbox })
+        let bell = LoopHandle { waker, is_to_end: Arc::new(AtomicBool::new(false)) };
+        let (slot, mailbox) = LoopSender::new(bell.clone());
+        Ok(RespListener { poll, listener, bell, slot, mailbox })
     }
 
-    pub(super) fn bell(&self) -> Bell {
+    pub(super) fn bell(&self) -> LoopHandle {
         self.bell.clone()
     }
 
     /// Where other threads ask.
-    pub(super) fn slot(&self) -> Slot {
+    pub(super) fn slot(&self) -> LoopSender {
         self.slot.clone()
     }
 
@@ -105,17 +105,17 @@ impl Place {
     /// Serves until it is told to end. Gives back the engine, which has done all that was answered.
     pub(super) fn serve(
         self,
-        engine: Box<dyn Engine>,
+        engine: Box<dyn RedisEngine>,
         max_clients: usize,
         max_value: usize,
-    ) -> Result<Box<dyn Engine>, ServeError> {
+    ) -> Result<Box<dyn RedisEngine>, ServeError> {
         let address = self.address()?;
-        let Place { poll, listener, bell, mailbox, .. } = self;
+        let RespListener { poll, listener, bell, mailbox, .. } = self;
         let facts = engine.facts();
-        let clock = SteadyClock::start();
-        let (now, figures) = (clock.now(), Figures::default());
-        let server = Server { address, max_clients, max_value, now, clients: 0, figures, facts };
-        let mut endpoint = Endpoint {
+        let clock = MonotonicClock::start();
+        let (now, figures) = (clock.now(), RespCounters::default());
+        let server = ServerInfo { address, max_clients, max_value, now, clients: 0, counters: figures, engine: facts };
+        let mut endpoint = RespLoop {
             poll,
             listener,
             engine,
@@ -138,7 +138,7 @@ impl Place {
     }
 }
 
-impl Endpoint {
+impl RespLoop {
     fn turn(&mut self, events: &mut Events) -> Result<(), ServeError> {
         let mut wait = if self.marked.is_empty() { self.engine.idles() } else { Some(Duration::ZERO) };
         if self.is_refused {
@@ -190,7 +190,7 @@ impl Endpoint {
     /// Whoever says no more and waits for an operator's command, which may take as long as it likes, is gone: a connection
     /// that is closed looks so. One that is half closed and wants its answer is given a little time.
     fn let_go(&mut self) {
-        let Endpoint { leaving, clients, server, .. } = self;
+        let RespLoop { leaving, clients, server, .. } = self;
         let mut gone = Vec::new();
         leaving.retain(|(since, place, id)| {
             let client = clients.get_mut(*place).and_then(Option::as_mut).filter(|client| client.session.id == *id);
@@ -206,7 +206,7 @@ impl Endpoint {
     /// have to wait for the next turn before the others.
     fn take_all_requests(&mut self) {
         let mut marked = std::mem::take(&mut self.marked);
-        self.server.figures.turns += u64::from(!marked.is_empty());
+        self.server.counters.turns += u64::from(!marked.is_empty());
         let (mut taken, mut looked_at) = (0, 0);
         while taken < ENOUGH_REQUESTS
             && let Some(place) = marked.get(looked_at)
@@ -229,19 +229,19 @@ impl Endpoint {
     }
 
     fn work(&mut self) {
-        let Endpoint { engine, clients, marked, server, .. } = self;
-        engine.work(&mut |ticket: Ticket, answer: Answer| {
+        let RespLoop { engine, clients, marked, server, .. } = self;
+        engine.work(&mut |ticket: ReplyTo, answer: JobReply| {
             let client = clients.get_mut(ticket.place).and_then(Option::as_mut);
             // One that left is not there, or another is in its place.
             let Some(client) = client.filter(|client| client.session.id == ticket.client) else { return };
             let reply = match answer {
-                Answer::Reply(reply) => reply,
-                Answer::Watched(watched) => {
+                JobReply::Reply(reply) => reply,
+                JobReply::Watched(watched) => {
                     client.session.watched.extend(watched);
-                    Reply::Simple("OK")
+                    Resp::Simple("OK")
                 }
             };
-            server.figures.errors += u64::from(matches!(reply, Reply::Error(_)));
+            server.counters.errors += u64::from(matches!(reply, Resp::Error(_)));
             client.session.on_answer(ticket.request, &reply);
             client.answer(ticket.request, reply);
             if !client.is_marked {
@@ -258,8 +258,8 @@ impl Endpoint {
         marked.retain(|place| {
             let has_begun = self.take_put_off(*place);
             let Some(client) = self.clients.get_mut(*place).and_then(Option::as_mut) else { return false };
-            self.server.figures.sent_bytes += client.send() as u64;
-            self.server.figures.held_back += u64::from(client.is_newly_held_back());
+            self.server.counters.sent_bytes += client.send() as u64;
+            self.server.counters.held_back += u64::from(client.is_newly_held_back());
             if client.is_over() {
                 self.remove(*place);
                 return false;
@@ -285,14 +285,14 @@ impl Endpoint {
     }
 
     fn welcome(&mut self, mut stream: TcpStream, address: SocketAddr) {
-        self.server.figures.connections += 1;
+        self.server.counters.connections += 1;
         // Without it a small answer waits for the acknowledgement of the one before.
         let _ = stream.set_nodelay(true);
-        let session = Session::new(self.next_client, address, self.server.now);
+        let session = RespSession::new(self.next_client, address, self.server.now);
         if self.server.clients >= self.server.max_clients {
-            self.server.figures.rejected += 1;
-            let mut client = Client::new(stream, session);
-            client.tell(&Reply::Error("ERR max number of clients reached".to_owned()));
+            self.server.counters.rejected += 1;
+            let mut client = Connection::new(stream, session);
+            client.tell(&Resp::Error("ERR max number of clients reached".to_owned()));
             client.send();
             return;
         }
@@ -308,7 +308,7 @@ impl Endpoint {
         self.next_client += 1;
         self.server.clients += 1;
         if let Some(free) = self.clients.get_mut(place) {
-            *free = Some(Client::new(stream, session));
+            *free = Some(Connection::new(stream, session));
         }
         self.mark(place);
     }
@@ -327,7 +327,7 @@ impl Endpoint {
     pub(super) fn receive(&mut self, place: usize) {
         let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut) else { return };
         if client.is_readable && client.may_send() {
-            self.server.figures.received_bytes += client.receive(&mut self.scratch) as u64;
+            self.server.counters.received_bytes += client.receive(&mut self.scratch) as u64;
         }
     }
 }

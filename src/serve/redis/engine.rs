@@ -5,36 +5,36 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::oneshot::Sender;
 
-use super::commands::{DELETE_ALL, Run, Spec, StoreCall};
+use super::commands::{DELETE_ALL, Handler, RedisCommand, StoreCall};
 use super::error::ServeError;
-use super::watched_keys::Watch;
+use super::watched_keys::KeyWatch;
 use crate::command::render::counted;
-use crate::command::{CommandError, Parsed, Response};
+use crate::command::{CommandError, ParsedCommand, Response};
 use crate::error::Error;
-use crate::serve::service::{Listed, Read, Votes, WriteResult};
+use crate::serve::service::{FoundValue, KeyListing, QuorumInfo, WriteResult};
 use crate::sim::recording::RecordedEvent;
 use crate::types::{Key, KeyCounts, Time, Value, stored_key};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// A cluster at work. The endpoint's thread calls it, and waits for nothing else: no call takes long.
-pub(super) trait Engine {
+pub(super) trait RedisEngine {
     /// Takes a job. Those of one client are answered in any order, but have their effect in the order in which they came.
     fn begin(&mut self, job: Job);
 
     /// Takes a question that came by HTTP. It and the jobs that are begun with it have their effects in any order.
-    fn ask(&mut self, question: Question);
+    fn ask(&mut self, question: HttpCall);
 
     /// The client is gone, and hears no answers: what only it wanted need not go on.
     fn forget(&mut self, client: u64);
 
     /// Works on what was begun and asked, and gives the answers that are there.
-    fn work(&mut self, answer: &mut dyn FnMut(Ticket, Answer));
+    fn work(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply));
 
     /// After what time it has to work again though nothing was begun. `None`: it waits for jobs, or wakes the endpoint itself.
     fn idles(&mut self) -> Option<Duration>;
 
     /// What it can tell of itself at once, for `INFO`.
-    fn facts(&self) -> Facts;
+    fn facts(&self) -> EngineStats;
 
     /// Ends it in good order: what was acknowledged is synced, unless it is in memory. A last line for people.
     fn end(self: Box<Self>) -> Result<String, ServeError>;
@@ -42,7 +42,7 @@ pub(super) trait Engine {
 
 /// Who has asked, and which of its requests it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Ticket {
+pub(super) struct ReplyTo {
     /// Where the endpoint finds the client.
     pub(super) place: usize,
     /// The client's number, which no other had or will have.
@@ -54,32 +54,32 @@ pub(super) struct Ticket {
 /// What a client wants done.
 #[derive(Debug)]
 pub(super) struct Job {
-    pub(super) ticket: Ticket,
-    pub(super) work: Work,
+    pub(super) ticket: ReplyTo,
+    pub(super) work: JobKind,
 }
 
 #[derive(Debug)]
-pub(super) enum Work {
+pub(super) enum JobKind {
     /// One command. Answered by its reply.
-    One(Call),
+    One(RedisCall),
     /// `EXEC`: nobody else's command runs between these. Answered by one list, or by none if a watched key has changed.
-    Transaction { watched: Vec<Watch>, steps: Vec<Step> },
+    Transaction { watched: Vec<KeyWatch>, steps: Vec<TxStep> },
     /// `WATCH`. Answered by what is watched.
     Watch(Vec<Key>),
 }
 
 /// A command of a transaction.
 #[derive(Debug)]
-pub(super) enum Step {
+pub(super) enum TxStep {
     /// It has nothing to do with keys, and was answered.
-    Ready(Reply),
-    Call(Call),
+    Ready(Resp),
+    Call(RedisCall),
 }
 
 /// A command on keys, or on all of them, with as many words as it takes.
 #[derive(Debug)]
-pub(super) struct Call {
-    pub(super) spec: &'static Spec,
+pub(super) struct RedisCall {
+    pub(super) spec: &'static RedisCommand,
     /// Its name too.
     pub(super) words: Vec<Bytes>,
     /// Of a command on the whole store.
@@ -88,14 +88,14 @@ pub(super) struct Call {
     pub(super) database: u8,
 }
 
-impl Call {
+impl RedisCall {
     /// A command and as many words as it takes.
-    pub(super) fn new(spec: &'static Spec, words: Vec<Bytes>) -> Call {
+    pub(super) fn new(spec: &'static RedisCommand, words: Vec<Bytes>) -> RedisCall {
         let store = match &spec.run {
-            Run::Store(read) => Some(read(&words).unwrap_or_else(StoreCall::Refused)),
+            Handler::Store(read) => Some(read(&words).unwrap_or_else(StoreCall::Refused)),
             _ => None,
         };
-        Call { spec, words, store, database: 0 }
+        RedisCall { spec, words, store, database: 0 }
     }
 
     /// Has the command run on this database: its keys are named as they are stored.
@@ -109,36 +109,36 @@ impl Call {
     }
 
     /// `FLUSHDB` where other databases have keys: deletes these.
-    pub(super) fn delete_all(keys: &[Key]) -> Call {
+    pub(super) fn delete_all(keys: &[Key]) -> RedisCall {
         let words = keys.iter().map(|key| Bytes::copy_from_slice(key.bytes()));
-        Call::new(&DELETE_ALL, [Bytes::new()].into_iter().chain(words).collect())
+        RedisCall::new(&DELETE_ALL, [Bytes::new()].into_iter().chain(words).collect())
     }
 }
 
 #[derive(Debug)]
-pub(super) enum Answer {
-    Reply(Reply),
-    Watched(Vec<Watch>),
+pub(super) enum JobReply {
+    Reply(Resp),
+    Watched(Vec<KeyWatch>),
 }
 
 /// What is asked by HTTP, and where the answer goes. Who asks may be gone by then.
 #[derive(Debug)]
-pub(super) enum Question {
+pub(super) enum HttpCall {
     /// The value of a key.
-    Read { key: Key, reply: Sender<Result<(Option<Read>, Votes), Error>> },
+    Read { key: Key, reply: Sender<Result<(Option<FoundValue>, QuorumInfo), Error>> },
     /// To write a value, or nothing for a delete, and how long it stays.
-    Write { key: Key, value: Option<Value>, ttl: Option<Time>, reply: Sender<Result<(WriteResult, Votes), Error>> },
+    Write { key: Key, value: Option<Value>, ttl: Option<Time>, reply: Sender<Result<(WriteResult, QuorumInfo), Error>> },
     /// At most so many keys behind this one, in (token, key) order, and whether there are more.
-    List { after: Option<Key>, limit: usize, reply: Sender<(Vec<Listed>, bool)> },
+    List { after: Option<Key>, limit: usize, reply: Sender<(Vec<KeyListing>, bool)> },
     /// The present state, for the page in the browser.
     Picture { reply: Sender<Vec<RecordedEvent>> },
     /// To carry out a statement of the prompt, which is not on keys.
-    Operate { statement: Parsed, reply: Sender<Result<Response, CommandError>> },
+    Operate { statement: ParsedCommand, reply: Sender<Result<Response, CommandError>> },
 }
 
 /// Figures of an engine that cost nothing to know.
 #[derive(Clone, Debug)]
-pub(super) struct Facts {
+pub(super) struct EngineStats {
     /// `fast` or `realtime`.
     pub(super) mode: &'static str,
     pub(super) nodes: usize,
@@ -162,7 +162,7 @@ pub(super) fn synced(logs: usize) -> String {
     format!("{} synced", counted(logs as u64, "log"))
 }
 
-impl Facts {
+impl EngineStats {
     /// Keys of all databases.
     pub(super) fn keys(&self) -> u64 {
         self.databases.iter().map(|(_, count)| count.keys).sum()
@@ -178,7 +178,7 @@ pub(super) fn has_only(database: u8, held: &KeyCounts, copies: u8, down: usize) 
 /// Keys with a value, by database. `first` are the first [`MOST_COUNTED`] of the store, and whether there are more. Then it is
 /// an estimate, by what the nodes that are up hold.
 pub(super) fn count_keys(
-    first: (Vec<Listed>, bool),
+    first: (Vec<KeyListing>, bool),
     held: &KeyCounts,
     copies: u8,
     nodes: usize,
@@ -190,7 +190,7 @@ pub(super) fn count_keys(
         return held.map(|held| (held * nodes as u64).div_ceil(copies.max(1) as u64));
     }
     let mut counts = KeyCounts::default();
-    for Listed { key, expires, .. } in listed.iter().filter(|listed| listed.visible) {
+    for KeyListing { key, expires, .. } in listed.iter().filter(|listed| listed.visible) {
         let count = counts.of_mut(key);
         count.keys += 1;
         count.expiring += u64::from(*expires);

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 
 /// The flags of `kvsim serve` itself.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Flags {
+pub struct ServeFlags {
     /// Address for Redis clients, on this machine; port 0 takes any that is free
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = address)]
     pub redis: SocketAddr,

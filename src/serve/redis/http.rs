@@ -14,35 +14,41 @@ use std::net::SocketAddr;
 use serde_json::Value as Json;
 use tokio::net::TcpListener;
 
-use super::engine::Question;
+use super::engine::HttpCall;
 use super::error::ServeError;
-use super::mailbox::{ENDED, Slot};
+use super::mailbox::{ENDED, LoopSender};
 use super::prompt;
-use super::server::Server;
+use super::server::ServerInfo;
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::error::Error;
-use crate::serve::http::{Endpoint, Options};
+use crate::serve::http::{HttpLimits, HttpServer};
 use crate::serve::prometheus::figure;
-use crate::serve::service::{Change, Listed, Page, Read, Service, Terms, Votes, WriteResult};
+use crate::serve::service::{
+    AdminChange, CallOptions, FoundValue, KeyListing, QuorumInfo, Service, StatusView, WriteResult,
+};
 use crate::sim::recording::Recording;
 use crate::types::{Key, Time, Value};
 
 /// The endpoint, and where it listens.
-pub(super) struct Listening {
-    endpoint: Endpoint,
+pub(super) struct HttpFrontend {
+    endpoint: HttpServer,
     listener: TcpListener,
     address: SocketAddr,
 }
 
-impl Listening {
+impl HttpFrontend {
     /// Listens for questions to the loop behind `slot`. Nobody is answered yet.
-    pub(super) async fn bind(address: SocketAddr, slot: Slot, max_value: usize) -> Result<Listening, ServeError> {
+    pub(super) async fn bind(
+        address: SocketAddr,
+        slot: LoopSender,
+        max_value: usize,
+    ) -> Result<HttpFrontend, ServeError> {
         let refused = |error: io::Error| ServeError::Address { address, why: error.to_string() };
         let listener = TcpListener::bind(address).await.map_err(refused)?;
         let address = listener.local_addr().map_err(refused)?;
-        let options = Options { max_value, ..Options::default() };
-        Ok(Listening { endpoint: Endpoint::new(Handle { slot }, options), listener, address })
+        let options = HttpLimits { max_value, ..HttpLimits::default() };
+        Ok(HttpFrontend { endpoint: HttpServer::new(HttpBridge { slot }, options), listener, address })
     }
 
     pub(super) fn url(&self) -> String {
@@ -58,27 +64,27 @@ impl Listening {
 
 /// The cluster, as the endpoint asks it.
 #[derive(Clone)]
-struct Handle {
-    slot: Slot,
+struct HttpBridge {
+    slot: LoopSender,
 }
 
-impl Handle {
+impl HttpBridge {
     /// Carries out a statement of the prompt.
     async fn operate(&self, line: &str) -> Result<Json, Error> {
         let Some(statement) = prompt::statements(line.as_bytes()).pop_front() else { return Ok(Json::Null) };
         let statement = statement.map_err(error)?;
         let name = statement.spec.name;
-        let done = self.slot.ask(|reply| Question::Operate { statement, reply }).await?;
+        let done = self.slot.ask(|reply| HttpCall::Operate { statement, reply }).await?;
         let response = done.ok_or_else(unheard)?.map_err(error)?;
         // What was rendered is JSON.
         Ok(serde_json::from_slice(&json::render(name, &response)).unwrap_or_default())
     }
 }
 
-impl Service for Handle {
-    async fn get(&self, key: Key, terms: Terms) -> Result<(Option<Read>, Votes), Error> {
+impl Service for HttpBridge {
+    async fn get(&self, key: Key, terms: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
         check(terms)?;
-        self.slot.ask(|reply| Question::Read { key, reply }).await?.ok_or(ENDED)?
+        self.slot.ask(|reply| HttpCall::Read { key, reply }).await?.ok_or(ENDED)?
     }
 
     async fn write(
@@ -86,23 +92,23 @@ impl Service for Handle {
         key: Key,
         value: Option<Value>,
         ttl: Option<Time>,
-        terms: Terms,
-    ) -> Result<(WriteResult, Votes), Error> {
+        terms: CallOptions,
+    ) -> Result<(WriteResult, QuorumInfo), Error> {
         check(terms)?;
-        let written = self.slot.ask(|reply| Question::Write { key, value, ttl, reply }).await?;
+        let written = self.slot.ask(|reply| HttpCall::Write { key, value, ttl, reply }).await?;
         written.unwrap_or_else(|| Err(unheard()))
     }
 
-    async fn page(&self, page: Page) -> Result<Json, Error> {
+    async fn view(&self, page: StatusView) -> Result<Json, Error> {
         match page {
-            Page::Status => self.operate("status").await,
-            Page::Ring => self.operate("ring").await,
-            Page::Members => self.operate("members").await,
+            StatusView::Status => self.operate("status").await,
+            StatusView::Ring => self.operate("ring").await,
+            StatusView::Members => self.operate("members").await,
         }
     }
 
-    async fn picture(&self) -> Result<Recording, Error> {
-        let events = self.slot.ask(|reply| Question::Picture { reply }).await?.ok_or(ENDED)?;
+    async fn snapshot(&self) -> Result<Recording, Error> {
+        let events = self.slot.ask(|reply| HttpCall::Picture { reply }).await?.ok_or(ENDED)?;
         Ok(Recording::of_state("The cluster of kvsim serve".to_owned(), events))
     }
 
@@ -111,21 +117,21 @@ impl Service for Handle {
     }
 
     async fn is_ready(&self) -> bool {
-        self.slot.server().await.ok().flatten().is_some_and(|server| server.facts.nodes_up > 0)
+        self.slot.server().await.ok().flatten().is_some_and(|server| server.engine.nodes_up > 0)
     }
 
-    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<Listed>, bool), Error> {
-        self.slot.ask(|reply| Question::List { after, limit, reply }).await?.ok_or(ENDED)
+    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
+        self.slot.ask(|reply| HttpCall::List { after, limit, reply }).await?.ok_or(ENDED)
     }
 
-    async fn change(&self, change: Change) -> Result<Json, Error> {
+    async fn change(&self, change: AdminChange) -> Result<Json, Error> {
         match change {
-            Change::Remove { label, force } => {
+            AdminChange::Remove { label, force } => {
                 let force = if force { " --force" } else { "" };
                 self.operate(&format!("removenode {}{force}", escape::word(label.as_bytes()))).await
             }
-            Change::Repair => self.operate("repair").await,
-            Change::Clear => self.operate("clear --data --yes").await,
+            AdminChange::Repair => self.operate("repair").await,
+            AdminChange::Clear => self.operate("clear --data --yes").await,
         }
     }
 }
@@ -141,8 +147,8 @@ fn error(refused: CommandError) -> Error {
 pub(super) const MOST_CONNECTIONS: usize = 320;
 
 /// What a request says for itself alone has to be nothing.
-fn check(terms: Terms) -> Result<(), Error> {
-    if terms == Terms::default() {
+fn check(terms: CallOptions) -> Result<(), Error> {
+    if terms == CallOptions::default() {
         return Ok(());
     }
     let text = "KV-E401 the level and the time of an operation are the server's; leave consistency and timeout out, or start it with --consistency";
@@ -155,8 +161,8 @@ fn unheard() -> Error {
 }
 
 /// Figures in the text format of Prometheus.
-fn metrics(server: &Server) -> String {
-    let (figures, facts) = (&server.figures, &server.facts);
+fn metrics(server: &ServerInfo) -> String {
+    let (figures, facts) = (&server.counters, &server.engine);
     [
         figure("nodes", "Nodes of the cluster.", facts.nodes as u64),
         figure("nodes_up", "Nodes that are up.", facts.nodes_up as u64),

@@ -12,15 +12,15 @@
 
 use bytes::Bytes;
 
-use super::client::{Client, MOST_UNSENT};
-use super::commands::{self, Run};
-use super::endpoint::Endpoint;
-use super::engine::{Call, Job, Step, Ticket, Work};
-use super::server::Figures;
-use super::session::Effect;
-use crate::wire::resp::Reply;
+use super::client::{Connection, MOST_UNSENT};
+use super::commands::{self, Handler};
+use super::endpoint::RespLoop;
+use super::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
+use super::server::RespCounters;
+use super::session::SessionEffect;
+use crate::wire::resp::Resp;
 
-impl Endpoint {
+impl RespLoop {
     /// Reads from a client, and takes its requests. How many.
     pub(super) fn take_requests(&mut self, place: usize) -> usize {
         self.receive(place);
@@ -37,9 +37,9 @@ impl Endpoint {
                     return taken;
                 }
                 Err(malformed) => {
-                    self.server.figures.malformed += 1;
+                    self.server.counters.malformed += 1;
                     let number = client.owe();
-                    client.answer(number, Reply::Error(format!("ERR {malformed}")));
+                    client.answer(number, Resp::Error(format!("ERR {malformed}")));
                     client.is_ending = true;
                     return taken;
                 }
@@ -49,19 +49,19 @@ impl Endpoint {
     }
 
     fn take_request(&mut self, place: usize, words: Vec<Bytes>) {
-        self.server.figures.commands += 1;
+        self.server.counters.commands += 1;
         let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut) else { return };
         if is_http(&words) {
-            self.server.figures.malformed += 1;
-            self.server.figures.http += 1;
+            self.server.counters.malformed += 1;
+            self.server.counters.http += 1;
             client.is_gone = true;
             return;
         }
         client.session.asked = self.server.now;
         let number = client.owe();
-        let ticket = Ticket { place, client: client.session.id, request: number };
+        let ticket = ReplyTo { place, client: client.session.id, request: number };
         match commands::look_up(&words, client.session.last) {
-            Ok(spec) => self.take_call(ticket, Call::new(spec, words)),
+            Ok(spec) => self.take_call(ticket, RedisCall::new(spec, words)),
             Err(error) => {
                 let error = client.session.break_transaction(&words, error);
                 self.refuse(ticket, error);
@@ -69,7 +69,7 @@ impl Endpoint {
         }
     }
 
-    fn take_call(&mut self, ticket: Ticket, mut call: Call) {
+    fn take_call(&mut self, ticket: ReplyTo, mut call: RedisCall) {
         let Some(client) = self.clients.get_mut(ticket.place).and_then(Option::as_mut) else { return };
         client.session.last = Some(call.spec);
         let is_queued = client.session.transaction.is_some();
@@ -78,8 +78,8 @@ impl Endpoint {
             call.select(client.session.database);
         }
         match &call.spec.run {
-            Run::Session { at_once, .. } if is_queued && !at_once => self.queue(ticket, call),
-            Run::Session { run, .. } => {
+            Handler::Session { at_once, .. } if is_queued && !at_once => self.queue(ticket, call),
+            Handler::Session { run, .. } => {
                 let effect = run(&call.words, &mut client.session, &self.server);
                 // `HELLO` is answered in the version that it chose. `EXEC` is answered whole, whatever `CLIENT REPLY` says in it.
                 client.speak_anew(ticket.request);
@@ -88,19 +88,19 @@ impl Endpoint {
             }
             _ if is_queued => self.queue(ticket, call),
             // It is to tell, or to find, what came before it has made of it.
-            Run::Server(_) | Run::Store(_) if client.waiting() > 1 => client.put_off = Some((ticket, call)),
-            Run::Server(run) => {
-                self.server.facts = self.engine.facts();
+            Handler::Server(_) | Handler::Store(_) if client.waiting() > 1 => client.put_off = Some((ticket, call)),
+            Handler::Server(run) => {
+                self.server.engine = self.engine.facts();
                 let reply = run(&call.words, &self.server);
                 self.answer(ticket, reply);
             }
-            Run::Keys { .. } | Run::Store(_) => {
+            Handler::Keys { .. } | Handler::Store(_) => {
                 // What is done with all keys, or by an operator, may take long, and what follows is to see it.
                 client.stalled = call.store.is_some().then_some(ticket.request);
                 if call.spec.reads(&call.words) {
                     client.expect_value();
                 }
-                self.engine.begin(Job { ticket, work: Work::One(call) });
+                self.engine.begin(Job { ticket, work: JobKind::One(call) });
                 self.note_leaving(ticket.place);
             }
         }
@@ -115,40 +115,40 @@ impl Endpoint {
         true
     }
 
-    fn queue(&mut self, ticket: Ticket, call: Call) {
+    fn queue(&mut self, ticket: ReplyTo, call: RedisCall) {
         let transaction = self.client(ticket).and_then(|client| client.session.transaction.as_mut());
-        let reply = transaction.map_or(Reply::Nil, |transaction| transaction.add(call));
+        let reply = transaction.map_or(Resp::Nil, |transaction| transaction.add(call));
         self.answer(ticket, reply);
     }
 
-    fn take_effect(&mut self, ticket: Ticket, effect: Effect) {
+    fn take_effect(&mut self, ticket: ReplyTo, effect: SessionEffect) {
         match effect {
-            Effect::Reply(reply) => {
-                self.server.figures.errors += u64::from(matches!(reply, Reply::Error(_)));
+            SessionEffect::Reply(reply) => {
+                self.server.counters.errors += u64::from(matches!(reply, Resp::Error(_)));
                 self.answer(ticket, reply);
             }
-            Effect::Clients(call) => {
+            SessionEffect::Clients(call) => {
                 let reply = self.answer_on_clients(ticket, &call);
                 self.answer(ticket, reply);
             }
-            Effect::ResetFigures => {
-                self.server.figures = Figures::default();
-                self.answer(ticket, Reply::Simple("OK"));
+            SessionEffect::ResetFigures => {
+                self.server.counters = RespCounters::default();
+                self.answer(ticket, Resp::Simple("OK"));
             }
-            Effect::Close(reply) => {
+            SessionEffect::Close(reply) => {
                 self.answer(ticket, reply);
                 if let Some(client) = self.client(ticket) {
                     client.is_ending = true;
                 }
             }
-            Effect::Watch(keys) => {
+            SessionEffect::Watch(keys) => {
                 // `EXEC` needs to know what they were.
                 if let Some(client) = self.client(ticket) {
                     client.stalled = Some(ticket.request);
                 }
-                self.engine.begin(Job { ticket, work: Work::Watch(keys) });
+                self.engine.begin(Job { ticket, work: JobKind::Watch(keys) });
             }
-            Effect::Execute { watched, calls } => {
+            SessionEffect::Execute { watched, calls } => {
                 let Some(client) = self.client(ticket) else { return };
                 client.expect_value();
                 let before = client.session.database;
@@ -157,56 +157,56 @@ impl Endpoint {
                     client.stalled = Some(ticket.request);
                     client.session.selected_before = Some((ticket.request, before));
                 }
-                self.engine.begin(Job { ticket, work: Work::Transaction { watched, steps } });
+                self.engine.begin(Job { ticket, work: JobKind::Transaction { watched, steps } });
             }
         }
     }
 
     /// A command of a transaction: what has nothing to do with keys is done first.
-    fn step(&mut self, ticket: Ticket, mut call: Call) -> Step {
+    fn step(&mut self, ticket: ReplyTo, mut call: RedisCall) -> TxStep {
         call.select(self.client(ticket).map_or(0, |client| client.session.database));
         match &call.spec.run {
-            Run::Server(run) => {
-                self.server.facts = self.engine.facts();
-                Step::Ready(run(&call.words, &self.server))
+            Handler::Server(run) => {
+                self.server.engine = self.engine.facts();
+                TxStep::Ready(run(&call.words, &self.server))
             }
-            Run::Session { run, .. } => {
+            Handler::Session { run, .. } => {
                 let Some(client) = self.clients.get_mut(ticket.place).and_then(Option::as_mut) else {
-                    return Step::Ready(Reply::Nil);
+                    return TxStep::Ready(Resp::Nil);
                 };
                 let effect = run(&call.words, &mut client.session, &self.server);
                 client.speak_anew(ticket.request);
-                Step::Ready(match effect {
-                    Effect::Reply(reply) => reply,
-                    Effect::Clients(call) => self.answer_on_clients(ticket, &call),
+                TxStep::Ready(match effect {
+                    SessionEffect::Reply(reply) => reply,
+                    SessionEffect::Clients(call) => self.answer_on_clients(ticket, &call),
                     // The others are not queued, but for this one.
                     _ => {
-                        self.server.figures = Figures::default();
-                        Reply::Simple("OK")
+                        self.server.counters = RespCounters::default();
+                        Resp::Simple("OK")
                     }
                 })
             }
-            Run::Keys { .. } | Run::Store(_) => Step::Call(call),
+            Handler::Keys { .. } | Handler::Store(_) => TxStep::Call(call),
         }
     }
 
-    fn client(&mut self, ticket: Ticket) -> Option<&mut Client> {
+    fn client(&mut self, ticket: ReplyTo) -> Option<&mut Connection> {
         self.clients.get_mut(ticket.place).and_then(Option::as_mut)
     }
 
-    fn answer(&mut self, ticket: Ticket, reply: Reply) {
+    fn answer(&mut self, ticket: ReplyTo, reply: Resp) {
         if let Some(client) = self.client(ticket) {
             client.answer(ticket.request, reply);
         }
     }
 
-    fn refuse(&mut self, ticket: Ticket, error: String) {
-        self.server.figures.errors += 1;
-        self.answer(ticket, Reply::Error(error));
+    fn refuse(&mut self, ticket: ReplyTo, error: String) {
+        self.server.counters.errors += 1;
+        self.answer(ticket, Resp::Error(error));
     }
 }
 
-impl Client {
+impl Connection {
     /// Whether more is read of what it sends.
     pub(super) fn may_send(&self) -> bool {
         !self.has_more && self.may_ask()

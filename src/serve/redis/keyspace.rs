@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use super::glob;
 use crate::types::{Key, Token, database_of};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// All keys of a cluster.
 pub(super) trait Keyspace {
@@ -28,7 +28,7 @@ pub(super) trait Keyspace {
 
 /// What is asked of all keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Look {
+pub(super) enum KeyQuery {
     /// `DBSIZE`.
     Count,
     /// `KEYS`.
@@ -39,21 +39,21 @@ pub(super) enum Look {
     Random,
 }
 
-impl Look {
+impl KeyQuery {
     /// Looks at the keys of a database.
-    pub(super) fn answer(&self, keyspace: &mut impl Keyspace, database: u8) -> Reply {
+    pub(super) fn answer(&self, keyspace: &mut impl Keyspace, database: u8) -> Resp {
         match self {
-            Look::Count => {
+            KeyQuery::Count => {
                 let mut count = 0;
                 for_each_page(keyspace, |keys| count += names(keys, database).count());
-                Reply::Integer(count as i64)
+                Resp::Integer(count as i64)
             }
-            Look::Keys { pattern } => {
+            KeyQuery::Keys { pattern } => {
                 let mut found = Vec::new();
                 for_each_page(keyspace, |keys| found.extend(replies(keys, database, Some(pattern))));
-                Reply::Array(found)
+                Resp::Array(found)
             }
-            Look::Scan { cursor, pattern, count, has_type } => {
+            KeyQuery::Scan { cursor, pattern, count, has_type } => {
                 let (mut keys, mut next) = keyspace.page(Token(*cursor), *count);
                 if let Some(from) = next.filter(|_| names(&keys, database).next().is_none()) {
                     // Among many keys of another database those of this one are far apart.
@@ -62,9 +62,9 @@ impl Look {
                 let found = replies(&keys, database, pattern.as_ref()).filter(|_| *has_type).collect();
                 // No page goes on at 0: it would be the first one.
                 let next = next.map_or(0, |next| next.0);
-                Reply::Array(vec![Reply::bulk(next.to_string()), Reply::Array(found)])
+                Resp::Array(vec![Resp::bulk(next.to_string()), Resp::Array(found)])
             }
-            Look::Random => random(keyspace, database).unwrap_or(Reply::Nil),
+            KeyQuery::Random => random(keyspace, database).unwrap_or(Resp::Nil),
         }
     }
 }
@@ -78,12 +78,12 @@ pub(super) fn stored_keys(keyspace: &mut impl Keyspace, database: u8) -> Vec<Key
 }
 
 /// The key behind a random place of the ring; from the last place on it is the first.
-fn random(keyspace: &mut impl Keyspace, database: u8) -> Option<Reply> {
+fn random(keyspace: &mut impl Keyspace, database: u8) -> Option<Resp> {
     let from = Token(RandomState::new().hash_one(()));
     first(keyspace, database, from).or_else(|| first(keyspace, database, Token(0)))
 }
 
-fn first(keyspace: &mut impl Keyspace, database: u8, mut from: Token) -> Option<Reply> {
+fn first(keyspace: &mut impl Keyspace, database: u8, mut from: Token) -> Option<Resp> {
     let mut limit = FEW;
     loop {
         let (keys, next) = keyspace.page(from, limit);
@@ -112,9 +112,9 @@ fn names(keys: &[Key], database: u8) -> impl Iterator<Item = &[u8]> {
     keys.iter().map(|key| database_of(key.bytes())).filter(move |(of, _)| *of == database).map(|(_, name)| name)
 }
 
-fn replies(keys: &[Key], database: u8, pattern: Option<&Bytes>) -> impl Iterator<Item = Reply> {
+fn replies(keys: &[Key], database: u8, pattern: Option<&Bytes>) -> impl Iterator<Item = Resp> {
     let matching = names(keys, database).filter(move |name| pattern.is_none_or(|pattern| glob::matches(pattern, name)));
-    matching.map(|name| Reply::Bulk(Bytes::copy_from_slice(name)))
+    matching.map(|name| Resp::Bulk(Bytes::copy_from_slice(name)))
 }
 
 /// Keys looked at once where all are.
@@ -134,15 +134,15 @@ mod tests {
 
     /// Keys that are there, or were.
     #[derive(Default)]
-    struct Table(BTreeMap<Key, bool>);
+    struct FakeKeyspace(BTreeMap<Key, bool>);
 
-    impl Table {
-        fn of(keys: impl IntoIterator<Item = (u16, bool)>) -> Table {
-            Table(keys.into_iter().map(|(number, is_there)| (key(number), is_there)).collect())
+    impl FakeKeyspace {
+        fn of(keys: impl IntoIterator<Item = (u16, bool)>) -> FakeKeyspace {
+            FakeKeyspace(keys.into_iter().map(|(number, is_there)| (key(number), is_there)).collect())
         }
     }
 
-    impl Keyspace for Table {
+    impl Keyspace for FakeKeyspace {
         fn page(&mut self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
             let mut rest = self.0.iter().filter(|(key, _)| key.token() >= from);
             let page =
@@ -155,20 +155,20 @@ mod tests {
         Key::new(number.to_string()).unwrap()
     }
 
-    fn texts(reply: &Reply) -> Vec<String> {
-        let Reply::Array(items) = reply else { panic!("{reply:?}") };
-        let text = |item: &Reply| match item {
-            Reply::Bulk(bytes) => String::from_utf8(bytes.to_vec()).unwrap(),
+    fn texts(reply: &Resp) -> Vec<String> {
+        let Resp::Array(items) = reply else { panic!("{reply:?}") };
+        let text = |item: &Resp| match item {
+            Resp::Bulk(bytes) => String::from_utf8(bytes.to_vec()).unwrap(),
             other => panic!("{other:?}"),
         };
         items.iter().map(text).collect()
     }
 
-    fn scan(table: &mut Table, cursor: u64, count: usize) -> (u64, Vec<String>) {
-        let look = Look::Scan { cursor, pattern: None, count, has_type: true };
+    fn scan(table: &mut FakeKeyspace, cursor: u64, count: usize) -> (u64, Vec<String>) {
+        let look = KeyQuery::Scan { cursor, pattern: None, count, has_type: true };
         match look.answer(table, 0) {
-            Reply::Array(parts) => match &parts[..] {
-                [Reply::Bulk(next), keys] => (std::str::from_utf8(next).unwrap().parse().unwrap(), texts(keys)),
+            Resp::Array(parts) => match &parts[..] {
+                [Resp::Bulk(next), keys] => (std::str::from_utf8(next).unwrap().parse().unwrap(), texts(keys)),
                 other => panic!("{other:?}"),
             },
             other => panic!("{other:?}"),
@@ -183,7 +183,7 @@ mod tests {
             others in proptest::collection::vec((500_u16..600, any::<bool>()), 0..60),
             count in 1_usize..20,
         ) {
-            let mut table = Table::of(staying.iter().map(|number| (*number, true)));
+            let mut table = FakeKeyspace::of(staying.iter().map(|number| (*number, true)));
             let (mut cursor, mut found, mut others) = (0, Vec::new(), others.into_iter());
             loop {
                 let (next, keys) = scan(&mut table, cursor, count);
@@ -201,21 +201,21 @@ mod tests {
 
     #[test]
     fn what_was_deleted_is_not_counted_nor_drawn() {
-        let mut table = Table::of((0..1_000).map(|number| (number, number == 7)));
-        assert_eq!(Look::Count.answer(&mut table, 0), Reply::Integer(1));
-        assert_eq!(Look::Random.answer(&mut table, 0), Reply::bulk("7"));
-        assert_eq!(Look::Random.answer(&mut Table::default(), 0), Reply::Nil);
+        let mut table = FakeKeyspace::of((0..1_000).map(|number| (number, number == 7)));
+        assert_eq!(KeyQuery::Count.answer(&mut table, 0), Resp::Integer(1));
+        assert_eq!(KeyQuery::Random.answer(&mut table, 0), Resp::bulk("7"));
+        assert_eq!(KeyQuery::Random.answer(&mut FakeKeyspace::default(), 0), Resp::Nil);
     }
 
     #[test]
     fn keys_are_those_that_match() {
-        let mut table = Table::of((0..30).map(|number| (number, true)));
-        let mut found = texts(&Look::Keys { pattern: "1?".into() }.answer(&mut table, 0));
+        let mut table = FakeKeyspace::of((0..30).map(|number| (number, true)));
+        let mut found = texts(&KeyQuery::Keys { pattern: "1?".into() }.answer(&mut table, 0));
         found.sort();
         assert_eq!(found, (10..20).map(|number| number.to_string()).collect::<Vec<_>>());
         let (_, of_other_type) = {
-            let look = Look::Scan { cursor: 0, pattern: None, count: 100, has_type: false };
-            let Reply::Array(parts) = look.answer(&mut table, 0) else { panic!() };
+            let look = KeyQuery::Scan { cursor: 0, pattern: None, count: 100, has_type: false };
+            let Resp::Array(parts) = look.answer(&mut table, 0) else { panic!() };
             (parts[0].clone(), texts(&parts[1]))
         };
         assert!(of_other_type.is_empty());

@@ -4,44 +4,44 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 
 use tokio::sync::oneshot::{self, Sender};
 
-use super::endpoint::{Bell, Endpoint};
-use super::engine::Question;
-use super::server::Server;
+use super::endpoint::{LoopHandle, RespLoop};
+use super::engine::HttpCall;
+use super::server::ServerInfo;
 use crate::error::Error;
 
 /// What is in the mailbox.
-pub(super) enum Letter {
+pub(super) enum LoopMessage {
     /// For the engine.
-    Question(Question),
+    Question(HttpCall),
     /// What the server is and has counted.
-    Server(Sender<Server>),
+    Server(Sender<ServerInfo>),
 }
 
 /// Where any thread puts its questions.
 #[derive(Clone)]
-pub(super) struct Slot {
-    letters: SyncSender<Letter>,
-    bell: Bell,
+pub(super) struct LoopSender {
+    letters: SyncSender<LoopMessage>,
+    bell: LoopHandle,
 }
 
-impl Slot {
+impl LoopSender {
     /// A slot, and where it leads.
-    pub(super) fn new(bell: Bell) -> (Slot, Receiver<Letter>) {
+    pub(super) fn new(bell: LoopHandle) -> (LoopSender, Receiver<LoopMessage>) {
         let (letters, mailbox) = sync_channel(MOST_LETTERS);
-        (Slot { letters, bell }, mailbox)
+        (LoopSender { letters, bell }, mailbox)
     }
 
     /// Asks the engine. E203: nothing was done. None: the loop has ended meanwhile.
-    pub(super) async fn ask<T>(&self, question: impl FnOnce(Sender<T>) -> Question) -> Result<Option<T>, Error> {
-        self.put(|reply| Letter::Question(question(reply))).await
+    pub(super) async fn ask<T>(&self, question: impl FnOnce(Sender<T>) -> HttpCall) -> Result<Option<T>, Error> {
+        self.put(|reply| LoopMessage::Question(question(reply))).await
     }
 
-    /// What the server is and has counted, as of [`Slot::ask`].
-    pub(super) async fn server(&self) -> Result<Option<Server>, Error> {
-        self.put(Letter::Server).await
+    /// What the server is and has counted, as of [`LoopSender::ask`].
+    pub(super) async fn server(&self) -> Result<Option<ServerInfo>, Error> {
+        self.put(LoopMessage::Server).await
     }
 
-    async fn put<T>(&self, letter: impl FnOnce(Sender<T>) -> Letter) -> Result<Option<T>, Error> {
+    async fn put<T>(&self, letter: impl FnOnce(Sender<T>) -> LoopMessage) -> Result<Option<T>, Error> {
         let (reply, answer) = oneshot::channel();
         self.letters.try_send(letter(reply)).map_err(|refused| match refused {
             TrySendError::Full(_) => Error::Busy { in_flight: MOST_LETTERS },
@@ -52,14 +52,14 @@ impl Slot {
     }
 }
 
-impl Endpoint {
+impl RespLoop {
     /// Takes what is in the mailbox. Who puts something there later rings again.
     pub(super) fn take_letters(&mut self) {
         for _ in 0..MOST_LETTERS {
             match self.mailbox.try_recv() {
-                Ok(Letter::Question(question)) => self.engine.ask(question),
-                Ok(Letter::Server(reply)) => {
-                    self.server.facts = self.engine.facts();
+                Ok(LoopMessage::Question(question)) => self.engine.ask(question),
+                Ok(LoopMessage::Server(reply)) => {
+                    self.server.engine = self.engine.facts();
                     // Who has gone away needs no answer.
                     let _ = reply.send(self.server.clone());
                 }

@@ -46,12 +46,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::thread;
 
-use self::endpoint::{Bell, Place};
-use self::engine::Engine;
+use self::endpoint::{LoopHandle, RespListener};
+use self::engine::RedisEngine;
 pub use self::error::ServeError;
-use self::fast::Fast;
-pub use self::flags::Flags;
-use self::realtime::{Realtime, WallClock};
+use self::fast::FastEngine;
+pub use self::flags::ServeFlags;
+use self::realtime::{RealtimeEngine, WallClock};
 use super::Termination;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::render::counted;
@@ -64,7 +64,7 @@ use crate::types::{Levels, Time};
 
 /// What a cluster behind the Redis protocol is started with.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct ServeSettings {
     /// Whether there are no delays: the embedded store. Else the simulated cluster, paced by the wall clock.
     pub is_fast: bool,
     /// Where it listens for Redis clients.
@@ -100,10 +100,10 @@ pub struct Settings {
 }
 
 /// Serves until the process is told to end. `say` hears what there is to tell, a line each.
-pub fn run(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(), ServeError> {
-    let place = Place::listen(settings.redis)?;
+pub fn run(settings: &ServeSettings, say: &mut dyn FnMut(&str)) -> Result<(), ServeError> {
+    let place = RespListener::listen(settings.redis)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(ServeError::Events)?;
-    let bind = |address| runtime.block_on(http::Listening::bind(address, place.slot(), settings.max_value));
+    let bind = |address| runtime.block_on(http::HttpFrontend::bind(address, place.slot(), settings.max_value));
     let by_http = settings.http.map(bind).transpose()?;
     let urls = [Some(format!("redis://{}", place.address()?)), by_http.as_ref().map(|listening| listening.url())];
     let bell = place.bell();
@@ -146,7 +146,7 @@ fn size(nodes: usize, wanted: u8) -> String {
 }
 
 /// The simulated cluster, in memory or in a directory. And how many nodes it has.
-fn realtime(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(Box<dyn Engine>, usize), ServeError> {
+fn realtime(settings: &ServeSettings, say: &mut dyn FnMut(&str)) -> Result<(Box<dyn RedisEngine>, usize), ServeError> {
     let config = ClusterConfig {
         copies: settings.copies.unwrap_or(COPIES),
         vnodes: settings.vnodes.unwrap_or(VNODES),
@@ -164,25 +164,29 @@ fn realtime(settings: &Settings, say: &mut dyn FnMut(&str)) -> Result<(Box<dyn E
         ..ClusterConfig::default()
     };
     let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose().map_err(Error::from)?;
-    let Settings { copies, vnodes, .. } = *settings;
+    let ServeSettings { copies, vnodes, .. } = *settings;
     let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies, vnodes });
     let (cluster, opened) = Cluster::open(config, backing)?;
     opened.notes.iter().for_each(|note| say(note));
     let nodes = cluster.members().len();
-    Ok((Box::new(Realtime::new(cluster, WallClock::start(), settings.max_value)), nodes))
+    Ok((Box::new(RealtimeEngine::new(cluster, WallClock::start(), settings.max_value)), nodes))
 }
 
 /// The embedded store, in memory or in a directory. And how many nodes it has.
-fn fast(settings: &Settings, bell: &Bell, say: &mut dyn FnMut(&str)) -> Result<(Box<dyn Engine>, usize), ServeError> {
+fn fast(
+    settings: &ServeSettings,
+    bell: &LoopHandle,
+    say: &mut dyn FnMut(&str),
+) -> Result<(Box<dyn RedisEngine>, usize), ServeError> {
     let store = open(settings)?;
     store.recovery_notes().iter().for_each(|note| say(note));
     let nodes = store.server_count();
     let bell = bell.clone();
-    Ok((Box::new(Fast::new(store, settings.max_value, move || bell.ring())), nodes))
+    Ok((Box::new(FastEngine::new(store, settings.max_value, move || bell.ring())), nodes))
 }
 
 /// The embedded store, with its nodes.
-fn open(settings: &Settings) -> Result<KeyValueStore, Error> {
+fn open(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
     let mut builder = KeyValueStore::builder()
         .cache_entries(settings.cache_entries)
         .sync(settings.sync)

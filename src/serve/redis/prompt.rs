@@ -4,19 +4,19 @@
 
 use std::collections::VecDeque;
 
-use crate::command::render::text::{self, Look};
-use crate::command::{CommandError, Parsed, Response, parse, split};
-use crate::wire::resp::Reply;
+use crate::command::render::text::{self, TextStyle};
+use crate::command::{CommandError, ParsedCommand, Response, parse, split};
+use crate::wire::resp::Resp;
 
 /// The statements of a line. Of one that cannot be cut into words there is none but the error.
-pub(super) fn statements(line: &[u8]) -> VecDeque<Result<Parsed, CommandError>> {
+pub(super) fn statements(line: &[u8]) -> VecDeque<Result<ParsedCommand, CommandError>> {
     match split::statements(line) {
         Ok(statements) => statements.map(|statement| without_file(parse(statement?)?)).collect(),
         Err(error) => VecDeque::from([Err(error.into())]),
     }
 }
 
-fn without_file(parsed: Parsed) -> Result<Parsed, CommandError> {
+fn without_file(parsed: ParsedCommand) -> Result<ParsedCommand, CommandError> {
     if !parsed.opens_file {
         return Ok(parsed);
     }
@@ -31,16 +31,16 @@ fn without_file(parsed: Parsed) -> Result<Parsed, CommandError> {
 }
 
 /// All that was answered, as text. An error is an error to the client only where it is the only answer.
-pub(super) fn reply(mut results: Vec<Result<Response, CommandError>>) -> Reply {
+pub(super) fn reply(mut results: Vec<Result<Response, CommandError>>) -> Resp {
     if let (1, Some(Err(_))) = (results.len(), results.last())
         && let Some(Err(error)) = results.pop()
     {
-        return Reply::Error(text::error_line(&error, None));
+        return Resp::Error(text::error_line(&error, None));
     }
     let mut all = Vec::new();
     for result in results {
         match result {
-            Ok(response) => all.extend(text::render(&response, Look::default())),
+            Ok(response) => all.extend(text::render(&response, TextStyle::default())),
             Err(error) => {
                 all.extend(text::error_line(&error, None).bytes());
                 all.push(b'\n');
@@ -48,5 +48,5 @@ pub(super) fn reply(mut results: Vec<Result<Response, CommandError>>) -> Reply {
         }
     }
     let text = String::from_utf8_lossy(&all);
-    Reply::Text(text.strip_suffix('\n').unwrap_or(&text).to_owned())
+    Resp::Text(text.strip_suffix('\n').unwrap_or(&text).to_owned())
 }

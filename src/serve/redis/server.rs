@@ -2,25 +2,25 @@
 
 use std::net::SocketAddr;
 
-use super::engine::Facts;
+use super::engine::EngineStats;
 use crate::types::Time;
 
 /// See the module's page.
 #[derive(Clone, Debug)]
-pub(super) struct Server {
+pub(super) struct ServerInfo {
     pub(super) address: SocketAddr,
     pub(super) max_clients: usize,
     pub(super) max_value: usize,
     /// Since the start, by the endpoint's clock.
     pub(super) now: Time,
     pub(super) clients: usize,
-    pub(super) figures: Figures,
-    pub(super) facts: Facts,
+    pub(super) counters: RespCounters,
+    pub(super) engine: EngineStats,
 }
 
 /// What has been counted since the start.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct RespCounters {
     pub(super) connections: u64,
     /// Beyond `--max-clients`: refused.
     pub(super) rejected: u64,

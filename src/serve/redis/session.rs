@@ -5,15 +5,15 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 
 use super::clients::ClientsCall;
-use super::commands::Spec;
-use super::engine::Call;
-use super::watched_keys::Watch;
+use super::commands::RedisCommand;
+use super::engine::RedisCall;
+use super::watched_keys::KeyWatch;
 use crate::types::{Key, Time};
-use crate::wire::resp::{MAX_REQUEST_BYTES, Protocol, Reply};
+use crate::wire::resp::{MAX_REQUEST_BYTES, Protocol, Resp};
 
 /// See the module's page.
 #[derive(Debug)]
-pub(super) struct Session {
+pub(super) struct RespSession {
     /// The client's number.
     pub(super) id: u64,
     pub(super) address: SocketAddr,
@@ -26,20 +26,20 @@ pub(super) struct Session {
     /// database before.
     pub(super) selected_before: Option<(u64, u8)>,
     /// `CLIENT REPLY`.
-    pub(super) silence: Silence,
+    pub(super) silence: ReplyMode,
     /// When it connected, and when it last asked, by the endpoint's clock.
     pub(super) connected: Time,
     pub(super) asked: Time,
     /// The command that it asked last.
-    pub(super) last: Option<&'static Spec>,
+    pub(super) last: Option<&'static RedisCommand>,
     /// What `MULTI` has begun.
     pub(super) transaction: Option<Transaction>,
-    pub(super) watched: Vec<Watch>,
+    pub(super) watched: Vec<KeyWatch>,
 }
 
 /// Which commands are not answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Silence {
+pub(super) enum ReplyMode {
     No,
     /// The one that comes next.
     Next,
@@ -52,7 +52,7 @@ pub(super) enum Silence {
 /// Commands that wait for `EXEC`.
 #[derive(Debug, Default)]
 pub(super) struct Transaction {
-    pub(super) calls: Vec<Call>,
+    pub(super) calls: Vec<RedisCall>,
     /// Words queued, as bytes: there is a limit.
     pub(super) bytes: usize,
     /// One of them was refused: `EXEC` will be, too.
@@ -61,14 +61,14 @@ pub(super) struct Transaction {
 
 /// What a command on the connection comes to.
 #[derive(Debug)]
-pub(super) enum Effect {
-    Reply(Reply),
+pub(super) enum SessionEffect {
+    Reply(Resp),
     /// The connection ends behind the reply.
-    Close(Reply),
+    Close(Resp),
     /// `EXEC`.
     Execute {
-        watched: Vec<Watch>,
-        calls: Vec<Call>,
+        watched: Vec<KeyWatch>,
+        calls: Vec<RedisCall>,
     },
     /// `WATCH`.
     Watch(Vec<Key>),
@@ -78,17 +78,17 @@ pub(super) enum Effect {
     ResetFigures,
 }
 
-impl Session {
+impl RespSession {
     /// A client that has just connected.
-    pub(super) fn new(id: u64, address: SocketAddr, now: Time) -> Session {
-        Session {
+    pub(super) fn new(id: u64, address: SocketAddr, now: Time) -> RespSession {
+        RespSession {
             id,
             address,
             protocol: Protocol::default(),
             name: String::new(),
             database: 0,
             selected_before: None,
-            silence: Silence::No,
+            silence: ReplyMode::No,
             connected: now,
             asked: now,
             last: None,
@@ -100,8 +100,8 @@ impl Session {
     /// Another command has come. Whether it is answered.
     pub(super) fn begin_command(&mut self) -> bool {
         self.silence = match self.silence {
-            Silence::Next => Silence::This,
-            Silence::This => Silence::No,
+            ReplyMode::Next => ReplyMode::This,
+            ReplyMode::This => ReplyMode::No,
             lasting => lasting,
         };
         self.is_answered()
@@ -109,13 +109,13 @@ impl Session {
 
     /// Whether the command that runs is answered.
     pub(super) fn is_answered(&self) -> bool {
-        self.silence == Silence::No
+        self.silence == ReplyMode::No
     }
 
     /// A request is answered. An `EXEC` that was called off has not selected a database.
-    pub(super) fn on_answer(&mut self, request: u64, reply: &Reply) {
+    pub(super) fn on_answer(&mut self, request: u64, reply: &Resp) {
         let selected = self.selected_before.take_if(|(exec, _)| *exec == request);
-        if let Some((_, before)) = selected.filter(|_| !matches!(reply, Reply::Array(_))) {
+        if let Some((_, before)) = selected.filter(|_| !matches!(reply, Resp::Array(_))) {
             self.database = before;
         }
     }
@@ -134,17 +134,17 @@ impl Session {
 
 impl Transaction {
     /// Queues a command.
-    pub(super) fn add(&mut self, call: Call) -> Reply {
+    pub(super) fn add(&mut self, call: RedisCall) -> Resp {
         self.bytes += call.words.iter().map(|word| word.len() + WORD_COST).sum::<usize>();
         if self.bytes > MAX_REQUEST_BYTES {
             self.is_broken = true;
             self.calls.clear();
-            return Reply::Error("ERR the transaction is too large".to_owned());
+            return Resp::Error("ERR the transaction is too large".to_owned());
         }
         // What it waits with is not to keep alive all that arrived with it.
         let words = call.words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
-        self.calls.push(Call { words, ..call });
-        Reply::Simple("QUEUED")
+        self.calls.push(RedisCall { words, ..call });
+        Resp::Simple("QUEUED")
     }
 }
 

@@ -4,42 +4,42 @@
 use std::collections::BTreeMap;
 use std::mem::take;
 
-use super::commands::Run;
-use super::engine::{Answer, Call, Job, Step, Ticket, Work};
-use super::view::{View, Write};
-use super::watched_keys::{Watch, WatchedKeys};
+use super::commands::Handler;
+use super::engine::{Job, JobKind, JobReply, RedisCall, ReplyTo, TxStep};
+use super::view::{QueuedWrite, WorkingSet};
+use super::watched_keys::{KeyWatch, WatchedKeys};
 use crate::types::{Entry, Key, Time};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// See the module's page. Used again and again: it keeps its memory.
 #[derive(Debug)]
-pub(super) struct Stretch {
+pub(super) struct JobBatch {
     jobs: Vec<Job>,
-    view: View,
+    view: WorkingSet,
     watched_keys: WatchedKeys,
     /// One for each command that ran, in order.
-    replies: Vec<Reply>,
-    endings: Vec<Ending>,
+    replies: Vec<Resp>,
+    endings: Vec<ReplyShape>,
     /// Errors of writes, by number, in Redis's words.
     failed: BTreeMap<usize, String>,
 }
 
 /// What becomes of the replies to a job's commands.
 #[derive(Debug)]
-enum Ending {
+enum ReplyShape {
     /// There is one, and it is the answer.
     One,
     /// They are a list.
     List,
     /// There are none.
-    Ready(Answer),
+    Ready(JobReply),
 }
 
-impl Stretch {
+impl JobBatch {
     /// Nothing to do, on values of at most `max_value` bytes.
-    pub(super) fn new(max_value: usize, watched_keys: WatchedKeys) -> Stretch {
-        let view = View::new(max_value);
-        Stretch {
+    pub(super) fn new(max_value: usize, watched_keys: WatchedKeys) -> JobBatch {
+        let view = WorkingSet::new(max_value);
+        JobBatch {
             jobs: Vec::new(),
             view,
             watched_keys,
@@ -71,25 +71,25 @@ impl Stretch {
     }
 
     /// Runs all commands. Gives what they write, in order.
-    pub(super) fn run(&mut self) -> &[Write] {
+    pub(super) fn run(&mut self) -> &[QueuedWrite] {
         self.replies.clear();
         self.endings.clear();
         for job in &self.jobs {
             let ending = match &job.work {
-                Work::One(call) => {
+                JobKind::One(call) => {
                     self.replies.push(call.run(self.replies.len(), &mut self.view));
-                    Ending::One
+                    ReplyShape::One
                 }
-                Work::Watch(keys) => Ending::Ready(watch(keys, &self.view, &self.watched_keys)),
-                Work::Transaction { watched, steps } => match has_changed(watched, &self.view) {
+                JobKind::Watch(keys) => ReplyShape::Ready(watch(keys, &self.view, &self.watched_keys)),
+                JobKind::Transaction { watched, steps } => match has_changed(watched, &self.view) {
                     Ok(false) => {
-                        for call in steps.iter().filter_map(Step::call) {
+                        for call in steps.iter().filter_map(TxStep::call) {
                             self.replies.push(call.run(self.replies.len(), &mut self.view));
                         }
-                        Ending::List
+                        ReplyShape::List
                     }
-                    Ok(true) => Ending::Ready(Answer::Reply(Reply::NilArray)),
-                    Err(error) => Ending::Ready(Answer::Reply(Reply::Error(error))),
+                    Ok(true) => ReplyShape::Ready(JobReply::Reply(Resp::NilArray)),
+                    Err(error) => ReplyShape::Ready(JobReply::Reply(Resp::Error(error))),
                 },
             };
             self.endings.push(ending);
@@ -113,7 +113,7 @@ impl Stretch {
             let unchanged =
                 errors.clone().filter(|(_, error)| error.contains(UNCHANGED) || error.starts_with(BUSY)).count();
             for (nth, error) in errors {
-                let Some(Write { command, key, .. }) = writes.get(nth - first) else { continue };
+                let Some(QueuedWrite { command, key, .. }) = writes.get(nth - first) else { continue };
                 let readers = self.readers_behind(*command, key);
                 let error = if readers.iter().any(|(_, is_write)| *is_write) {
                     in_part(error, "a write of this key did not succeed, and another that followed from it may have")
@@ -124,7 +124,7 @@ impl Stretch {
                 };
                 for number in readers.into_iter().map(|(number, _)| number).chain([*command]) {
                     if let Some(reply) = self.replies.get_mut(number) {
-                        *reply = Reply::Error(error.clone());
+                        *reply = Resp::Error(error.clone());
                     }
                 }
             }
@@ -135,29 +135,29 @@ impl Stretch {
     /// The commands behind this one that have read the key, and whether they write. They read a value that may not be there,
     /// and perhaps wrote what they made of it: then it is there all the same.
     fn readers_behind(&self, command: usize, key: &Key) -> Vec<(usize, bool)> {
-        let ran = self.jobs.iter().zip(&self.endings).filter(|(_, ending)| !matches!(ending, Ending::Ready(_)));
+        let ran = self.jobs.iter().zip(&self.endings).filter(|(_, ending)| !matches!(ending, ReplyShape::Ready(_)));
         let calls = ran.flat_map(|(job, _)| job.calls()).enumerate().skip(command + 1);
         let behind = calls.filter(|(_, call)| call.spec.reads(&call.words) && call.keys().any(|of| of == *key));
         behind.map(|(number, call)| (number, call.spec.is_write())).collect()
     }
 
     /// Ends it: gives the answers of all jobs, in order.
-    pub(super) fn end(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
+    pub(super) fn end(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
         if !self.failed.is_empty() {
             self.answer_failed();
         }
         let mut replies = self.replies.drain(..);
         for (job, ending) in take(&mut self.jobs).into_iter().zip(self.endings.drain(..)) {
             let answered = match (ending, job.work) {
-                (Ending::Ready(ready), _) => ready,
-                (Ending::List, Work::Transaction { steps, .. }) => {
+                (ReplyShape::Ready(ready), _) => ready,
+                (ReplyShape::List, JobKind::Transaction { steps, .. }) => {
                     let each = steps.into_iter().map(|step| match step {
-                        Step::Ready(reply) => reply,
-                        Step::Call(_) => replies.next().unwrap_or(Reply::Nil),
+                        TxStep::Ready(reply) => reply,
+                        TxStep::Call(_) => replies.next().unwrap_or(Resp::Nil),
                     });
-                    Answer::Reply(Reply::Array(each.collect()))
+                    JobReply::Reply(Resp::Array(each.collect()))
                 }
-                _ => Answer::Reply(replies.next().unwrap_or(Reply::Nil)),
+                _ => JobReply::Reply(replies.next().unwrap_or(Resp::Nil)),
             };
             answer(job.ticket, answered);
         }
@@ -166,13 +166,13 @@ impl Stretch {
 
 impl Job {
     /// Its commands that are no more than announced: those of `EXEC` that were answered before are none.
-    fn calls(&self) -> impl Iterator<Item = &Call> {
+    fn calls(&self) -> impl Iterator<Item = &RedisCall> {
         let (one, steps) = match &self.work {
-            Work::One(call) => (Some(call), &[][..]),
-            Work::Transaction { steps, .. } => (None, &steps[..]),
-            Work::Watch(_) => (None, &[][..]),
+            JobKind::One(call) => (Some(call), &[][..]),
+            JobKind::Transaction { steps, .. } => (None, &steps[..]),
+            JobKind::Watch(_) => (None, &[][..]),
         };
-        one.into_iter().chain(steps.iter().filter_map(Step::call))
+        one.into_iter().chain(steps.iter().filter_map(TxStep::call))
     }
 
     /// Whether a command of it needs more than keys.
@@ -186,9 +186,9 @@ impl Job {
             call.keys().for_each(|key| note(key, call.spec.is_write()));
         }
         match &self.work {
-            Work::Transaction { watched, .. } => watched.iter().for_each(|watched| note(watched.key.clone(), false)),
-            Work::Watch(keys) => keys.iter().for_each(|key| note(key.clone(), false)),
-            Work::One(_) => {}
+            JobKind::Transaction { watched, .. } => watched.iter().for_each(|watched| note(watched.key.clone(), false)),
+            JobKind::Watch(keys) => keys.iter().for_each(|key| note(key.clone(), false)),
+            JobKind::One(_) => {}
         }
     }
 
@@ -197,34 +197,34 @@ impl Job {
             call.keys().for_each(&mut *note);
         }
         match &self.work {
-            Work::Transaction { watched, .. } => watched.iter().for_each(|watched| note(watched.key.clone())),
-            Work::Watch(keys) => keys.iter().for_each(|key| note(key.clone())),
-            Work::One(_) => {}
+            JobKind::Transaction { watched, .. } => watched.iter().for_each(|watched| note(watched.key.clone())),
+            JobKind::Watch(keys) => keys.iter().for_each(|key| note(key.clone())),
+            JobKind::One(_) => {}
         }
     }
 }
 
-impl Step {
-    fn call(&self) -> Option<&Call> {
+impl TxStep {
+    fn call(&self) -> Option<&RedisCall> {
         match self {
-            Step::Call(call) => Some(call),
-            Step::Ready(_) => None,
+            TxStep::Call(call) => Some(call),
+            TxStep::Ready(_) => None,
         }
     }
 }
 
-impl Call {
+impl RedisCall {
     /// The keys it names, but for those that are none: the command refuses them itself.
     fn keys(&self) -> impl Iterator<Item = Key> {
         self.spec.keys(&self.words).filter_map(|word| Key::new(word).ok())
     }
 
-    fn run(&self, number: usize, view: &mut View) -> Reply {
+    fn run(&self, number: usize, view: &mut WorkingSet) -> Resp {
         view.run(number);
         match &self.spec.run {
-            Run::Keys { apply, .. } => apply(&self.words, view).unwrap_or_else(Reply::Error),
+            Handler::Keys { apply, .. } => apply(&self.words, view).unwrap_or_else(Resp::Error),
             // The others are done elsewhere.
-            _ => Reply::Nil,
+            _ => Resp::Nil,
         }
     }
 }
@@ -243,15 +243,15 @@ const UNCHANGED: &str = "nothing was changed";
 /// The code of a request that was not started. Reads get the same words, so they lack [`UNCHANGED`].
 const BUSY: &str = "KV-E203";
 
-fn watch(keys: &[Key], view: &View, watched_keys: &WatchedKeys) -> Answer {
+fn watch(keys: &[Key], view: &WorkingSet, watched_keys: &WatchedKeys) -> JobReply {
     let each = keys.iter().map(|key| Ok(watched_keys.watch(key, view.version(key)?)));
     match each.collect::<Result<Vec<_>, String>>() {
-        Ok(watched) => Answer::Watched(watched),
-        Err(error) => Answer::Reply(Reply::Error(error)),
+        Ok(watched) => JobReply::Watched(watched),
+        Err(error) => JobReply::Reply(Resp::Error(error)),
     }
 }
 
-fn has_changed(watched: &[Watch], view: &View) -> Result<bool, String> {
+fn has_changed(watched: &[KeyWatch], view: &WorkingSet) -> Result<bool, String> {
     for watch in watched {
         if watch.has_changed(view.version(&watch.key)?) {
             return Ok(true);

@@ -10,19 +10,19 @@ use crate::types::{ByToken, Entry, Key, LimitError, Stamp, Time, Value};
 
 /// See the module's page.
 #[derive(Debug, Default)]
-pub(super) struct View {
+pub(super) struct WorkingSet {
     now: Time,
     unix: Time,
     max_value: usize,
-    known: HashMap<Key, Known, ByToken<0>>,
-    writes: Vec<Write>,
+    known: HashMap<Key, KeyState, ByToken<0>>,
+    writes: Vec<QueuedWrite>,
     /// Which command runs.
     running: usize,
 }
 
 /// What a key is, for the commands that read it.
 #[derive(Debug)]
-enum Known {
+enum KeyState {
     Entry(Option<Entry>),
     /// By a command of this turn: its version is not given yet.
     Written {
@@ -35,7 +35,7 @@ enum Known {
 
 /// A value that a client may see.
 #[derive(Clone, Debug)]
-pub(super) struct Held {
+pub(super) struct LiveValue {
     pub(super) value: Value,
     /// When it goes, by the engine's clock.
     pub(super) expires: Option<Time>,
@@ -43,7 +43,7 @@ pub(super) struct Held {
 
 /// A write that a command wants.
 #[derive(Debug)]
-pub(super) struct Write {
+pub(super) struct QueuedWrite {
     /// Which command's.
     pub(super) command: usize,
     pub(super) key: Key,
@@ -53,10 +53,10 @@ pub(super) struct Write {
     pub(super) expires: Option<Time>,
 }
 
-impl View {
+impl WorkingSet {
     /// A view of values of at most `max_value` bytes.
-    pub(super) fn new(max_value: usize) -> View {
-        View { max_value, ..View::default() }
+    pub(super) fn new(max_value: usize) -> WorkingSet {
+        WorkingSet { max_value, ..WorkingSet::default() }
     }
 
     /// Nothing is known, at `now` by the engine's clock, which is `unix` microseconds since 1970.
@@ -71,7 +71,7 @@ impl View {
         match self.known.entry(key.clone()) {
             Slot::Occupied(_) => false,
             Slot::Vacant(vacant) => {
-                vacant.insert(Known::Entry(None));
+                vacant.insert(KeyState::Entry(None));
                 true
             }
         }
@@ -80,7 +80,7 @@ impl View {
     /// What a quorum says of a key that was expected.
     pub(super) fn note(&mut self, key: &Key, read: Result<Option<Entry>, String>) {
         if let Some(known) = self.known.get_mut(key) {
-            *known = read.map_or_else(Known::Unread, Known::Entry);
+            *known = read.map_or_else(KeyState::Unread, KeyState::Entry);
         }
     }
 
@@ -90,31 +90,31 @@ impl View {
     }
 
     /// What a client sees of `key` now. An error: it could not be read.
-    pub(super) fn get(&self, key: &Key) -> Result<Option<Held>, String> {
-        let held = |value: &Value, expires: &Option<Time>| Held { value: Value::clone(value), expires: *expires };
+    pub(super) fn get(&self, key: &Key) -> Result<Option<LiveValue>, String> {
+        let held = |value: &Value, expires: &Option<Time>| LiveValue { value: Value::clone(value), expires: *expires };
         match self.known.get(key) {
-            Some(Known::Entry(Some(entry))) => Ok(entry.visible(self.now).map(|value| held(value, &entry.expires))),
-            Some(Known::Written { value: Some(value), expires }) => {
+            Some(KeyState::Entry(Some(entry))) => Ok(entry.visible(self.now).map(|value| held(value, &entry.expires))),
+            Some(KeyState::Written { value: Some(value), expires }) => {
                 Ok((expires.is_none_or(|at| at > self.now)).then(|| held(value, expires)))
             }
-            Some(Known::Unread(error)) => Err(error.clone()),
+            Some(KeyState::Unread(error)) => Err(error.clone()),
             // A command that reads a key without saying so before would see nothing there.
             None => {
                 debug_assert!(false, "{key:?} was not read before");
                 Ok(None)
             }
-            Some(Known::Entry(None) | Known::Written { value: None, .. }) => Ok(None),
+            Some(KeyState::Entry(None) | KeyState::Written { value: None, .. }) => Ok(None),
         }
     }
 
     /// The version of what a client sees of `key`.
     pub(super) fn version(&self, key: &Key) -> Result<Option<Stamp>, String> {
         match self.known.get(key) {
-            Some(Known::Entry(Some(entry))) => Ok(entry.visible(self.now).map(|_| entry.stamp)),
-            Some(Known::Unread(error)) => Err(error.clone()),
+            Some(KeyState::Entry(Some(entry))) => Ok(entry.visible(self.now).map(|_| entry.stamp)),
+            Some(KeyState::Unread(error)) => Err(error.clone()),
             // Whatever was written in this turn has no version that anybody could have seen.
-            Some(Known::Written { .. }) => Ok(Some(Stamp::MAX)),
-            Some(Known::Entry(None)) | None => Ok(None),
+            Some(KeyState::Written { .. }) => Ok(Some(Stamp::MAX)),
+            Some(KeyState::Entry(None)) | None => Ok(None),
         }
     }
 
@@ -145,13 +145,13 @@ impl View {
 
     fn write(&mut self, key: Key, value: Option<Value>, expires: Option<Time>) {
         if let Some(known) = self.known.get_mut(&key) {
-            *known = Known::Written { value: value.clone(), expires };
+            *known = KeyState::Written { value: value.clone(), expires };
         }
-        self.writes.push(Write { command: self.running, key, value, expires });
+        self.writes.push(QueuedWrite { command: self.running, key, value, expires });
     }
 
     /// What is to be written, in order.
-    pub(super) fn writes(&self) -> &[Write] {
+    pub(super) fn writes(&self) -> &[QueuedWrite] {
         &self.writes
     }
 

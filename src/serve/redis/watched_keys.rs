@@ -13,18 +13,18 @@ use crate::types::{ByToken, Key, Stamp};
 /// See the module's page. A key is in it while a client watches it: without one a write costs no more than a look at an
 /// empty table.
 #[derive(Clone, Default, Debug)]
-pub(super) struct WatchedKeys(Arc<Mutex<HashMap<Key, Watched, ByToken<0>>>>);
+pub(super) struct WatchedKeys(Arc<Mutex<HashMap<Key, WatchCounts, ByToken<0>>>>);
 
 #[derive(Default, Debug)]
-struct Watched {
-    /// How many [`Watch`]es there are of it.
+struct WatchCounts {
+    /// How many [`KeyWatch`]es there are of it.
     watches: usize,
     writes: u64,
 }
 
 /// A key, and what it was when `WATCH` looked at it.
 #[derive(Debug)]
-pub(super) struct Watch {
+pub(super) struct KeyWatch {
     pub(super) key: Key,
     /// Of the value that clients could see.
     version: Option<Stamp>,
@@ -34,11 +34,11 @@ pub(super) struct Watch {
 
 impl WatchedKeys {
     /// Watches a key whose visible value has this version.
-    pub(super) fn watch(&self, key: &Key, version: Option<Stamp>) -> Watch {
+    pub(super) fn watch(&self, key: &Key, version: Option<Stamp>) -> KeyWatch {
         let mut keys = self.lock();
         let watched = keys.entry(key.clone()).or_default();
         watched.watches += 1;
-        Watch { key: key.clone(), version, writes: watched.writes, all: self.clone() }
+        KeyWatch { key: key.clone(), version, writes: watched.writes, all: self.clone() }
     }
 
     /// A client writes these keys.
@@ -54,12 +54,12 @@ impl WatchedKeys {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Key, Watched, ByToken<0>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Key, WatchCounts, ByToken<0>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Watch {
+impl KeyWatch {
     /// Whether the key has changed, if its visible value has this version now.
     pub(super) fn has_changed(&self, version: Option<Stamp>) -> bool {
         let writes = self.all.lock().get(&self.key).map_or(0, |watched| watched.writes);
@@ -67,7 +67,7 @@ impl Watch {
     }
 }
 
-impl Drop for Watch {
+impl Drop for KeyWatch {
     fn drop(&mut self) {
         if let Entry::Occupied(mut watched) = self.all.lock().entry(self.key.clone()) {
             watched.get_mut().watches -= 1;

@@ -1,7 +1,7 @@
 use super::*;
 
-fn names() -> Names {
-    let mut names = Names { nodes: vec!["node1".to_owned(), "Node3".to_owned()], ..Names::default() };
+fn names() -> KnownNames {
+    let mut names = KnownNames { nodes: vec!["node1".to_owned(), "Node3".to_owned()], ..KnownNames::default() };
     names.use_key(b"apple");
     names.use_key(b"a b");
     names.use_key(b"apple");
@@ -73,7 +73,7 @@ fn no_input_makes_it_panic() {
 
 #[test]
 fn few_keys_are_remembered() {
-    let mut names = Names::default();
+    let mut names = KnownNames::default();
     (0..1_000_u32).for_each(|key| names.use_key(&key.to_le_bytes()));
     assert_eq!(names.keys.len(), RECENT_KEYS);
 }

@@ -4,12 +4,12 @@ use serde_json::Value;
 
 use super::*;
 use crate::command::{Command, parse, split};
-use crate::shell::{Options, begin};
+use crate::shell::{SessionOptions, begin};
 
 fn session_in(directory: Option<&Path>, seed: u64, line: &str) -> Session {
     let config = ClusterConfig { seed, vnodes: 8, table_shards: 1, ..ClusterConfig::default() };
-    let options = Options { config, directory: directory.map(Path::to_owned), ..Options::default() };
-    let mut session = begin(&options, Output::silent(), false).unwrap();
+    let options = SessionOptions { config, directory: directory.map(Path::to_owned), ..SessionOptions::default() };
+    let mut session = begin(&options, Printer::silent(), false).unwrap();
     session.run_typed(line.as_bytes(), LineContext::new(LineOrigin::User)).unwrap();
     session
 }

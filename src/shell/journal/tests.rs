@@ -2,12 +2,12 @@ use std::fs;
 use std::sync::atomic::Ordering;
 
 use super::*;
-use crate::command::{Parsed, parse, split};
+use crate::command::{ParsedCommand, parse, split};
 
 /// A cluster, its journal, and the hash of its events after each command that was kept.
 struct World {
     cluster: Cluster,
-    journal: Journal,
+    journal: UndoLog,
     hashes: Vec<u64>,
 }
 
@@ -19,7 +19,7 @@ impl World {
     fn in_directory(path: Option<&Path>) -> World {
         let config = ClusterConfig { nodes: 4, vnodes: 16, ..ClusterConfig::default() };
         let locked = path.map(|path| LockedDir::lock(path).unwrap());
-        let journal = Journal::new(config.clone(), locked.as_ref());
+        let journal = UndoLog::new(config.clone(), locked.as_ref());
         let backing =
             locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies: None, vnodes: None });
         let (cluster, _) = Cluster::open(config, backing).unwrap();
@@ -29,7 +29,7 @@ impl World {
 
     fn run(&mut self, line: &str) -> Result<Response, CommandError> {
         let statement = split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
-        let Parsed { command, .. } = parse(statement).unwrap();
+        let ParsedCommand { command, .. } = parse(statement).unwrap();
         let kept = self.journal.done.len();
         let answer = self.journal.execute(&mut self.cluster, (line.to_owned(), command), &mut |_| Ok(()));
         drop(self.cluster.take_clients());
@@ -43,19 +43,19 @@ impl World {
         lines.iter().for_each(|line| drop(self.run(line)));
     }
 
-    fn travel(&mut self, travelled: Result<Travelled, CommandError>) -> Vec<String> {
-        let Travelled { undone, cluster, .. } = travelled.map_err(|error| error.to_string()).unwrap();
+    fn travel(&mut self, travelled: Result<Rewound, CommandError>) -> Vec<String> {
+        let Rewound { undone, cluster, .. } = travelled.map_err(|error| error.to_string()).unwrap();
         self.cluster = cluster;
         undone
     }
 
     fn back(&mut self, count: usize) -> Vec<String> {
-        let travelled = self.journal.back(count, &Interrupt::default(), &mut |_| Ok(()));
+        let travelled = self.journal.back(count, &CtrlC::default(), &mut |_| Ok(()));
         self.travel(travelled)
     }
 
     fn go_to(&mut self, time: u64) -> Vec<String> {
-        let travelled = self.journal.go_to(Time(time), &Interrupt::default(), &mut |_| Ok(()));
+        let travelled = self.journal.go_to(Time(time), &CtrlC::default(), &mut |_| Ok(()));
         self.travel(travelled)
     }
 }
@@ -93,7 +93,7 @@ fn each_prefix_done_again_is_what_it_was() {
     let kept: Vec<&str> = world.journal.done.iter().map(|done| &*done.text).collect();
     assert_eq!(kept, LINES.into_iter().filter(|line| !line.contains("nobody")).collect::<Vec<_>>());
     for (count, hash) in world.hashes.iter().enumerate() {
-        let again = world.journal.replay(Backing::Memory, count, None, &Interrupt::default(), &mut |_| Ok(())).unwrap();
+        let again = world.journal.replay(Backing::Memory, count, None, &CtrlC::default(), &mut |_| Ok(())).unwrap();
         assert_eq!(
             again.event_hash(),
             *hash,
@@ -120,7 +120,7 @@ fn what_is_taken_back_can_be_done_otherwise() {
     assert_eq!(world.cluster.members(), ["node2", "node3", "node4"]);
     assert_eq!(world.back(2), ["put apple 1", "removenode node1"]);
     assert_eq!(world.cluster.event_hash(), world.hashes[0]);
-    let error = world.journal.back(1, &Interrupt::default(), &mut |_| Ok(())).err().unwrap();
+    let error = world.journal.back(1, &CtrlC::default(), &mut |_| Ok(())).err().unwrap();
     assert!(error.to_string().starts_with("KV-E401 back 1: this session has made 0 changes"), "{error}");
 }
 
@@ -148,7 +148,7 @@ fn a_moment_in_the_past_is_what_it_was_then() {
 #[test]
 fn what_was_stopped_is_stopped_again() {
     let mut world = World::new();
-    let interrupt = Interrupt::default();
+    let interrupt = CtrlC::default();
     world.cluster.set_interrupt(interrupt.flag());
     world.run_all(&["mput a 1 b 2 c 3", "advance 1s"]);
     interrupt.flag().store(true, Ordering::Relaxed);
@@ -160,7 +160,7 @@ fn what_was_stopped_is_stopped_again() {
     let hash = world.cluster.event_hash();
     let again = world
         .journal
-        .replay(Backing::Memory, world.journal.done.len(), None, &Interrupt::default(), &mut |_| Ok(()))
+        .replay(Backing::Memory, world.journal.done.len(), None, &CtrlC::default(), &mut |_| Ok(()))
         .unwrap();
     assert_eq!(again.event_hash(), hash);
 }
@@ -179,7 +179,7 @@ fn files_are_read_again_and_not_written() {
     assert_eq!((world.cluster.event_hash(), dumped.exists()), (world.hashes[2], false));
     fs::write(&loaded, "a\t1\nb\t3\n").unwrap();
     world.run("put c 4").unwrap();
-    let error = world.journal.back(1, &Interrupt::default(), &mut |_| Ok(())).err().unwrap().to_string();
+    let error = world.journal.back(1, &CtrlC::default(), &mut |_| Ok(())).err().unwrap().to_string();
     assert!(error.contains("has changed since it was loaded, or is a pipe: nothing was changed"), "{error}");
 }
 
@@ -210,10 +210,10 @@ fn a_replay_that_is_stopped_or_differs_changes_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let mut world = World::in_directory(Some(folder.path()));
     world.run_all(&["put a 1", "addnode node5", "put b 2"]);
-    let (before, stopped) = (contents(&world, folder.path()), Interrupt::default());
+    let (before, stopped) = (contents(&world, folder.path()), CtrlC::default());
     stopped.set();
     world.journal.done[1].hash ^= 1;
-    for (interrupt, reason) in [(stopped, "stopped"), (Interrupt::default(), "'addnode node5' ends differently")] {
+    for (interrupt, reason) in [(stopped, "stopped"), (CtrlC::default(), "'addnode node5' ends differently")] {
         let error = world.journal.back(1, &interrupt, &mut |_| Ok(())).err().unwrap().to_string();
         assert!(error.contains(reason), "{error}");
         assert!(contents(&world, folder.path()) == before);

@@ -2,7 +2,7 @@ use super::*;
 
 fn lines_of(mut input: impl BufRead) -> Vec<Vec<u8>> {
     let mut all = Vec::new();
-    while let Arrival::Line(line) = read_line(&mut input) {
+    while let NextLine::Line(line) = read_line(&mut input) {
         all.push(line);
     }
     all

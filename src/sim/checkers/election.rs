@@ -15,7 +15,7 @@ use crate::types::{Epoch, NodeId};
 
 /// What a node's disk holds of its promises.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Promised {
+pub struct VoterPromises {
     /// The newest term.
     pub term: u64,
     /// The vote in it.
@@ -26,16 +26,16 @@ pub struct Promised {
 
 /// What a node's machine holds, all that a message could change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Held {
+pub struct VoterState {
     /// Its promises.
-    pub promised: Promised,
+    pub promised: VoterPromises,
     /// Whom it follows, and whether it leads.
     pub leader: (Option<NodeId>, bool),
     /// The newest topology it knows to be committed.
     pub committed: Epoch,
 }
 
-impl fmt::Display for Promised {
+impl fmt::Display for VoterPromises {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let vote = self.vote.map_or_else(|| "no vote".to_owned(), |node| format!("a vote for number {}", node.0));
         write!(f, "term {} with {vote}", self.term)?;
@@ -43,7 +43,7 @@ impl fmt::Display for Promised {
     }
 }
 
-impl fmt::Display for Held {
+impl fmt::Display for VoterState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let leader = self.leader.0.map_or_else(|| "nobody".to_owned(), |node| format!("number {}", node.0));
         write!(f, "{} (led by {leader}, epoch {} committed)", self.promised, self.committed.0)
@@ -52,7 +52,7 @@ impl fmt::Display for Held {
 
 /// The judge of elections.
 #[derive(Debug, Default)]
-pub struct Elections {
+pub struct ElectionChecker {
     /// For whom each voter said that it voted, by term.
     votes: BTreeMap<(u64, NodeId), NodeId>,
     leaders: BTreeMap<u64, NodeId>,
@@ -76,14 +76,14 @@ pub fn led(voters: &[NodeId], leaders: usize) -> Option<Finding> {
     (leaders == 0 && !voters.is_empty()).then(|| Finding::new("ELECT-3", voters, what))
 }
 
-impl Elections {
+impl ElectionChecker {
     /// The newest term that any node is in when the judge begins.
     pub fn begin(&mut self, term: u64) {
         self.since = term;
     }
 
     /// `voter` tells `candidate`, perhaps itself, that it votes for it in `term`, and its disk holds `on_disk`.
-    pub fn on_vote(&mut self, voter: NodeId, candidate: NodeId, term: u64, on_disk: Promised) -> Vec<Finding> {
+    pub fn on_vote(&mut self, voter: NodeId, candidate: NodeId, term: u64, on_disk: VoterPromises) -> Vec<Finding> {
         self.promises += 1;
         let mut findings = Vec::new();
         if (on_disk.term, on_disk.vote) != (term, Some(candidate)) {
@@ -101,7 +101,7 @@ impl Elections {
     }
 
     /// `voter` tells that it has accepted the topology of this term and epoch, and its disk holds `on_disk`.
-    pub fn on_acceptance(&mut self, voter: NodeId, accepted: (u64, Epoch), on_disk: Promised) -> Option<Finding> {
+    pub fn on_acceptance(&mut self, voter: NodeId, accepted: (u64, Epoch), on_disk: VoterPromises) -> Option<Finding> {
         self.promises += 1;
         // Of term 0 is what nobody proposed: the node stands with what it was told is committed.
         let is_kept = accepted.0 == 0 || on_disk.accepted.is_some_and(|held| held >= accepted);
@@ -152,7 +152,7 @@ impl Elections {
     }
 
     /// `node` was given a message of `term`, held `before` then and holds `after` now.
-    pub fn on_message(&mut self, node: NodeId, term: u64, before: &Held, after: &Held) -> Option<Finding> {
+    pub fn on_message(&mut self, node: NodeId, term: u64, before: &VoterState, after: &VoterState) -> Option<Finding> {
         let is_back = after.promised.term < before.promised.term;
         let is_stale = term < before.promised.term;
         self.stale += u64::from(is_stale);
@@ -166,7 +166,7 @@ impl Elections {
 pub fn standing(
     leaders: &[(NodeId, u64)],
     voters: usize,
-    on_disks: &BTreeMap<NodeId, Promised>,
+    on_disks: &BTreeMap<NodeId, VoterPromises>,
 ) -> (u64, Vec<Finding>) {
     let mut findings = Vec::new();
     let mut first = BTreeMap::new();
@@ -177,8 +177,8 @@ pub fn standing(
         }
         // Who has not entered the term, or voted for another in it, did not elect this leader. Who accepted what it proposed
         // follows it: it may have come to vote with that.
-        let follows = |held: &Promised| held.accepted.is_some_and(|(of, _)| of == *term);
-        let is_against = |held: &Promised| {
+        let follows = |held: &VoterPromises| held.accepted.is_some_and(|(of, _)| of == *term);
+        let is_against = |held: &VoterPromises| {
             held.term < *term || held.term == *term && held.vote.is_some_and(|to| to != *leader) && !follows(held)
         };
         let against = on_disks.values().filter(|held| is_against(held)).count();
@@ -192,10 +192,10 @@ pub fn standing(
 
 /// The present: no machine is behind its own disk, or it would believe what it promised not to. Of each node what its
 /// machine and what its disk holds.
-pub fn memory(nodes: &BTreeMap<NodeId, (Promised, Promised)>) -> Vec<Finding> {
+pub fn memory(nodes: &BTreeMap<NodeId, (VoterPromises, VoterPromises)>) -> Vec<Finding> {
     let behind =
         nodes.iter().filter(|(_, (machine, disk))| machine.term < disk.term || machine.accepted < disk.accepted);
-    let what = |(node, (machine, disk)): (&NodeId, &(Promised, Promised))| {
+    let what = |(node, (machine, disk)): (&NodeId, &(VoterPromises, VoterPromises))| {
         Finding::new("ELECT-2", &[*node], format!("goes on from {machine}, and its disk holds {disk}"))
     };
     behind.map(what).collect()

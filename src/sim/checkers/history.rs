@@ -24,12 +24,12 @@ pub struct Observation<K> {
     /// When it had the answer. `None` for a write that may or may not have taken effect.
     pub finish: Option<u64>,
     /// What it did.
-    pub action: Action,
+    pub action: HistoryAction,
 }
 
 /// What an operation did. Each write of one key writes another number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Action {
+pub enum HistoryAction {
     /// Wrote this value.
     Write(u64),
     /// Read this value, or that there was none yet.
@@ -38,7 +38,7 @@ pub enum Action {
 
 /// Why a history is not linearizable.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Violation<K> {
+pub enum Anomaly<K> {
     /// The value read was never written.
     #[error("{key}: read {value}, which nobody wrote")]
     Unwritten {
@@ -80,7 +80,7 @@ fn or_nil(value: Option<u64>) -> String {
 }
 
 /// Judges a history in any order. The first violation of each key is given, by key. O(n log n).
-pub fn check<K: Ord + Clone>(history: &[Observation<K>]) -> Vec<Violation<K>> {
+pub fn check<K: Ord + Clone>(history: &[Observation<K>]) -> Vec<Anomaly<K>> {
     let mut by_key: BTreeMap<&K, Vec<&Observation<K>>> = BTreeMap::new();
     for observation in history {
         by_key.entry(&observation.key).or_default().push(observation);
@@ -90,7 +90,7 @@ pub fn check<K: Ord + Clone>(history: &[Observation<K>]) -> Vec<Violation<K>> {
 
 /// A value's write and reads.
 #[derive(Clone, Copy, Debug)]
-struct Cluster {
+struct ValueZone {
     /// `None` stands for no value yet, written before all time.
     value: Option<u64>,
     write_start: u64,
@@ -100,21 +100,21 @@ struct Cluster {
     is_certain: bool,
 }
 
-impl Cluster {
+impl ValueZone {
     fn is_forward(&self) -> bool {
         self.earliest_finish < self.latest_start
     }
 }
 
-fn check_key<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<(), Violation<K>> {
+fn check_key<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<(), Anomaly<K>> {
     let clusters = clusters(key, observations)?;
-    let mut forward: Vec<Cluster> = clusters.iter().filter(|cluster| cluster.is_forward()).copied().collect();
+    let mut forward: Vec<ValueZone> = clusters.iter().filter(|cluster| cluster.is_forward()).copied().collect();
     forward.sort_by_key(|cluster| cluster.earliest_finish);
     for pair in forward.windows(2) {
         if let [one, other] = pair
             && other.earliest_finish < one.latest_start
         {
-            return Err(Violation::Contradiction { key: key.clone(), one: one.value, other: other.value });
+            return Err(Anomaly::Contradiction { key: key.clone(), one: one.value, other: other.value });
         }
     }
     for backward in clusters.iter().filter(|cluster| !cluster.is_forward()) {
@@ -123,19 +123,25 @@ fn check_key<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<(), 
         if let Some(zone) = before.checked_sub(1).and_then(|at| forward.get(at))
             && backward.earliest_finish < zone.latest_start
         {
-            return Err(Violation::Contradiction { key: key.clone(), one: zone.value, other: backward.value });
+            return Err(Anomaly::Contradiction { key: key.clone(), one: zone.value, other: backward.value });
         }
     }
     Ok(())
 }
 
-fn clusters<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<Vec<Cluster>, Violation<K>> {
-    let nothing =
-        Cluster { value: None, write_start: 0, earliest_finish: 0, latest_start: 0, was_read: false, is_certain: true };
+fn clusters<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<Vec<ValueZone>, Anomaly<K>> {
+    let nothing = ValueZone {
+        value: None,
+        write_start: 0,
+        earliest_finish: 0,
+        latest_start: 0,
+        was_read: false,
+        is_certain: true,
+    };
     let mut clusters = BTreeMap::from([(None, nothing)]);
     for observation in observations {
-        if let Action::Write(value) = observation.action {
-            let cluster = Cluster {
+        if let HistoryAction::Write(value) = observation.action {
+            let cluster = ValueZone {
                 value: Some(value),
                 write_start: observation.start,
                 earliest_finish: observation.finish.unwrap_or(u64::MAX),
@@ -144,19 +150,19 @@ fn clusters<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<Vec<C
                 is_certain: observation.finish.is_some(),
             };
             if clusters.insert(Some(value), cluster).is_some() {
-                return Err(Violation::WrittenTwice { key: key.clone(), value });
+                return Err(Anomaly::WrittenTwice { key: key.clone(), value });
             }
         }
     }
     for observation in observations {
-        if let Action::Read(value) = observation.action {
-            let unwritten = || Violation::Unwritten { key: key.clone(), value: value.unwrap_or_default() };
+        if let HistoryAction::Read(value) = observation.action {
+            let unwritten = || Anomaly::Unwritten { key: key.clone(), value: value.unwrap_or_default() };
             let cluster = clusters.get_mut(&value).ok_or_else(unwritten)?;
             let finish = observation.finish.unwrap_or(u64::MAX);
             if let Some(value) = value
                 && finish < cluster.write_start
             {
-                return Err(Violation::FromTheFuture { key: key.clone(), value });
+                return Err(Anomaly::FromTheFuture { key: key.clone(), value });
             }
             cluster.earliest_finish = cluster.earliest_finish.min(finish);
             cluster.latest_start = cluster.latest_start.max(observation.start);

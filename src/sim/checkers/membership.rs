@@ -10,7 +10,7 @@ use crate::types::{NodeId, Time};
 
 /// What an observer believes of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Believed {
+pub struct MemberBelief {
     /// The member.
     pub node: NodeId,
     /// The incarnation it is told to have.
@@ -22,7 +22,7 @@ pub struct Believed {
 }
 
 /// What is so, as far as the judge is told.
-pub struct Facts<R, W, G> {
+pub struct GroundTruth<R, W, G> {
     /// Who was removed, by what the observer itself knows to be agreed on.
     pub is_removed: R,
     /// Who has been up and within reach, for longer than a death takes to be taken back.
@@ -33,7 +33,7 @@ pub struct Facts<R, W, G> {
 
 /// The judge of views.
 #[derive(Debug, Default)]
-pub struct Memberships {
+pub struct MembershipChecker {
     /// The highest incarnation that each node's disk was seen to hold.
     durable: BTreeMap<NodeId, u64>,
     /// What each node last told of itself: when its life began, and its incarnation.
@@ -44,7 +44,7 @@ pub struct Memberships {
     pub damaged: u64,
 }
 
-impl Memberships {
+impl MembershipChecker {
     /// The disk of `node` holds `incarnation`.
     pub fn on_disk(&mut self, node: NodeId, incarnation: u64) {
         let highest = self.durable.entry(node).or_default();
@@ -71,7 +71,7 @@ impl Memberships {
     }
 
     /// Of these beliefs, those that no disk bears out so far: their disks are to be read.
-    pub fn unproven<'a>(&'a self, view: &'a [Believed]) -> impl Iterator<Item = NodeId> + 'a {
+    pub fn unproven<'a>(&'a self, view: &'a [MemberBelief]) -> impl Iterator<Item = NodeId> + 'a {
         let proven = |node| self.durable.get(&node).copied().unwrap_or_default();
         view.iter().filter(move |believed| believed.incarnation > proven(believed.node)).map(|believed| believed.node)
     }
@@ -80,11 +80,11 @@ impl Memberships {
     pub fn on_view(
         &mut self,
         observer: NodeId,
-        view: &[Believed],
-        facts: &Facts<impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool>,
+        view: &[MemberBelief],
+        facts: &GroundTruth<impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool, impl Fn(NodeId) -> bool>,
     ) -> Vec<Finding> {
         let mut findings = Vec::new();
-        for Believed { node, incarnation, is_dead, is_up } in view.iter().copied() {
+        for MemberBelief { node, incarnation, is_dead, is_up } in view.iter().copied() {
             self.beliefs += 1;
             let durable = self.durable.get(&node).copied().unwrap_or_default();
             if incarnation > durable {
@@ -111,7 +111,7 @@ impl Memberships {
     }
 
     /// MEM-4: these views are of nodes that had time enough to agree.
-    pub fn on_calm(&mut self, views: &[(NodeId, Vec<Believed>)]) -> Vec<Finding> {
+    pub fn on_calm(&mut self, views: &[(NodeId, Vec<MemberBelief>)]) -> Vec<Finding> {
         let Some(((one, expected), others)) = views.split_first() else { return Vec::new() };
         self.beliefs += views.len() as u64;
         let differ = others.iter().filter(|(_, view)| view != expected);

@@ -28,7 +28,7 @@ impl Finding {
     }
 
     /// As one sentence, with names instead of numbers.
-    pub fn told(&self, name: impl Fn(NodeId) -> String) -> String {
+    pub fn describe(&self, name: impl Fn(NodeId) -> String) -> String {
         let nodes: Vec<String> = self.nodes.iter().map(|node| name(*node)).collect();
         format!("{} {}: {}", self.invariant, nodes.join(", "), self.what)
     }

@@ -14,8 +14,8 @@ use crate::types::{Epoch, Level, NodeId, Replicas, Stamp, Token};
 
 /// Every topology that was agreed on while the judge looked, and the two rings of each.
 #[derive(Debug, Default)]
-pub struct Moves {
-    chain: BTreeMap<Epoch, Agreed>,
+pub struct RebalanceChecker {
+    chain: BTreeMap<Epoch, CommittedRings>,
     /// Topologies judged.
     pub agreed: u64,
     /// Acknowledged writes judged (MOVE-1).
@@ -27,11 +27,11 @@ pub struct Moves {
 }
 
 /// A topology, its ring, and the ring that it changes to.
-type Agreed = (TopologyRecord, Arc<NaiveRing>, Option<Arc<NaiveRing>>);
+type CommittedRings = (TopologyRecord, Arc<NaiveRing>, Option<Arc<NaiveRing>>);
 
 /// A write that is being acknowledged.
 #[derive(Clone, Copy, Debug)]
-pub struct Acknowledged {
+pub struct MovingWrite {
     /// Who acknowledges it.
     pub coordinator: NodeId,
     /// The epoch of its plan.
@@ -46,7 +46,7 @@ pub struct Acknowledged {
 
 /// A copy that is being dropped.
 #[derive(Clone, Copy, Debug)]
-pub struct Dropped {
+pub struct DroppedCopy {
     /// By whom.
     pub donor: NodeId,
     /// At which epoch.
@@ -57,7 +57,7 @@ pub struct Dropped {
     pub stamp: Stamp,
 }
 
-impl Moves {
+impl RebalanceChecker {
     /// The topology in force when the judge begins.
     pub fn begin(&mut self, record: &TopologyRecord) {
         self.chain.clear();
@@ -140,7 +140,7 @@ impl Moves {
         rings.into_iter().flatten().flatten().map(move |ring| ring.owners(token))
     }
 
-    /// Returns the [write sets](Moves::write_sets) of `epoch` and of all later ones.
+    /// Returns the [write sets](RebalanceChecker::write_sets) of `epoch` and of all later ones.
     pub fn owners_since(&self, epoch: Epoch, token: Token) -> impl Iterator<Item = Replicas> {
         self.chain.range(epoch..).flat_map(move |(epoch, _)| self.write_sets(*epoch, token))
     }
@@ -157,7 +157,7 @@ impl Moves {
 
     /// MOVE-1: enough of the old and of the new owners hold the write, if the ring changes at its epoch. `holds` says
     /// whether a node has it.
-    pub fn on_acknowledged(&mut self, write: &Acknowledged, holds: impl Fn(NodeId) -> bool) -> Vec<Finding> {
+    pub fn on_acknowledged(&mut self, write: &MovingWrite, holds: impl Fn(NodeId) -> bool) -> Vec<Finding> {
         let Some((record, ring, Some(next))) = self.chain.get(&write.epoch) else { return Vec::new() };
         let stage = record.change.as_ref().map(|(stage, _)| *stage);
         if stage.is_none_or(|stage| stage >= Stage::Retiring) {
@@ -205,7 +205,7 @@ impl Moves {
 
     /// MOVE-3: the epoch is agreed on, and enough of those that own the key from here on for `level` hold this version.
     /// `holds` says whether a node does, durably.
-    pub fn on_dropped(&mut self, copy: &Dropped, level: Level, holds: impl Fn(NodeId) -> bool) -> Option<Finding> {
+    pub fn on_dropped(&mut self, copy: &DroppedCopy, level: Level, holds: impl Fn(NodeId) -> bool) -> Option<Finding> {
         self.dropped += 1;
         let (donor, epoch) = (copy.donor, copy.epoch.0);
         let Some((record, ring, next)) = self.chain.get(&copy.epoch) else {

@@ -10,11 +10,11 @@ use crate::types::{ByToken, Key, Level, NodeId, Replicas, Stamp, Time};
 
 /// What was promised so far.
 #[derive(Debug, Default)]
-pub struct Values {
+pub struct ValueChecker {
     /// The newest version of each key that a majority was said to have.
     settled: HashMap<Key, Stamp, ByToken<0>>,
     /// Reads under way: what they must find at least, or, below a majority, would find on a good day.
-    bounds: BTreeMap<u64, Bound>,
+    bounds: BTreeMap<u64, FreshnessBound>,
     /// The newest version that the log of each node had when it started.
     logged: BTreeMap<NodeId, Stamp>,
     /// Versions that no replica may have: of puts that have failed.
@@ -33,14 +33,14 @@ pub struct Values {
 
 /// What a read has to find, if that is promised.
 #[derive(Clone, Copy, Debug)]
-struct Bound {
+struct FreshnessBound {
     stamp: Stamp,
     is_promised: bool,
 }
 
 /// A version of which a client is being told.
 #[derive(Clone, Copy, Debug)]
-pub struct Stored<'a> {
+pub struct ReportedVersion<'a> {
     /// Who tells it.
     pub coordinator: NodeId,
     /// Its key.
@@ -51,7 +51,7 @@ pub struct Stored<'a> {
     pub level: Level,
 }
 
-impl Values {
+impl ValueChecker {
     /// What is remembered of keys and operations.
     #[cfg(test)]
     pub fn size(&self) -> usize {
@@ -74,7 +74,7 @@ impl Values {
     /// is not judged: while the ring changes others do that, and where nobody looks at the replicas nobody does.
     pub fn on_stored(
         &mut self,
-        write: &Stored<'_>,
+        write: &ReportedVersion<'_>,
         owners: Option<&Replicas>,
         holds: impl Fn(NodeId) -> bool,
     ) -> Option<Finding> {
@@ -90,8 +90,12 @@ impl Values {
     }
 
     /// KV-5: what a read at a majority has found a majority holds: so the next one finds it too, or a newer version.
-    pub fn on_returned(read: &Stored<'_>, owners: &Replicas, holds: impl Fn(NodeId) -> bool) -> Option<Finding> {
-        let of_majority = Stored { level: Level::Quorum, ..*read };
+    pub fn on_returned(
+        read: &ReportedVersion<'_>,
+        owners: &Replicas,
+        holds: impl Fn(NodeId) -> bool,
+    ) -> Option<Finding> {
+        let of_majority = ReportedVersion { level: Level::Quorum, ..*read };
         let (having, needed) =
             too_few(&of_majority, owners, holds).filter(|_| 2 * needed(read.level, owners) > owners.len())?;
         let (key, stamp) = (shown(read.key), read.stamp);
@@ -104,7 +108,7 @@ impl Values {
         let is_promised = is_majority(level);
         let stamp = if is_promised { self.settled.get(key).copied() } else { acknowledged };
         if let Some(stamp) = stamp {
-            self.bounds.insert(operation, Bound { stamp, is_promised });
+            self.bounds.insert(operation, FreshnessBound { stamp, is_promised });
         }
     }
 
@@ -118,7 +122,7 @@ impl Values {
         found: Option<Stamp>,
         excuses: impl FnOnce(Stamp) -> bool,
     ) -> Option<Finding> {
-        let Bound { stamp: bound, is_promised } = self.bounds.remove(&operation)?;
+        let FreshnessBound { stamp: bound, is_promised } = self.bounds.remove(&operation)?;
         let found = found.unwrap_or(Stamp::ZERO);
         let misses = found < bound && !excuses(bound);
         if !is_promised {
@@ -158,7 +162,7 @@ impl Values {
 }
 
 /// How many of a key's `owners` hold a version, and how many should, if those are too few.
-fn too_few(told: &Stored<'_>, owners: &Replicas, holds: impl Fn(NodeId) -> bool) -> Option<(usize, usize)> {
+fn too_few(told: &ReportedVersion<'_>, owners: &Replicas, holds: impl Fn(NodeId) -> bool) -> Option<(usize, usize)> {
     let having = owners.as_slice().iter().filter(|node| holds(**node)).count();
     let needed = needed(told.level, owners);
     (having < needed).then_some((having, needed))

@@ -1,78 +1,78 @@
 //! Descriptions of distributions, read.
 
-use super::{Latency, NotALatency, US};
+use super::{Latency, LatencyParseError, US};
 
-pub(super) fn parse(text: &str) -> Result<Latency, NotALatency> {
-    let whole = Text { text, start: 1 };
+pub(super) fn parse(text: &str) -> Result<Latency, LatencyParseError> {
+    let whole = LatencySpan { text, start: 1 };
     match whole.after("mix:") {
         Some(parts) => mix(parts),
         None => shape(whole),
     }
 }
 
-pub(super) fn measured(name: &str, text: &str) -> Result<Latency, NotALatency> {
+pub(super) fn measured(name: &str, text: &str) -> Result<Latency, LatencyParseError> {
     let mut times = Vec::new();
     for (index, line) in text.lines().enumerate() {
         let figure = line.split('#').next().unwrap_or_default().trim();
         if figure.is_empty() {
             continue;
         }
-        let time = Text { text: figure, start: 1 }.time(MILLISECONDS, 0.0);
+        let time = LatencySpan { text: figure, start: 1 }.time(MILLISECONDS, 0.0);
         // The cast drops a fraction of a microsecond.
-        times.push((time.map_err(|error| NotALatency { at: index + 1, ..error })? * US) as u64);
+        times.push((time.map_err(|error| LatencyParseError { at: index + 1, ..error })? * US) as u64);
     }
     if times.is_empty() {
-        return Err(NotALatency { at: 1, expected: "at least one line with a number of milliseconds" });
+        return Err(LatencyParseError { at: 1, expected: "at least one line with a number of milliseconds" });
     }
     Ok(Latency::Measured { name: name.to_owned(), times: times.into() })
 }
 
 /// A part of the description, and where it begins.
 #[derive(Clone, Copy)]
-struct Text<'a> {
+struct LatencySpan<'a> {
     text: &'a str,
     start: usize,
 }
 
-impl<'a> Text<'a> {
-    fn after(self, prefix: &str) -> Option<Text<'a>> {
+impl<'a> LatencySpan<'a> {
+    fn after(self, prefix: &str) -> Option<LatencySpan<'a>> {
         let text = self.text.strip_prefix(prefix)?;
-        Some(Text { text, start: self.start + prefix.chars().count() })
+        Some(LatencySpan { text, start: self.start + prefix.chars().count() })
     }
 
     /// The parts between separators.
-    fn split(self, separator: char) -> impl Iterator<Item = Text<'a>> {
+    fn split(self, separator: char) -> impl Iterator<Item = LatencySpan<'a>> {
         let mut start = self.start;
         self.text.split(separator).map(move |text| {
-            let part = Text { text, start };
+            let part = LatencySpan { text, start };
             start += text.chars().count() + 1;
             part
         })
     }
 
-    fn error(self, expected: &'static str) -> NotALatency {
-        NotALatency { at: self.start, expected }
+    fn error(self, expected: &'static str) -> LatencyParseError {
+        LatencyParseError { at: self.start, expected }
     }
 
     /// A time in milliseconds, which is the unit where none is given.
-    fn time(self, expected: &'static str, least: f64) -> Result<f64, NotALatency> {
+    fn time(self, expected: &'static str, least: f64) -> Result<f64, LatencyParseError> {
         let mut units = [("us", 1.0), ("ms", US), ("s", US * US)].into_iter();
         let with_unit = units.find_map(|(unit, us)| Some((self.text.strip_suffix(unit)?.trim_end(), us)));
         let Some((text, us)) = with_unit else { return self.number(expected, least, MAX_MS) };
-        let ms = Text { text, ..self }.number(expected, 0.0, f64::MAX)? * us / US;
+        let ms = LatencySpan { text, ..self }.number(expected, 0.0, f64::MAX)? * us / US;
         if (least..=MAX_MS).contains(&ms) { Ok(ms) } else { Err(self.error(expected)) }
     }
 
     /// A decimal number without sign or exponent.
-    fn number(self, expected: &'static str, least: f64, most: f64) -> Result<f64, NotALatency> {
+    fn number(self, expected: &'static str, least: f64, most: f64) -> Result<f64, LatencyParseError> {
         let is_plain = self.text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         let number = self.text.parse::<f64>().ok().filter(|number| is_plain && (least..=most).contains(number));
         number.ok_or_else(|| self.error(expected))
     }
 }
 
-fn shape(text: Text<'_>) -> Result<Latency, NotALatency> {
-    let number = Text::number;
+fn shape(text: LatencySpan<'_>) -> Result<Latency, LatencyParseError> {
+    let number = LatencySpan::number;
     if let Some(of) = text.after("const:") {
         return Ok(Latency::Constant { ms: of.time(MILLISECONDS, 0.0)? });
     }
@@ -93,7 +93,10 @@ fn shape(text: Text<'_>) -> Result<Latency, NotALatency> {
     text.time(SHAPES, 0.0).map(|ms| Latency::Constant { ms })
 }
 
-fn pair<'a>(text: Text<'a>, expected: &'static str) -> Result<(Text<'a>, Text<'a>), NotALatency> {
+fn pair<'a>(
+    text: LatencySpan<'a>,
+    expected: &'static str,
+) -> Result<(LatencySpan<'a>, LatencySpan<'a>), LatencyParseError> {
     let mut numbers = text.split(',');
     match (numbers.next(), numbers.next(), numbers.next()) {
         (Some(first), Some(second), None) => Ok((first, second)),
@@ -101,7 +104,7 @@ fn pair<'a>(text: Text<'a>, expected: &'static str) -> Result<(Text<'a>, Text<'a
     }
 }
 
-fn mix(text: Text<'_>) -> Result<Latency, NotALatency> {
+fn mix(text: LatencySpan<'_>) -> Result<Latency, LatencyParseError> {
     let mut parts = Vec::new();
     for part in text.split('+') {
         let mut halves = part.split('%');

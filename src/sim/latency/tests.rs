@@ -56,7 +56,7 @@ fn measured_times_are_drawn_as_they_are() {
     times.dedup();
     assert_eq!((times, latency.to_string()), (vec![1_000, 2_500], "file:times.txt".to_owned()));
     let error = |text| Latency::measured("x", text).unwrap_err();
-    assert_eq!(error("1\nfast\n"), NotALatency { at: 2, expected: "a number of milliseconds up to 3600000" });
+    assert_eq!(error("1\nfast\n"), LatencyParseError { at: 2, expected: "a number of milliseconds up to 3600000" });
     assert_eq!(error("\n# nothing\n").expected, "at least one line with a number of milliseconds");
 }
 

@@ -6,7 +6,8 @@ use super::super::disk::{FaultyDisk, MemoryDisk};
 use super::super::log::testing::{crash_states, images};
 use super::*;
 
-const FRESH: Format = Format { clock: ClockKind::Virtual, copies: 3, vnodes: 128, cluster_uid: 0x00ab_cdef_0123_4567 };
+const FRESH: Manifest =
+    Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 128, cluster_uid: 0x00ab_cdef_0123_4567 };
 
 /// An error's text without the names of this run.
 fn shown(error: &StorageError, path: &Path) -> String {
@@ -21,7 +22,7 @@ fn names(path: &Path) -> BTreeSet<String> {
 /// The directory at `path`, new and founded without nodes.
 fn founded(path: &Path) -> Directory {
     let (directory, _) = Directory::open(path, &FRESH).unwrap();
-    directory.found().unwrap();
+    directory.finish_creation().unwrap();
     directory
 }
 
@@ -31,9 +32,9 @@ fn a_missing_or_empty_directory_is_new_and_then_it_is_not() {
     for path in [root.path().to_owned(), root.path().join("missing/deeper")] {
         let (directory, labels) = Directory::open(&path, &FRESH).unwrap();
         assert!(directory.is_new && labels.is_empty());
-        directory.found().unwrap();
+        directory.finish_creation().unwrap();
         drop(directory);
-        let other = Format { copies: 5, vnodes: 7, cluster_uid: 9, ..FRESH };
+        let other = Manifest { copies: 5, vnodes: 7, cluster_uid: 9, ..FRESH };
         let (directory, _) = Directory::open(&path, &other).unwrap();
         assert!(!directory.is_new);
         assert_eq!(directory.format, FRESH, "what it was created with");
@@ -69,10 +70,10 @@ fn the_format_file_is_pinned() {
     check: 5aef58d725531d63
     ");
     for has_nodes in [None, Some(false), Some(true)] {
-        assert_eq!(Format::from_text(&FRESH.to_text(has_nodes)), Some((FRESH, has_nodes)));
+        assert_eq!(Manifest::from_text(&FRESH.to_text(has_nodes)), Some((FRESH, has_nodes)));
     }
-    let wall = Format { clock: ClockKind::Wall, copies: 1, vnodes: 4_096, cluster_uid: u64::MAX };
-    assert_eq!(Format::from_text(&wall.to_text(None)), Some((wall, None)));
+    let wall = Manifest { clock: ClockKind::Wall, copies: 1, vnodes: 4_096, cluster_uid: u64::MAX };
+    assert_eq!(Manifest::from_text(&wall.to_text(None)), Some((wall, None)));
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn a_stale_lock_file_is_no_lock() {
 fn the_other_kind_of_clock_is_refused() {
     let root = tempfile::tempdir().unwrap();
     drop(founded(root.path()));
-    let error = Directory::open(root.path(), &Format { clock: ClockKind::Wall, ..FRESH }).unwrap_err();
+    let error = Directory::open(root.path(), &Manifest { clock: ClockKind::Wall, ..FRESH }).unwrap_err();
     assert_eq!(error.code(), "KV-E106");
     insta::assert_snapshot!(shown(&error, root.path()), @"KV-E106 DIR holds data in virtual time, not in wall-clock time; choose another --data-dir");
     Directory::open(root.path(), &FRESH).unwrap();
@@ -111,10 +112,10 @@ fn flags_that_contradict_it_are_refused() {
     let root = tempfile::tempdir().unwrap();
     let (directory, _) = Directory::open(root.path(), &FRESH).unwrap();
     for (copies, vnodes) in [(None, None), (Some(3), None), (None, Some(128)), (Some(3), Some(128))] {
-        assert_eq!(directory.check(copies, vnodes), Ok(()));
+        assert_eq!(directory.check_flags(copies, vnodes), Ok(()));
     }
-    let copies = directory.check(Some(2), Some(128)).unwrap_err();
-    let vnodes = directory.check(None, Some(64)).unwrap_err();
+    let copies = directory.check_flags(Some(2), Some(128)).unwrap_err();
+    let vnodes = directory.check_flags(None, Some(64)).unwrap_err();
     assert_eq!([copies.code(), vnodes.code()], ["KV-E140"; 2]);
     insta::assert_snapshot!(shown(&copies, root.path()), @"KV-E140 --replicas 2 contradicts DIR, which was created with 3; leave the flag out, or choose another --data-dir");
     insta::assert_snapshot!(shown(&vnodes, root.path()), @"KV-E140 --vnodes 64 contradicts DIR, which was created with 128; leave the flag out, or choose another --data-dir");
@@ -250,7 +251,7 @@ fn start(disk: Arc<FaultyDisk>) -> Result<Vec<String>, StorageError> {
     for label in ["node1", "node2"] {
         make(label).map_err(|error| StorageError::writing(label, &error))?;
     }
-    directory.found()?;
+    directory.finish_creation()?;
     Ok(vec!["node1".to_owned(), "node2".to_owned()])
 }
 
@@ -299,7 +300,7 @@ fn only_a_whole_format_says_that_nodes_are_the_remains_of_a_start() {
             fs::write(root.path().join(FORMAT_TMP), temporary).unwrap();
         }
         let before = names(root.path());
-        match Directory::open(root.path(), &Format { copies: 2, ..FRESH }) {
+        match Directory::open(root.path(), &Manifest { copies: 2, ..FRESH }) {
             Ok((directory, labels)) => {
                 assert!(is_ours && directory.is_new && labels.is_empty(), "{temporary:?}");
                 assert_eq!(directory.format.copies, 2, "the new start says how");
@@ -321,10 +322,10 @@ fn a_format_that_says_nothing_of_nodes_is_brought_up_to_date() {
     let file = disk.create(FORMAT).unwrap();
     file.append(FRESH.to_text(None).as_bytes()).unwrap();
     let (directory, _) = Directory::on_disk(Arc::clone(&disk), &FRESH).unwrap();
-    directory.expect_none().unwrap();
-    directory.note_nodes(true).unwrap();
+    directory.expect_no_nodes().unwrap();
+    directory.set_has_nodes(true).unwrap();
     assert_eq!(read_format(&*disk, FORMAT).unwrap(), (FRESH, Some(true)));
-    assert_eq!(directory.expect_none().unwrap_err().code(), "KV-E102");
+    assert_eq!(directory.expect_no_nodes().unwrap_err().code(), "KV-E102");
     directory.verify().unwrap();
 }
 
@@ -333,12 +334,12 @@ fn a_format_that_says_nothing_of_nodes_is_brought_up_to_date() {
 fn a_format_is_replaced_in_one_step() {
     let start = MemoryDisk::new();
     let (directory, _) = Directory::on_disk(Arc::new(start.clone()), &FRESH).unwrap();
-    directory.found().unwrap();
+    directory.finish_creation().unwrap();
     let note = |disk: Arc<FaultyDisk>| {
         let (directory, _) = Directory::on_disk(disk, &FRESH)?;
-        directory.note_nodes(true)?;
-        directory.note_nodes(false)?;
-        directory.note_nodes(true)
+        directory.set_has_nodes(true)?;
+        directory.set_has_nodes(false)?;
+        directory.set_has_nodes(true)
     };
     let mut said = BTreeSet::new();
     for (context, image) in crash_states(&start, note, note, 2) {
@@ -354,12 +355,12 @@ fn a_format_is_replaced_in_one_step() {
 fn a_format_that_could_not_be_written_is_tried_again() {
     let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
     let (directory, _) = Directory::on_disk(Arc::clone(&disk) as Arc<dyn Disk>, &FRESH).unwrap();
-    directory.found().unwrap();
+    directory.finish_creation().unwrap();
     disk.set_room(Some(10));
-    assert_eq!(directory.note_nodes(true).unwrap_err().code(), "KV-E120");
+    assert_eq!(directory.set_has_nodes(true).unwrap_err().code(), "KV-E120");
     disk.set_room(None);
     for has_nodes in [true, false] {
-        directory.note_nodes(has_nodes).unwrap();
+        directory.set_has_nodes(has_nodes).unwrap();
         assert_eq!(read_format(&*disk, FORMAT).unwrap().1, Some(has_nodes));
     }
 }
@@ -391,7 +392,7 @@ fn node_uids_differ_by_cluster_label_and_number() {
 fn the_files_of_a_rewrite_are_foreign_without_its_marker() {
     let disk = MemoryDisk::new();
     disk.plant("_UNDO/FORMAT", b"");
-    assert!(matches!(Listing::read(&disk, Path::new("")), Err(StorageError::Foreign { .. })));
+    assert!(matches!(DirListing::read(&disk, Path::new("")), Err(StorageError::Foreign { .. })));
     disk.plant(rewrite::BEGUN, b"");
-    assert!(Listing::read(&disk, Path::new("")).is_ok());
+    assert!(DirListing::read(&disk, Path::new("")).is_ok());
 }

@@ -53,7 +53,7 @@ pub enum CrashEffect {
 #[derive(Debug)]
 pub struct FaultyDisk {
     inner: Arc<dyn Disk>,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<FaultState>>,
 }
 
 impl FaultyDisk {
@@ -87,7 +87,7 @@ impl FaultyDisk {
 
     /// Ends every fault: there is room, reads and syncs do what they say, also those of files whose sync had failed.
     /// What was lost stays lost.
-    pub fn mend(&self) {
+    pub fn clear_faults(&self) {
         let mut state = lock(&self.state);
         (state.room, state.sync, state.read, state.good_reads) = (None, SyncFault::None, ReadFault::None, 0);
         state.files.values().for_each(|synced| lock(synced).lost = false);
@@ -122,7 +122,7 @@ impl FaultyDisk {
 
     /// Syncs every file below, and does not count it: what this wrapper stands for has not synced anything. On an
     /// error it says which file, the rest is not tried.
-    pub fn sync_below(&self) -> Result<(), (String, io::Error)> {
+    pub fn sync_inner(&self) -> Result<(), (String, io::Error)> {
         let names: Vec<String> = lock(&self.state).files.keys().cloned().collect();
         names.into_iter().try_for_each(|name| {
             let synced = self.inner.open(&name).and_then(|file| file.sync());
@@ -132,7 +132,7 @@ impl FaultyDisk {
 
     /// What a power loss would leave of the files inside `dir` if it came now, on a disk of its own. Nothing changes, and
     /// no fault is met.
-    pub fn survivors(&self, dir: &str) -> io::Result<MemoryDisk> {
+    pub fn durable_image(&self, dir: &str) -> io::Result<MemoryDisk> {
         let image = MemoryDisk::new();
         for name in self.inner.list(dir)?.into_iter().filter(|name| !name.ends_with('/')) {
             let name = format!("{dir}/{name}");
@@ -186,7 +186,7 @@ impl FaultyDisk {
     fn track(&self, name: &str, file: Arc<dyn DiskFile>) -> io::Result<Arc<dyn DiskFile>> {
         let size = file.size()?;
         let mut state = lock(&self.state);
-        let synced = state.files.entry(name.to_owned()).or_insert_with(|| Synced::upto(size));
+        let synced = state.files.entry(name.to_owned()).or_insert_with(|| SyncState::upto(size));
         let synced = Arc::clone(synced);
         Ok(Arc::new(FaultyFile { inner: file, synced, state: Arc::clone(&self.state) }))
     }
@@ -250,7 +250,7 @@ impl Disk for FaultyDisk {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct FaultState {
     room: Option<u64>,
     sync: SyncFault,
     read: ReadFault,
@@ -259,10 +259,10 @@ struct State {
     crash: Option<(u64, CrashEffect)>,
     steps: u64,
     dead: bool,
-    files: BTreeMap<String, Arc<Mutex<Synced>>>,
+    files: BTreeMap<String, Arc<Mutex<SyncState>>>,
 }
 
-impl State {
+impl FaultState {
     fn alive(&self) -> io::Result<()> {
         if self.dead { Err(crash()) } else { Ok(()) }
     }
@@ -300,23 +300,23 @@ impl State {
 
 /// How much of a file is durable, as this wrapper accounts for it.
 #[derive(Debug)]
-struct Synced {
+struct SyncState {
     bytes: u64,
     /// A sync of this file has failed: its later successes are lies.
     lost: bool,
 }
 
-impl Synced {
-    fn upto(bytes: u64) -> Arc<Mutex<Synced>> {
-        Arc::new(Mutex::new(Synced { bytes, lost: false }))
+impl SyncState {
+    fn upto(bytes: u64) -> Arc<Mutex<SyncState>> {
+        Arc::new(Mutex::new(SyncState { bytes, lost: false }))
     }
 }
 
 #[derive(Debug)]
 struct FaultyFile {
     inner: Arc<dyn DiskFile>,
-    synced: Arc<Mutex<Synced>>,
-    state: Arc<Mutex<State>>,
+    synced: Arc<Mutex<SyncState>>,
+    state: Arc<Mutex<FaultState>>,
 }
 
 impl FaultyFile {

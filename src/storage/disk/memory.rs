@@ -18,7 +18,7 @@ use crate::sync::{Arc, Mutex};
 /// Files in memory. Cloning the handle shares the files; the `after_*` images do not.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
-    tree: Arc<Mutex<Tree>>,
+    tree: Arc<Mutex<DirTree>>,
 }
 
 impl MemoryDisk {
@@ -53,7 +53,7 @@ impl MemoryDisk {
         let tree = lock(&self.tree);
         let mut names = tree.durable.clone();
         tree.pending.iter().filter(|_| choose()).for_each(|change| names.apply(change));
-        MemoryDisk { tree: Arc::new(Mutex::new(Tree::settled(&names.reachable()))) }
+        MemoryDisk { tree: Arc::new(Mutex::new(DirTree::settled(&names.reachable()))) }
     }
 
     /// All files and their bytes, by name: to compare or to keep an image.
@@ -65,8 +65,8 @@ impl MemoryDisk {
     /// Puts a file there, durable at once, replacing what had the name: an image for a test.
     pub fn plant(&self, name: &str, bytes: &[u8]) {
         let mut tree = lock(&self.tree);
-        let file = Arc::new(MemoryFile(Mutex::new(Content::stored(bytes.to_vec()))));
-        let Tree { seen, durable, .. } = &mut *tree;
+        let file = Arc::new(MemoryFile(Mutex::new(FileContent::stored(bytes.to_vec()))));
+        let DirTree { seen, durable, .. } = &mut *tree;
         for names in [seen, durable] {
             names.dirs.insert(parent(name).to_owned());
             names.files.insert(name.to_owned(), Arc::clone(&file));
@@ -82,7 +82,7 @@ impl Disk for MemoryDisk {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         let file = Arc::new(MemoryFile::default());
-        tree.change(Change::Create(name.to_owned(), Arc::clone(&file)));
+        tree.change(DirChange::Create(name.to_owned(), Arc::clone(&file)));
         Ok(file)
     }
 
@@ -109,7 +109,7 @@ impl Disk for MemoryDisk {
         if tree.seen.files.contains_key(dir) {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
-        tree.change(Change::CreateDir(dir.to_owned()));
+        tree.change(DirChange::CreateDir(dir.to_owned()));
         Ok(())
     }
 
@@ -117,26 +117,26 @@ impl Disk for MemoryDisk {
         let mut tree = lock(&self.tree);
         tree.seen.check_dir(parent(to))?;
         tree.seen.check_file(from)?;
-        tree.change(Change::Rename(from.to_owned(), to.to_owned()));
+        tree.change(DirChange::Rename(from.to_owned(), to.to_owned()));
         Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut tree = lock(&self.tree);
         tree.seen.check_file(name)?;
-        tree.change(Change::Remove(name.to_owned()));
+        tree.change(DirChange::Remove(name.to_owned()));
         Ok(())
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        lock(&self.tree).change(Change::RemoveDir(dir.to_owned()));
+        lock(&self.tree).change(DirChange::RemoveDir(dir.to_owned()));
         Ok(())
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let mut tree = lock(&self.tree);
         tree.seen.check_dir(dir)?;
-        let Tree { durable, pending, .. } = &mut *tree;
+        let DirTree { durable, pending, .. } = &mut *tree;
         for change in pending.extract_if(.., |change| change.dir() == dir) {
             durable.apply(&change);
         }
@@ -146,35 +146,35 @@ impl Disk for MemoryDisk {
 
 /// The entries a reader sees, those that are durable, and what made the ones of the others. Both name the same files.
 #[derive(Debug, Default)]
-struct Tree {
-    seen: Names,
-    durable: Names,
-    pending: Vec<Change>,
+struct DirTree {
+    seen: DirEntries,
+    durable: DirEntries,
+    pending: Vec<DirChange>,
 }
 
-impl Tree {
+impl DirTree {
     /// A disk whose entries and bytes are all durable.
-    fn settled(names: &Names) -> Tree {
-        let settle = |file: &MemoryFile| Content::stored(lock(&file.0).durable());
+    fn settled(names: &DirEntries) -> DirTree {
+        let settle = |file: &MemoryFile| FileContent::stored(lock(&file.0).durable());
         let seen = names.copy(&mut |file| Arc::new(MemoryFile(Mutex::new(settle(file)))));
-        Tree { durable: seen.clone(), seen, pending: Vec::new() }
+        DirTree { durable: seen.clone(), seen, pending: Vec::new() }
     }
 
     /// The same, sharing nothing: a file that has several names here has them there.
-    fn copy(&self) -> Tree {
+    fn copy(&self) -> DirTree {
         let mut copies = BTreeMap::new();
         let mut copy = |file: &Arc<MemoryFile>| {
             let fresh = || Arc::new(MemoryFile(Mutex::new(lock(&file.0).clone())));
             Arc::clone(copies.entry(Arc::as_ptr(file)).or_insert_with(fresh))
         };
-        Tree {
+        DirTree {
             seen: self.seen.copy(&mut copy),
             durable: self.durable.copy(&mut copy),
             pending: self.pending.iter().map(|change| change.copy(&mut copy)).collect(),
         }
     }
 
-    fn change(&mut self, change: Change) {
+    fn change(&mut self, change: DirChange) {
         self.seen.apply(&change);
         self.pending.push(change);
     }
@@ -182,7 +182,7 @@ impl Tree {
 
 /// Something done to a directory's entries.
 #[derive(Clone, Debug)]
-enum Change {
+enum DirChange {
     Create(String, Arc<MemoryFile>),
     Rename(String, String),
     Remove(String),
@@ -190,21 +190,21 @@ enum Change {
     RemoveDir(String),
 }
 
-impl Change {
+impl DirChange {
     /// The directory whose sync makes it durable.
     fn dir(&self) -> &str {
         match self {
-            Change::Create(name, _)
-            | Change::Rename(_, name)
-            | Change::Remove(name)
-            | Change::CreateDir(name)
-            | Change::RemoveDir(name) => parent(name),
+            DirChange::Create(name, _)
+            | DirChange::Rename(_, name)
+            | DirChange::Remove(name)
+            | DirChange::CreateDir(name)
+            | DirChange::RemoveDir(name) => parent(name),
         }
     }
 
-    fn copy(&self, copy: &mut dyn FnMut(&Arc<MemoryFile>) -> Arc<MemoryFile>) -> Change {
+    fn copy(&self, copy: &mut dyn FnMut(&Arc<MemoryFile>) -> Arc<MemoryFile>) -> DirChange {
         match self {
-            Change::Create(name, file) => Change::Create(name.clone(), copy(file)),
+            DirChange::Create(name, file) => DirChange::Create(name.clone(), copy(file)),
             other => other.clone(),
         }
     }
@@ -212,18 +212,18 @@ impl Change {
 
 /// The entries of all directories.
 #[derive(Clone, Debug)]
-struct Names {
+struct DirEntries {
     files: BTreeMap<String, Arc<MemoryFile>>,
     dirs: BTreeSet<String>,
 }
 
-impl Default for Names {
-    fn default() -> Names {
-        Names { files: BTreeMap::new(), dirs: BTreeSet::from([String::new()]) }
+impl Default for DirEntries {
+    fn default() -> DirEntries {
+        DirEntries { files: BTreeMap::new(), dirs: BTreeSet::from([String::new()]) }
     }
 }
 
-impl Names {
+impl DirEntries {
     fn check_dir(&self, dir: &str) -> io::Result<()> {
         if self.dirs.contains(dir) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
     }
@@ -233,23 +233,23 @@ impl Names {
     }
 
     /// Makes a change; one whose ground was lost has no effect.
-    fn apply(&mut self, change: &Change) {
+    fn apply(&mut self, change: &DirChange) {
         match change {
-            Change::Create(name, file) => {
+            DirChange::Create(name, file) => {
                 self.files.insert(name.clone(), Arc::clone(file));
             }
-            Change::Rename(from, to) => {
+            DirChange::Rename(from, to) => {
                 if let Some(file) = self.files.remove(from) {
                     self.files.insert(to.clone(), file);
                 }
             }
-            Change::Remove(name) => {
+            DirChange::Remove(name) => {
                 self.files.remove(name);
             }
-            Change::CreateDir(dir) => {
+            DirChange::CreateDir(dir) => {
                 self.dirs.insert(dir.clone());
             }
-            Change::RemoveDir(dir) => {
+            DirChange::RemoveDir(dir) => {
                 let below =
                     |name: &str| name == dir || name.strip_prefix(&**dir).is_some_and(|rest| rest.starts_with('/'));
                 self.files.retain(|name, _| !below(name));
@@ -259,13 +259,13 @@ impl Names {
     }
 
     /// The same entries of copies of the files.
-    fn copy(&self, copy: &mut dyn FnMut(&Arc<MemoryFile>) -> Arc<MemoryFile>) -> Names {
+    fn copy(&self, copy: &mut dyn FnMut(&Arc<MemoryFile>) -> Arc<MemoryFile>) -> DirEntries {
         let files = self.files.iter().map(|(name, file)| (name.clone(), copy(file))).collect();
-        Names { files, dirs: self.dirs.clone() }
+        DirEntries { files, dirs: self.dirs.clone() }
     }
 
     /// Without the entries that cannot be reached from the top.
-    fn reachable(mut self) -> Names {
+    fn reachable(mut self) -> DirEntries {
         let all = self.clone();
         self.files.retain(|name, _| all.reaches(parent(name)));
         self.dirs.retain(|dir| all.reaches(dir));
@@ -279,10 +279,10 @@ impl Names {
 }
 
 #[derive(Debug, Default)]
-struct MemoryFile(Mutex<Content>);
+struct MemoryFile(Mutex<FileContent>);
 
 #[derive(Clone, Debug, Default)]
-struct Content {
+struct FileContent {
     bytes: Vec<u8>,
     /// How many of `bytes` a power loss leaves.
     synced: usize,
@@ -290,9 +290,9 @@ struct Content {
     cut: Vec<u8>,
 }
 
-impl Content {
-    fn stored(bytes: Vec<u8>) -> Content {
-        Content { synced: bytes.len(), bytes, cut: Vec::new() }
+impl FileContent {
+    fn stored(bytes: Vec<u8>) -> FileContent {
+        FileContent { synced: bytes.len(), bytes, cut: Vec::new() }
     }
 
     fn durable(&self) -> Vec<u8> {

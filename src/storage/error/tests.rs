@@ -53,7 +53,7 @@ fn kinds_of_failure_are_told_apart() {
 /// Where nothing is yet, no node can be read-only or have stopped.
 #[test]
 fn what_cannot_be_made_is_told_apart_from_a_node_that_fails() {
-    let text = |kind: io::ErrorKind| StorageError::making("d/LOCK", &io::Error::from(kind)).to_string();
+    let text = |kind: io::ErrorKind| StorageError::creating("d/LOCK", &io::Error::from(kind)).to_string();
     assert!(text(io::ErrorKind::StorageFull).starts_with("KV-E120 the disk is full, d/LOCK cannot be made: "));
     assert!(text(io::ErrorKind::NotFound).starts_with("KV-E122 d/LOCK cannot be made ("));
     assert!(text(io::ErrorKind::PermissionDenied).starts_with("KV-E122 no permission for d/LOCK ("));

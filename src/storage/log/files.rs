@@ -36,7 +36,7 @@ pub(in crate::storage) enum FileName {
     /// A damaged file that `--recover prefix` put aside.
     SetAside,
     /// Says what was lost, until that is noted in the log.
-    Marker(Loss),
+    Marker(LossMarker),
     /// Says that the log here was removed, whatever is left of it.
     Removed,
 }
@@ -44,7 +44,7 @@ pub(in crate::storage) enum FileName {
 named_enum! {
     /// What a node lost.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub(in crate::storage) enum Loss {
+    pub(in crate::storage) enum LossMarker {
         /// Writes that were not synced, with a power failure.
         Writes = "RECOVERING",
         /// The end of its log, with `--recover prefix`: what was synced too, so also what it promised.
@@ -55,7 +55,7 @@ named_enum! {
 impl FileName {
     /// `None` for a name that no file of a log has.
     pub(in crate::storage) fn parse(name: &str) -> Option<FileName> {
-        if let Some(loss) = Loss::ALL.into_iter().find(|loss| loss.name() == name) {
+        if let Some(loss) = LossMarker::ALL.into_iter().find(|loss| loss.name() == name) {
             return Some(FileName::Marker(loss));
         }
         if name == REMOVED {
@@ -88,7 +88,7 @@ pub(in crate::storage) fn temporary_name(directory: &str, first: u64) -> String 
 }
 
 /// The name that marks a directory until its log notes the loss.
-pub(in crate::storage) fn marker_name(directory: &str, loss: Loss) -> String {
+pub(in crate::storage) fn marker_name(directory: &str, loss: LossMarker) -> String {
     format!("{directory}/{}", loss.name())
 }
 

@@ -5,7 +5,7 @@
 
 use super::LogIdentity;
 use super::files::{FileName, Segment};
-use super::scan::{Scanned, Scanner};
+use super::scan::{ScanItem, SegmentReader};
 use crate::storage::disk::Disk;
 use crate::storage::record::Record;
 use crate::storage::recovery::read_header;
@@ -35,11 +35,11 @@ impl LogFollower {
             && known.iter().zip(&segments).all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
         for (place, segment) in segments.into_iter().enumerate() {
             let Ok(file) = disk.open(&segment.name) else { break };
-            let mut scanner = Scanner::new(file, &segment);
+            let mut scanner = SegmentReader::new(file, &segment);
             if let Some(old) = known.get(place).filter(|_| continues) {
                 scanner = scanner.starting_at(old.bytes);
             }
-            while let Ok(Scanned::Record(_, record)) = scanner.next() {
+            while let Ok(ScanItem::Record(_, record)) = scanner.next() {
                 visit(record);
             }
             self.read.push(Segment { bytes: scanner.offset(), ..segment });

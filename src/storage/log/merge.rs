@@ -13,7 +13,7 @@ use super::files::{self, Segment};
 use super::{GENERATION_BITS, HEADER_BYTES, Location, Log};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
-use crate::storage::record::{self, Flaw, SegmentHeader};
+use crate::storage::record::{self, RecordError, SegmentHeader};
 use crate::sync::Arc;
 
 /// A merged segment being written. Dropped unfinished, its temporary file is removed at the next merge of the same
@@ -180,7 +180,8 @@ impl Window {
         let Window { ref name, seed, .. } = *self;
         let (name, offset) = (Arc::clone(name), u64::from(at.offset));
         let bytes = self.fill(at).map_err(|error| StorageError::reading(&name, offset, &error))?;
-        let damaged = |flaw: Flaw| StorageError::Damaged { file: name.to_string(), offset, why: flaw.to_string() };
+        let damaged =
+            |flaw: RecordError| StorageError::Damaged { file: name.to_string(), offset, why: flaw.to_string() };
         record::verify(bytes, seed).map_err(damaged)?;
         Ok(bytes)
     }

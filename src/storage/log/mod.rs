@@ -22,10 +22,10 @@ use std::io;
 use self::files::FileName;
 use self::segments::Segments;
 use self::staging::Staging;
-use self::writer::Writer;
+use self::writer::LogWriter;
 use super::StorageError;
 use super::disk::Disk;
-use super::record::{self, Body, Flaw, HEADER_BYTES, Record};
+use super::record::{self, Body, HEADER_BYTES, Record, RecordError};
 use super::recovery;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
@@ -134,7 +134,7 @@ impl From<Location> for LogPosition {
 
 /// What recovery found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Recovered {
+pub struct LogRecovery {
     /// Records kept.
     pub records: u64,
     /// The last sequence number.
@@ -156,7 +156,7 @@ pub struct TornTail {
     pub is_one_record: bool,
 }
 
-impl Recovered {
+impl LogRecovery {
     /// What the user is told about the node called `label`; nothing after a recovery without loss.
     pub fn note(&self, label: &str) -> Option<String> {
         let records = self.records;
@@ -191,7 +191,7 @@ pub struct Log {
     options: LogOptions,
     segments: Segments,
     staging: Mutex<Staging>,
-    writer: Mutex<Writer>,
+    writer: Mutex<LogWriter>,
     /// Held during every sync of a segment. A file's error is reported to one of two concurrent syncs only; the other
     /// would take its silence for success.
     syncing: Mutex<()>,
@@ -216,12 +216,12 @@ impl Log {
         identity: LogIdentity,
         options: LogOptions,
         replay: &mut dyn FnMut(Location, Record),
-    ) -> Result<(Log, Recovered), StorageError> {
+    ) -> Result<(Log, LogRecovery), StorageError> {
         let recovery = recovery::recover(&*disk, &identity, options.recover_prefix, replay)?;
-        let recovery::Recovery { closed, active, file, recovered, .. } = recovery;
+        let recovery::RecoveredLog { closed, active, file, recovered, .. } = recovery;
         let position = LogPosition::new(active.ordinal, active.bytes);
         let staging = Staging::new(&active, recovered.last_sequence);
-        let writer = Writer::new(&active, Arc::clone(&file), recovered.last_sequence);
+        let writer = LogWriter::new(&active, Arc::clone(&file), recovered.last_sequence);
         let segments = Segments::new(closed);
         segments.insert(active, Some(file));
         let log = Log {
@@ -286,7 +286,7 @@ impl Log {
         Some(self.check())
     }
 
-    fn commit_as(&self, writer: &mut Writer, position: LogPosition) -> Result<(), StorageError> {
+    fn commit_as(&self, writer: &mut LogWriter, position: LogPosition) -> Result<(), StorageError> {
         if self.committed() >= position {
             return Ok(());
         }
@@ -357,20 +357,20 @@ impl Log {
         let mut bytes = vec![0; (at.length as usize).min(record::MAX_RECORD_BYTES)];
         let read = opened.file.read_at(offset, &mut bytes);
         read.map_err(|error| StorageError::reading(&opened.name, offset, &error))?;
-        let damaged = |flaw: Flaw| {
+        let damaged = |flaw: RecordError| {
             let (file, why) = (opened.name.to_string(), flaw.to_string());
             StorageError::Damaged { file, offset, why }
         };
         match record::decode(&bytes, opened.seed).map_err(damaged)? {
             (record, length) if length == bytes.len() => Ok(record),
-            _ => Err(damaged(Flaw::Length)),
+            _ => Err(damaged(RecordError::Length)),
         }
     }
 
     /// Whether `directory` holds a log, or anything else that [`Log::open`] has to judge. What a start that was cut
     /// short leaves, a log whose segments someone took away, or what is left of one that was removed, is none: to open
     /// it begins a new one.
-    pub fn is_begun(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
+    pub fn exists(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
         let names = match disk.list(directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
             names => names.map_err(|error| StorageError::reading(directory, 0, &error))?,

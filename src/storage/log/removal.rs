@@ -2,7 +2,7 @@
 //!
 //! A log that lacks segments is refused as damaged (E102), and rightly: nothing tells why they are not there. So the
 //! first step, durable before the next, is a marker, `REMOVED`. While it is there the directory holds no log
-//! ([`Log::is_begun`]), whatever else it holds, and the removal can be finished at any time, also by opening the log
+//! ([`Log::exists`]), whatever else it holds, and the removal can be finished at any time, also by opening the log
 //! anew. The other files go next, and only when that is durable too does the marker go, with the directory. An empty
 //! directory is no log either.
 

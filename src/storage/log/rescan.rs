@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::files::{self, FileName, Segment};
-use super::scan::{Scanned, Scanner};
+use super::scan::{ScanItem, SegmentReader};
 use super::{Location, Log, SegmentInfo};
 use crate::storage::StorageError;
 use crate::storage::record::Record;
@@ -81,13 +81,13 @@ impl Log {
             return Err(damaged(name, found.bytes.min(info.bytes), &why));
         }
         let opened = self.disk.open(name).map_err(|error| StorageError::reading(name, 0, &error))?;
-        let mut scanner = Scanner::new(opened, segment);
+        let mut scanner = SegmentReader::new(opened, segment);
         loop {
             let offset = scanner.offset();
             match scanner.next().map_err(|error| StorageError::reading(name, u64::from(offset), &error))? {
-                Scanned::Record(at, record) => visit(at, record),
-                Scanned::Flaw(_, flaw) => return Err(damaged(name, offset, &flaw.to_string())),
-                Scanned::End => return Ok(()),
+                ScanItem::Record(at, record) => visit(at, record),
+                ScanItem::RecordError(_, flaw) => return Err(damaged(name, offset, &flaw.to_string())),
+                ScanItem::End => return Ok(()),
             }
         }
     }

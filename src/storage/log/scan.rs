@@ -5,12 +5,12 @@ use std::io;
 use super::Location;
 use super::files::Segment;
 use crate::storage::disk::DiskFile;
-use crate::storage::record::{self, Flaw, Frame, HEADER_BYTES, Record};
+use crate::storage::record::{self, HEADER_BYTES, Record, RecordError, RecordHeader};
 use crate::sync::Arc;
 
 /// Reads a segment from its header to `bytes`.
 #[derive(Debug)]
-pub(in crate::storage) struct Scanner {
+pub(in crate::storage) struct SegmentReader {
     file: Arc<dyn DiskFile>,
     ordinal: u32,
     seed: u64,
@@ -24,18 +24,18 @@ pub(in crate::storage) struct Scanner {
 
 /// What comes next in a segment.
 #[derive(Debug)]
-pub(in crate::storage) enum Scanned {
+pub(in crate::storage) enum ScanItem {
     /// A valid record, and where it is.
     Record(Location, Record),
     /// Bytes that are no record, from this offset on.
-    Flaw(u32, Flaw),
+    RecordError(u32, RecordError),
     /// The end of the segment, exactly behind its last record.
     End,
 }
 
-impl Scanner {
-    pub(in crate::storage) fn new(file: Arc<dyn DiskFile>, segment: &Segment) -> Scanner {
-        Scanner {
+impl SegmentReader {
+    pub(in crate::storage) fn new(file: Arc<dyn DiskFile>, segment: &Segment) -> SegmentReader {
+        SegmentReader {
             file,
             ordinal: segment.ordinal,
             seed: segment.seed(),
@@ -47,8 +47,8 @@ impl Scanner {
     }
 
     /// Makes a new scanner begin with the record at `offset`.
-    pub(super) fn starting_at(self, offset: u32) -> Scanner {
-        Scanner { base: offset, ..self }
+    pub(super) fn starting_at(self, offset: u32) -> SegmentReader {
+        SegmentReader { base: offset, ..self }
     }
 
     /// The offset in the file of what `next` will look at.
@@ -57,25 +57,29 @@ impl Scanner {
     }
 
     /// The next record. After a flaw or the end, gives the same again.
-    pub(in crate::storage) fn next(&mut self) -> io::Result<Scanned> {
+    pub(in crate::storage) fn next(&mut self) -> io::Result<ScanItem> {
         let offset = self.offset();
         if offset >= self.end {
-            return Ok(Scanned::End);
+            return Ok(ScanItem::End);
         }
         self.fill(record::FRAME_BYTES)?;
-        let Some(frame) = Frame::read(self.ahead()) else { return Ok(Scanned::Flaw(offset, Flaw::CutOff)) };
-        let Some(length) = frame.checked_length() else { return Ok(Scanned::Flaw(offset, Flaw::Length)) };
+        let Some(frame) = RecordHeader::read(self.ahead()) else {
+            return Ok(ScanItem::RecordError(offset, RecordError::CutOff));
+        };
+        let Some(length) = frame.checked_length() else {
+            return Ok(ScanItem::RecordError(offset, RecordError::Length));
+        };
         if length > (self.end - offset) as usize {
-            return Ok(Scanned::Flaw(offset, Flaw::CutOff));
+            return Ok(ScanItem::RecordError(offset, RecordError::CutOff));
         }
         self.fill(length)?;
         match record::decode(self.ahead(), self.seed) {
             Ok((record, length)) => {
                 self.given = self.given.end..self.given.end + length;
                 let at = Location { segment: self.ordinal, offset, length: length as u32 };
-                Ok(Scanned::Record(at, record))
+                Ok(ScanItem::Record(at, record))
             }
-            Err(flaw) => Ok(Scanned::Flaw(offset, flaw)),
+            Err(flaw) => Ok(ScanItem::RecordError(offset, flaw)),
         }
     }
 

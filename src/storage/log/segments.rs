@@ -12,12 +12,12 @@ use crate::sync::{Arc, Mutex};
 /// The segments of one log, by ordinal.
 #[derive(Debug, Default)]
 pub(super) struct Segments {
-    table: Mutex<Table>,
+    table: Mutex<SegmentMap>,
 }
 
 /// A segment opened for reading.
 #[derive(Debug)]
-pub(super) struct Opened {
+pub(super) struct OpenSegment {
     pub(super) name: Arc<str>,
     pub(super) seed: u64,
     pub(super) file: Arc<dyn DiskFile>,
@@ -35,7 +35,7 @@ impl Segments {
         let mut table = lock(&self.table);
         let seed = segment.seed();
         let ordinal = segment.ordinal;
-        table.entries.insert(ordinal, Entry { segment, seed, file: None, used: 0 });
+        table.entries.insert(ordinal, SegmentEntry { segment, seed, file: None, used: 0 });
         if let Some(file) = file {
             table.keep_open(ordinal, file);
         }
@@ -83,7 +83,7 @@ impl Segments {
     pub(super) fn infos(&self, written: LogPosition) -> Vec<SegmentInfo> {
         let table = lock(&self.table);
         let active = table.entries.keys().next_back().copied();
-        let info = |(ordinal, entry): (&u32, &Entry)| {
+        let info = |(ordinal, entry): (&u32, &SegmentEntry)| {
             let growing = written.segment() == *ordinal;
             let bytes = if growing { written.offset() } else { entry.segment.bytes };
             SegmentInfo { segment: *ordinal, bytes, closed: Some(*ordinal) != active }
@@ -92,7 +92,7 @@ impl Segments {
     }
 
     /// Opens a segment, or uses the file that is open; `None` when there is no such segment (any more).
-    pub(super) fn open(&self, disk: &dyn Disk, ordinal: u32) -> Result<Option<Opened>, StorageError> {
+    pub(super) fn open(&self, disk: &dyn Disk, ordinal: u32) -> Result<Option<OpenSegment>, StorageError> {
         let mut refused = None;
         for _ in 0..OPEN_ATTEMPTS {
             let (name, seed) = {
@@ -109,7 +109,7 @@ impl Segments {
             match disk.open(&name) {
                 Ok(file) => {
                     lock(&self.table).keep_open(ordinal, Arc::clone(&file));
-                    return Ok(Some(Opened { name, seed, file }));
+                    return Ok(Some(OpenSegment { name, seed, file }));
                 }
                 Err(error) => refused = Some(StorageError::reading(&name, 0, &error)),
             }
@@ -119,8 +119,8 @@ impl Segments {
 }
 
 #[derive(Debug, Default)]
-struct Table {
-    entries: BTreeMap<u32, Entry>,
+struct SegmentMap {
+    entries: BTreeMap<u32, SegmentEntry>,
     /// Entries with a file.
     open: usize,
     /// Counts uses, to know the least recent one.
@@ -128,20 +128,20 @@ struct Table {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct SegmentEntry {
     segment: Segment,
     seed: u64,
     file: Option<Arc<dyn DiskFile>>,
     used: u64,
 }
 
-impl Table {
-    fn opened(&mut self, ordinal: u32) -> Option<Opened> {
+impl SegmentMap {
+    fn opened(&mut self, ordinal: u32) -> Option<OpenSegment> {
         self.clock += 1;
         let entry = self.entries.get_mut(&ordinal)?;
         let file = entry.file.clone()?;
         entry.used = self.clock;
-        Some(Opened { name: Arc::clone(&entry.segment.name), seed: entry.seed, file })
+        Some(OpenSegment { name: Arc::clone(&entry.segment.name), seed: entry.seed, file })
     }
 
     /// Keeps `file` open, closing the one that was used least recently if there are too many.

@@ -8,7 +8,7 @@ use crate::types::Epoch;
 /// Records that have their numbers and places but are not written yet.
 #[derive(Debug)]
 pub(super) struct Staging {
-    batch: Batch,
+    batch: StagedBatch,
     /// Where the next record goes.
     segment: u32,
     offset: u32,
@@ -20,7 +20,7 @@ pub(super) struct Staging {
 
 /// Bytes to be written, in order.
 #[derive(Debug, Default)]
-pub(super) struct Batch {
+pub(super) struct StagedBatch {
     pub(super) bytes: Vec<u8>,
     /// The segments that must be opened on the way.
     pub(super) rolls: Vec<Roll>,
@@ -40,7 +40,7 @@ impl Staging {
     /// Goes on behind the last record of `active`, which is number `last_sequence`.
     pub(super) fn new(active: &Segment, last_sequence: u64) -> Staging {
         Staging {
-            batch: Batch::default(),
+            batch: StagedBatch::default(),
             segment: active.ordinal,
             offset: active.bytes,
             seed: active.seed(),
@@ -72,8 +72,8 @@ impl Staging {
     }
 
     /// Takes what is staged, leaving `spare` to be filled.
-    pub(super) fn take(&mut self, spare: Vec<u8>) -> Batch {
-        std::mem::replace(&mut self.batch, Batch { bytes: spare, ..Batch::default() })
+    pub(super) fn take(&mut self, spare: Vec<u8>) -> StagedBatch {
+        std::mem::replace(&mut self.batch, StagedBatch { bytes: spare, ..StagedBatch::default() })
     }
 
     fn roll(&mut self, uid: u64, epoch: Epoch) {

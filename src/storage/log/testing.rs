@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{Location, Log, LogIdentity, LogOptions, Recovered, SyncPolicy};
+use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy};
 use crate::storage::StorageError;
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 use crate::storage::record::{Body, Record};
@@ -14,7 +14,7 @@ pub(in crate::storage) const EFFECTS: [CrashEffect; 3] = [CrashEffect::Nothing, 
 pub(in crate::storage) const POLICIES: [SyncPolicy; 3] = [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never];
 
 /// A log that was opened, and what it replayed.
-pub(in crate::storage) type Opened = (Log, Recovered, Vec<(Location, Record)>);
+pub(in crate::storage) type Opened = (Log, LogRecovery, Vec<(Location, Record)>);
 
 pub(in crate::storage) fn identity() -> LogIdentity {
     LogIdentity { directory: "node1".to_owned(), uid: UID }

@@ -10,35 +10,38 @@ use crate::sync::atomic::Ordering;
 
 /// The end of the log on disk. Whoever has it may write.
 #[derive(Debug)]
-pub(super) struct Writer {
-    written: Written,
+pub(super) struct LogWriter {
+    written: WrittenEnd,
     /// The buffer that is not being staged into.
     spare: Vec<u8>,
 }
 
 /// How far the log is written, and the file it is being written to.
 #[derive(Clone, Debug)]
-pub(super) struct Written {
+pub(super) struct WrittenEnd {
     name: Arc<str>,
     file: Arc<dyn DiskFile>,
     position: LogPosition,
     last_sequence: u64,
 }
 
-impl Writer {
-    pub(super) fn new(active: &Segment, file: Arc<dyn DiskFile>, last_sequence: u64) -> Writer {
+impl LogWriter {
+    pub(super) fn new(active: &Segment, file: Arc<dyn DiskFile>, last_sequence: u64) -> LogWriter {
         let position = LogPosition::new(active.ordinal, active.bytes);
-        Writer { written: Written { name: Arc::clone(&active.name), file, position, last_sequence }, spare: Vec::new() }
+        LogWriter {
+            written: WrittenEnd { name: Arc::clone(&active.name), file, position, last_sequence },
+            spare: Vec::new(),
+        }
     }
 
-    pub(super) fn written(&self) -> Written {
+    pub(super) fn written(&self) -> WrittenEnd {
         self.written.clone()
     }
 }
 
 impl Log {
     /// Hands everything staged to the operating system.
-    pub(super) fn write_staged(&self, writer: &mut Writer) -> Result<(), StorageError> {
+    pub(super) fn write_staged(&self, writer: &mut LogWriter) -> Result<(), StorageError> {
         self.check()?;
         let batch = lock(&self.staging).take(std::mem::take(&mut writer.spare));
         let Some((end, last_sequence)) = batch.end else {
@@ -61,13 +64,13 @@ impl Log {
     }
 
     /// Syncs everything written.
-    pub(super) fn sync_written(&self, writer: &Writer) -> Result<(), StorageError> {
+    pub(super) fn sync_written(&self, writer: &LogWriter) -> Result<(), StorageError> {
         self.sync_upto(&writer.written)
     }
 
     /// Syncs what was written when `target` was taken. Needs no hold on the writer: what is behind `target`'s segment
     /// was synced before the next was opened.
-    pub(super) fn sync_upto(&self, target: &Written) -> Result<(), StorageError> {
+    pub(super) fn sync_upto(&self, target: &WrittenEnd) -> Result<(), StorageError> {
         let _alone = lock(&self.syncing);
         self.check()?;
         if self.synced.load(Ordering::Acquire) >= target.position.0 {
@@ -80,8 +83,8 @@ impl Log {
         Ok(())
     }
 
-    fn append_bytes(&self, writer: &Writer, bytes: &[u8]) -> Result<LogPosition, StorageError> {
-        let Written { name, file, position, .. } = &writer.written;
+    fn append_bytes(&self, writer: &LogWriter, bytes: &[u8]) -> Result<LogPosition, StorageError> {
+        let WrittenEnd { name, file, position, .. } = &writer.written;
         if !bytes.is_empty() {
             file.append(bytes).map_err(|error| {
                 let failure = StorageError::writing(name, &error);
@@ -95,7 +98,7 @@ impl Log {
         Ok(LogPosition::new(position.segment(), position.offset() + bytes.len() as u32))
     }
 
-    fn reached(&self, writer: &mut Writer, position: LogPosition, last_sequence: u64) {
+    fn reached(&self, writer: &mut LogWriter, position: LogPosition, last_sequence: u64) {
         writer.written.position = position;
         writer.written.last_sequence = last_sequence;
         self.written.store(position.0, Ordering::Release);
@@ -103,7 +106,7 @@ impl Log {
 
     /// Closes the segment and opens the next. The sync comes first under every policy: recovery takes a bad record in
     /// a closed segment for damage.
-    fn roll(&self, writer: &mut Writer, roll: Roll) -> Result<(), StorageError> {
+    fn roll(&self, writer: &mut LogWriter, roll: Roll) -> Result<(), StorageError> {
         self.sync_written(writer)?;
         let closed = writer.written.position;
         self.segments.set_bytes(closed.segment(), closed.offset());
@@ -113,7 +116,7 @@ impl Log {
         let segment = Segment { ordinal, name: Arc::clone(&name), header, bytes: HEADER_BYTES as u32 };
         self.segments.insert(segment, Some(Arc::clone(&file)));
         let position = LogPosition::new(ordinal, HEADER_BYTES as u32);
-        writer.written = Written { name, file, position, last_sequence: header.previous_last };
+        writer.written = WrittenEnd { name, file, position, last_sequence: header.previous_last };
         Ok(())
     }
 }

@@ -22,7 +22,7 @@ fn stamp(time: u64) -> Stamp {
 /// A cache, and the places it gave: what the table keeps beside the keys.
 struct Placed {
     cache: Cache,
-    places: BTreeMap<Key, (Stamp, Place)>,
+    places: BTreeMap<Key, (Stamp, CacheIndex)>,
 }
 
 impl Placed {
@@ -30,8 +30,8 @@ impl Placed {
         Placed { cache: Cache::new(capacity), places: BTreeMap::new() }
     }
 
-    fn place(&self, key: &Key) -> (Stamp, Place) {
-        self.places.get(key).copied().unwrap_or((stamp(0), Place::NONE))
+    fn place(&self, key: &Key) -> (Stamp, CacheIndex) {
+        self.places.get(key).copied().unwrap_or((stamp(0), CacheIndex::NONE))
     }
 
     fn get(&self, key: &Key) -> Option<Value> {
@@ -48,7 +48,7 @@ impl Placed {
     fn put(&mut self, key: &Key, stamp: Stamp, value: Value) {
         let (old, place) = self.place(key);
         let place = match self.cache.replace(key, old, place, stamp, value.clone()) {
-            Place::NONE => self.cache.put(key, stamp, value),
+            CacheIndex::NONE => self.cache.put(key, stamp, value),
             place => place,
         };
         self.places.insert(key.clone(), (stamp, place));
@@ -64,8 +64,8 @@ impl Placed {
         let mut contents = Vec::new();
         for (number, shard) in self.cache.shards.iter().enumerate() {
             let shard = locked(shard);
-            let found = |(key, (stamp, place)): (&Key, &(Stamp, Place))| {
-                let value = shard.peek(Version::of(key, *stamp), *place)?;
+            let found = |(key, (stamp, place)): (&Key, &(Stamp, CacheIndex))| {
+                let value = shard.peek(CacheTag::of(key, *stamp), *place)?;
                 Some((shard.entries[place.0 as usize].used, key.clone(), value))
             };
             let is_here = |key: &Key| (key.token().0 >> SHARD_BITS_FROM) as usize % self.cache.shards.len() == number;
@@ -233,7 +233,7 @@ fn a_place_that_another_key_or_version_has_taken_finds_nothing() {
     assert_eq!(cache.put(&key(2), stamp(1), value(2)), place, "there is only one");
     assert_eq!(cache.get(&key(1), stamp(1), place), None);
     assert_eq!(cache.peek(&key(1), stamp(1), place), None);
-    assert_eq!(cache.replace(&key(1), stamp(1), place, stamp(2), value(4)), Place::NONE);
+    assert_eq!(cache.replace(&key(1), stamp(1), place, stamp(2), value(4)), CacheIndex::NONE);
     cache.remove(&key(1), stamp(1), place);
     assert_eq!(cache.get(&key(2), stamp(1), place), Some(value(2)));
 
@@ -260,7 +260,7 @@ fn every_lookup_of_every_thread_is_counted_once() {
     for capacity in [100, 10_000] {
         let cache = Cache::new(capacity);
         // Any thread may have moved a key since: then the place finds nothing, or the key again.
-        let places: Vec<Mutex<Place>> = (0..300).map(|_| Mutex::new(Place::NONE)).collect();
+        let places: Vec<Mutex<CacheIndex>> = (0..300).map(|_| Mutex::new(CacheIndex::NONE)).collect();
         let hits = AtomicU64::new(0);
         std::thread::scope(|scope| {
             for thread in 0..4_u32 {

@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{CHECKSUM_BYTES, Reader};
+use super::{ByteReader, CHECKSUM_BYTES};
 use crate::types::Epoch;
 
 /// The format version that this code writes, and the newest it reads. 1 had no promises; a log that was begun in it goes on in
@@ -29,7 +29,7 @@ pub struct SegmentHeader {
 
 /// Why bytes are no header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum HeaderFlaw {
+pub enum HeaderError {
     /// They do not begin as a kvsim log does.
     Foreign,
     /// Written by a newer version, this one.
@@ -56,19 +56,19 @@ impl SegmentHeader {
     }
 
     /// Reads a header from the first bytes of a file.
-    pub fn decode(bytes: &[u8]) -> Result<SegmentHeader, HeaderFlaw> {
+    pub fn decode(bytes: &[u8]) -> Result<SegmentHeader, HeaderError> {
         if !bytes.starts_with(&MAGIC) {
-            return Err(if MAGIC.starts_with(bytes) { HeaderFlaw::Damaged } else { HeaderFlaw::Foreign });
+            return Err(if MAGIC.starts_with(bytes) { HeaderError::Damaged } else { HeaderError::Foreign });
         }
-        let mut reader = Reader(bytes.get(MAGIC.len()..).unwrap_or_default());
-        match reader.u32().ok_or(HeaderFlaw::Damaged)? {
-            newer if newer > FORMAT_VERSION => Err(HeaderFlaw::Newer(newer)),
-            _ => Self::decode_current(bytes, reader).ok_or(HeaderFlaw::Damaged),
+        let mut reader = ByteReader(bytes.get(MAGIC.len()..).unwrap_or_default());
+        match reader.u32().ok_or(HeaderError::Damaged)? {
+            newer if newer > FORMAT_VERSION => Err(HeaderError::Newer(newer)),
+            _ => Self::decode_current(bytes, reader).ok_or(HeaderError::Damaged),
         }
     }
 
     /// The rest of a header of the current version, behind magic and version.
-    fn decode_current(bytes: &[u8], mut reader: Reader<'_>) -> Option<SegmentHeader> {
+    fn decode_current(bytes: &[u8], mut reader: ByteReader<'_>) -> Option<SegmentHeader> {
         let checked = bytes.get(..HEADER_BYTES - CHECKSUM_BYTES)?;
         reader.u32()?;
         let header = SegmentHeader {

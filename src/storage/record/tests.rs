@@ -77,20 +77,20 @@ fn a_header_is_exactly_what_was_written() {
         let bytes = header.encode();
         assert_eq!(SegmentHeader::decode(&bytes), Ok(header));
         for cut in 0..HEADER_BYTES {
-            assert_eq!(SegmentHeader::decode(&bytes[..cut]), Err(HeaderFlaw::Damaged), "cut at {cut}");
+            assert_eq!(SegmentHeader::decode(&bytes[..cut]), Err(HeaderError::Damaged), "cut at {cut}");
         }
         for bit in 0..HEADER_BYTES * 8 {
             let mut flipped = bytes;
             flipped[bit / 8] ^= 1 << (bit % 8);
             let flaw = SegmentHeader::decode(&flipped).unwrap_err();
             match bit / 8 {
-                0..8 => assert_eq!(flaw, HeaderFlaw::Foreign, "bit {bit}"),
-                8..12 => assert!(matches!(flaw, HeaderFlaw::Damaged | HeaderFlaw::Newer(2..)), "bit {bit}"),
-                _ => assert_eq!(flaw, HeaderFlaw::Damaged, "bit {bit}"),
+                0..8 => assert_eq!(flaw, HeaderError::Foreign, "bit {bit}"),
+                8..12 => assert!(matches!(flaw, HeaderError::Damaged | HeaderError::Newer(2..)), "bit {bit}"),
+                _ => assert_eq!(flaw, HeaderError::Damaged, "bit {bit}"),
             }
         }
     }
-    assert_eq!(SegmentHeader::decode(&[0; 64]), Err(HeaderFlaw::Foreign));
+    assert_eq!(SegmentHeader::decode(&[0; 64]), Err(HeaderError::Foreign));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_header_that_contradicts_itself_is_damaged() {
         SegmentHeader { previous_last: u64::MAX, first_sequence: 0, ..header },
         SegmentHeader { merged_upto: Some(100), ..header },
     ] {
-        assert_eq!(SegmentHeader::decode(&wrong.encode()), Err(HeaderFlaw::Damaged));
+        assert_eq!(SegmentHeader::decode(&wrong.encode()), Err(HeaderError::Damaged));
     }
 }
 
@@ -111,14 +111,14 @@ fn a_record_cut_or_flipped_anywhere_is_none() {
     let mut bytes = Vec::new();
     encode(&mut bytes, 3, 101, 99, Epoch(5), &version(Some(b"red"), Some(Time(1))));
     for cut in 0..bytes.len() {
-        assert_eq!(decode(&bytes[..cut], 3), Err(Flaw::CutOff), "cut at {cut}");
+        assert_eq!(decode(&bytes[..cut], 3), Err(RecordError::CutOff), "cut at {cut}");
     }
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
         assert!(decode(&flipped, 3).is_err(), "bit {bit}");
     }
-    assert_eq!(decode(&bytes, 4), Err(Flaw::Checksum), "the seed of another segment");
+    assert_eq!(decode(&bytes, 4), Err(RecordError::Checksum), "the seed of another segment");
 }
 
 #[test]
@@ -127,10 +127,10 @@ fn a_length_is_checked_before_it_is_believed() {
     encode(&mut bytes, 3, 101, 99, Epoch(5), &Body::Clock { time: Time(6) });
     for length in [0, 36, MAX_RECORD_BYTES as u32 + 1, u32::MAX] {
         bytes[8..12].copy_from_slice(&length.to_le_bytes());
-        assert_eq!(decode(&bytes, 3), Err(Flaw::Length), "{length}");
+        assert_eq!(decode(&bytes, 3), Err(RecordError::Length), "{length}");
     }
     bytes[8..12].copy_from_slice(&(MAX_RECORD_BYTES as u32).to_le_bytes());
-    assert_eq!(decode(&bytes, 3), Err(Flaw::CutOff));
+    assert_eq!(decode(&bytes, 3), Err(RecordError::CutOff));
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn nonsense_under_a_right_checksum_is_refused() {
         (KIND_INCARNATION, &[0; 7]),
         (KIND_INCARNATION, &[0; 9]),
     ] {
-        assert_eq!(decoded(kind, body), Err(Flaw::Body), "type {kind}, {body:?}");
+        assert_eq!(decoded(kind, body), Err(RecordError::Body), "type {kind}, {body:?}");
     }
     assert_eq!(decoded(KIND_VERSION, &[&[0; 16][..], &[0, 1, 0, b'k']].concat()), Ok(()));
 }
@@ -209,7 +209,7 @@ fn a_header_leaves_room_for_more_sequence_numbers() {
         previous_last: u64::MAX - 1,
         merged_upto: None,
     };
-    assert_eq!(SegmentHeader::decode(&header.encode()), Err(HeaderFlaw::Damaged));
+    assert_eq!(SegmentHeader::decode(&header.encode()), Err(HeaderError::Damaged));
 }
 
 fn any_stamp() -> impl Strategy<Value = Stamp> {

@@ -9,26 +9,26 @@ use std::io;
 use super::super::StorageError;
 use super::super::disk::Disk;
 use super::super::log::Location;
-use super::super::log::files::{self, Loss};
+use super::super::log::files::{self, LossMarker};
 use super::super::record::{Body, Record};
-use super::survey::Damage;
-use super::{Listing, Recovery};
+use super::survey::LogDamage;
+use super::{LogFiles, RecoveredLog};
 
 /// Sets everything from `damage` on aside. Returns the name of the damaged file's copy. What follows in every recovery
 /// makes the new names durable, and then cuts the damaged file to its good part.
 pub(super) fn set_aside(
     disk: &dyn Disk,
     directory: &str,
-    listing: &Listing,
-    damage: &Damage,
+    listing: &LogFiles,
+    damage: &LogDamage,
 ) -> Result<String, StorageError> {
     let mut bad = listing.segments.iter().skip(damage.file).copied();
     let Some(first) = bad.next() else { return Err(damage.error.clone()) };
     let damaged = files::segment_name(directory, first);
     let later: Vec<String> = bad.map(|first| files::segment_name(directory, first)).collect();
     let set_aside = || {
-        if listing.marked != Some(Loss::Promises) {
-            disk.create(&files::marker_name(directory, Loss::Promises))?;
+        if listing.marked != Some(LossMarker::Promises) {
+            disk.create(&files::marker_name(directory, LossMarker::Promises))?;
         }
         // Before anything else changes, since what proves the damage may be about to go; also when the marker was there
         // already, since an earlier attempt may have been killed before this line.
@@ -57,15 +57,15 @@ pub(super) fn set_aside(
 pub(super) fn note_loss(
     disk: &dyn Disk,
     directory: &str,
-    loss: Loss,
-    recovery: &mut Recovery,
+    loss: LossMarker,
+    recovery: &mut RecoveredLog,
     replay: &mut dyn FnMut(Location, Record),
 ) -> Result<(), StorageError> {
     recovery.append(Body::Recovering { recovering: true }, replay)?;
-    if loss == Loss::Promises {
+    if loss == LossMarker::Promises {
         recovery.append(Body::Ballot { encoded: Vec::new() }, replay)?;
     }
-    for loss in Loss::ALL {
+    for loss in LossMarker::ALL {
         let marker = files::marker_name(directory, loss);
         let removed = match disk.remove(&marker) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -77,7 +77,7 @@ pub(super) fn note_loss(
 }
 
 /// The name of the next copy of `file`.
-fn free_name(listing: &Listing, file: &str) -> String {
+fn free_name(listing: &LogFiles, file: &str) -> String {
     let names = (1_u64..).map(|number| format!("{file}.damaged-{number}"));
     let mut free = names.filter(|name| !listing.set_aside.contains(name));
     free.next().unwrap_or_else(|| format!("{file}.damaged-0"))

@@ -3,17 +3,19 @@
 use super::super::StorageError;
 use super::super::disk::Disk;
 use super::super::log::files::{self, Segment};
-use super::super::log::scan::{Scanned, Scanner};
+use super::super::log::scan::{ScanItem, SegmentReader};
 use super::super::log::{self, Location, LogIdentity, TornTail};
-use super::super::record::{FORMAT_VERSION, FRAME_BYTES, Flaw, Frame, HEADER_BYTES, HeaderFlaw, Record, SegmentHeader};
-use super::Listing;
+use super::super::record::{
+    FORMAT_VERSION, FRAME_BYTES, HEADER_BYTES, HeaderError, Record, RecordError, RecordHeader, SegmentHeader,
+};
+use super::LogFiles;
 use crate::types::Epoch;
 
 /// What the segments of one log hold, read in order.
-pub(super) struct Survey<'a> {
+pub(super) struct LogScan<'a> {
     disk: &'a dyn Disk,
     identity: &'a LogIdentity,
-    listing: &'a Listing,
+    listing: &'a LogFiles,
     /// The good segments, each with the bytes of its good part.
     pub(super) segments: Vec<Segment>,
     /// Files whose records a merged segment holds.
@@ -27,17 +29,17 @@ pub(super) struct Survey<'a> {
 }
 
 /// What a survey found.
-pub(super) enum Verdict {
+pub(super) enum ScanResult {
     /// All is well.
     Sound,
     /// The last segment ends in bytes that may be cut.
     Torn(TornTail),
     /// What was durable is not there.
-    Damaged(Damage),
+    Damaged(LogDamage),
 }
 
 /// Where a log is damaged.
-pub(super) struct Damage {
+pub(super) struct LogDamage {
     /// What to tell.
     pub(super) error: StorageError,
     /// The first file that is bad: its place in the listing.
@@ -46,9 +48,9 @@ pub(super) struct Damage {
     pub(super) good_bytes: u32,
 }
 
-impl<'a> Survey<'a> {
-    pub(super) fn new(disk: &'a dyn Disk, identity: &'a LogIdentity, listing: &'a Listing) -> Survey<'a> {
-        Survey {
+impl<'a> LogScan<'a> {
+    pub(super) fn new(disk: &'a dyn Disk, identity: &'a LogIdentity, listing: &'a LogFiles) -> LogScan<'a> {
+        LogScan {
             disk,
             identity,
             listing,
@@ -70,26 +72,26 @@ impl<'a> Survey<'a> {
     }
 
     /// Reads everything up to the end or to the first damage, feeding the good records to `replay`.
-    pub(super) fn read(&mut self, replay: &mut dyn FnMut(Location, Record)) -> Result<Verdict, StorageError> {
+    pub(super) fn read(&mut self, replay: &mut dyn FnMut(Location, Record)) -> Result<ScanResult, StorageError> {
         // All headers come first: a foreign or newer file is refused before anything is made of the others.
         let headers = self.read_headers()?;
         for (file, header) in headers.iter().enumerate() {
             let verdict = match header {
                 Ok(segment) if self.is_superseded(segment) => {
                     self.superseded.push(segment.name.to_string());
-                    Verdict::Sound
+                    ScanResult::Sound
                 }
                 Ok(segment) => match self.misfit(segment) {
                     None => self.read_segment(file, segment.clone(), replay)?,
-                    Some(error) => Verdict::Damaged(Damage { error, file, good_bytes: 0 }),
+                    Some(error) => ScanResult::Damaged(LogDamage { error, file, good_bytes: 0 }),
                 },
-                Err(error) => Verdict::Damaged(Damage { error: error.clone(), file, good_bytes: 0 }),
+                Err(error) => ScanResult::Damaged(LogDamage { error: error.clone(), file, good_bytes: 0 }),
             };
-            if !matches!(verdict, Verdict::Sound) {
+            if !matches!(verdict, ScanResult::Sound) {
                 return Ok(verdict);
             }
         }
-        Ok(Verdict::Sound)
+        Ok(ScanResult::Sound)
     }
 
     /// The header of each file, or what is wrong with it.
@@ -126,31 +128,31 @@ impl<'a> Survey<'a> {
         file: usize,
         mut segment: Segment,
         replay: &mut dyn FnMut(Location, Record),
-    ) -> Result<Verdict, StorageError> {
+    ) -> Result<ScanResult, StorageError> {
         self.epoch = self.epoch.max(segment.header.epoch);
         if planted!(B28) {
             self.last_sequence = segment.header.previous_last;
         }
         let opened = self.disk.open(&segment.name).map_err(|error| StorageError::reading(&segment.name, 0, &error))?;
-        let mut scanner = Scanner::new(opened, &segment);
+        let mut scanner = SegmentReader::new(opened, &segment);
         let flaw = loop {
             let offset = scanner.offset();
             let next = scanner.next();
             match next.map_err(|error| StorageError::reading(&segment.name, u64::from(offset), &error))? {
-                Scanned::Record(at, record) if self.follows(&segment.header, &record) => {
+                ScanItem::Record(at, record) if self.follows(&segment.header, &record) => {
                     self.last_sequence = record.sequence;
                     self.epoch = record.epoch;
                     self.records += 1;
                     replay(at, record);
                 }
-                Scanned::Record(at, _) => break Some((at.offset, Flaw::Sequence)),
-                Scanned::Flaw(..) if planted!(L05) => break None,
-                Scanned::Flaw(offset, flaw) => break Some((offset, flaw)),
-                Scanned::End => break None,
+                ScanItem::Record(at, _) => break Some((at.offset, RecordError::Sequence)),
+                ScanItem::RecordError(..) if planted!(L05) => break None,
+                ScanItem::RecordError(offset, flaw) => break Some((offset, flaw)),
+                ScanItem::End => break None,
             }
         };
         let verdict = match flaw {
-            None => Verdict::Sound,
+            None => ScanResult::Sound,
             Some((offset, flaw)) => self.judge(file, &segment, &scanner, offset, flaw)?,
         };
         if let Some((offset, _)) = flaw {
@@ -174,24 +176,24 @@ impl<'a> Survey<'a> {
         &self,
         file: usize,
         segment: &Segment,
-        scanner: &Scanner,
+        scanner: &SegmentReader,
         offset: u32,
-        flaw: Flaw,
-    ) -> Result<Verdict, StorageError> {
+        flaw: RecordError,
+    ) -> Result<ScanResult, StorageError> {
         let damaged = |why: String| {
             let (name, offset) = (segment.name.to_string(), u64::from(offset));
             let error = match segment.header.merged_upto {
                 Some(_) => StorageError::BadMerge { file: name, offset, why },
                 None => StorageError::Damaged { file: name, offset, why },
             };
-            Ok(Verdict::Damaged(Damage { error, file, good_bytes: offset as u32 }))
+            Ok(ScanResult::Damaged(LogDamage { error, file, good_bytes: offset as u32 }))
         };
         let is_last = file + 1 == self.listing.segments.len();
         // A whole record in the wrong place, or one that makes no sense, was written so: no crash tears like that.
         if planted!(B28) && !is_last {
-            return Ok(Verdict::Sound);
+            return Ok(ScanResult::Sound);
         }
-        let is_whole = matches!(flaw, Flaw::Sequence | Flaw::Body);
+        let is_whole = matches!(flaw, RecordError::Sequence | RecordError::Body);
         if !is_last || is_whole || segment.header.merged_upto.is_some() {
             return damaged(flaw.to_string());
         }
@@ -200,7 +202,7 @@ impl<'a> Survey<'a> {
         let hole = self.last_sequence + 1;
         match witness(&rest, segment.seed(), hole) {
             Some(behind) => damaged(format!("{flaw}; a record {behind} bytes behind says that it was synced")),
-            None => Ok(Verdict::Torn(torn_tail(&rest, self.last_sequence))),
+            None => Ok(ScanResult::Torn(torn_tail(&rest, self.last_sequence))),
         }
     }
 }
@@ -226,9 +228,9 @@ pub(in crate::storage) fn read_header(
     let damaged = |why: &str| StorageError::Damaged { file: name.clone(), offset: 0, why: why.to_owned() };
     let header = match SegmentHeader::decode(bytes.get(..there).unwrap_or_default()) {
         Ok(header) => header,
-        Err(HeaderFlaw::Damaged) => return Ok(Err(damaged("the header is not what was written"))),
-        Err(HeaderFlaw::Foreign) => return Err(StorageError::Foreign { file: name }),
-        Err(HeaderFlaw::Newer(found)) => {
+        Err(HeaderError::Damaged) => return Ok(Err(damaged("the header is not what was written"))),
+        Err(HeaderError::Foreign) => return Err(StorageError::Foreign { file: name }),
+        Err(HeaderError::Newer(found)) => {
             return Err(StorageError::Newer { file: name, found, known: FORMAT_VERSION });
         }
     };
@@ -247,7 +249,7 @@ pub(in crate::storage) fn read_header(
 fn torn_tail(rest: &[u8], after: u64) -> TornTail {
     // Fewer bytes than a frame has are the beginning of one.
     let is_one_record =
-        Frame::read(rest).is_none_or(|frame| frame.checked_length().is_some_and(|length| rest.len() <= length));
+        RecordHeader::read(rest).is_none_or(|frame| frame.checked_length().is_some_and(|length| rest.len() <= length));
     TornTail { bytes: rest.len() as u64, after, is_one_record }
 }
 
@@ -260,7 +262,7 @@ fn witness(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
     (1..rest.len()).find(|at| {
         let behind = rest.get(*at..).unwrap_or_default();
         let highest = hole.saturating_add((at / FRAME_BYTES) as u64 + 1);
-        let witness = Frame::read(behind).filter(|frame| {
+        let witness = RecordHeader::read(behind).filter(|frame| {
             frame.is_plausible() && frame.synced >= hole && frame.sequence > hole && frame.sequence <= highest
         });
         witness.is_some_and(|frame| {

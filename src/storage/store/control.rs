@@ -1,6 +1,6 @@
 //! What is known of the log's control records, and what the store notes for the next start.
 //!
-//! They come one at a time, behind the lock of [`Control`], which also remembers where they are: a merge keeps those that
+//! They come one at a time, behind the lock of [`ControlRecords`], which also remembers where they are: a merge keeps those that
 //! still count.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use crate::sync::{MutexGuard, PoisonError};
 
 /// What is known of the log's control records: all but versions.
 #[derive(Debug)]
-pub(super) struct Control {
+pub(super) struct ControlRecords {
     /// The newest topology.
     pub(super) topology: Option<Location>,
     /// The newest clock record, and what it says: only a later time is noted.
@@ -49,10 +49,10 @@ pub(super) struct Control {
     pub(super) changes: u64,
 }
 
-impl Control {
-    pub(super) fn new() -> Control {
+impl ControlRecords {
+    pub(super) fn new() -> ControlRecords {
         let start = Location { segment: 0, offset: 0, length: 0 };
-        Control {
+        ControlRecords {
             topology: None,
             clock: None,
             recovering: None,
@@ -252,13 +252,13 @@ impl Store {
 
     /// The boot of the machine in which writes were last acknowledged before they were synced, unless it is known that
     /// none of them was lost.
-    pub fn noted_boot(&self) -> Option<u128> {
+    pub fn boot(&self) -> Option<u128> {
         self.control().boot.and_then(|(_, boot)| boot)
     }
 
     /// Notes in the log that writes are acknowledged before they are synced, in this `boot` (not 0); with `None` that
     /// all that were are in the log before this note. To be synced before the next acknowledgement.
-    pub fn note_boot(&self, boot: Option<u128>) -> Result<LogPosition, StoreRefusal> {
+    pub fn log_boot(&self, boot: Option<u128>) -> Result<LogPosition, StoreRefusal> {
         let mut control = self.control();
         if control.boot.and_then(|(_, noted)| noted) == boot {
             return Ok(control.position);
@@ -267,7 +267,7 @@ impl Store {
     }
 
     /// The last ballot noted, read from the log; `None` before the first.
-    pub fn noted_ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
+    pub fn ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
         // Under the lock a merge cannot move the record while it is read.
         let control = self.control();
         let Some(at) = control.ballot else {
@@ -283,7 +283,7 @@ impl Store {
     /// The last ballot noted, if it is the operating system's already; else `None`. For checkers: nothing is written.
     pub fn written_ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
         let is_staged = self.control().ballot.is_some_and(|at| self.log.is_staged(at));
-        if is_staged { Ok(None) } else { self.noted_ballot() }
+        if is_staged { Ok(None) } else { self.ballot() }
     }
 
     /// Where the last ballot noted ends: the file, and the offset behind it there. For checkers.
@@ -303,25 +303,25 @@ impl Store {
     }
 
     /// Whether the last ballot noted is one without content: what the node promised is lost.
-    pub fn is_ballot_forgotten(&self) -> bool {
+    pub fn is_ballot_lost(&self) -> bool {
         self.control().is_ballot_forgotten
     }
 
     /// Notes in the log what the node promised in elections, in place of what it noted before. To be synced, under
     /// every policy, before any answer that rests on the promise. Without content it says that the promise is lost.
-    pub fn note_ballot(&self, ballot: &[u8]) -> Result<LogPosition, StoreRefusal> {
+    pub fn log_ballot(&self, ballot: &[u8]) -> Result<LogPosition, StoreRefusal> {
         let mut control = self.control();
         Ok(self.note(&mut control, self.epoch(), Body::Ballot { encoded: ballot.to_vec() })?)
     }
 
     /// The highest incarnation noted; 0 before the first.
-    pub fn noted_incarnation(&self) -> u64 {
+    pub fn incarnation(&self) -> u64 {
         self.control().incarnation()
     }
 
     /// Notes in the log which life of the node this is. One that is noted already, or a lower one, is not noted again.
     /// To be synced, under every policy, before it is told to anyone.
-    pub fn note_incarnation(&self, incarnation: u64) -> Result<LogPosition, StoreRefusal> {
+    pub fn log_incarnation(&self, incarnation: u64) -> Result<LogPosition, StoreRefusal> {
         let mut control = self.control();
         if incarnation <= control.incarnation() {
             return Ok(control.position);
@@ -330,7 +330,7 @@ impl Store {
     }
 
     /// Notes in the log how far time has come. A time that is noted already is not noted again.
-    pub fn note_clock(&self, time: Time) -> Result<LogPosition, StoreRefusal> {
+    pub fn log_clock(&self, time: Time) -> Result<LogPosition, StoreRefusal> {
         Ok(self.note_time(time)?)
     }
 
@@ -342,13 +342,18 @@ impl Store {
         self.note(&mut control, self.epoch(), Body::Clock { time })
     }
 
-    pub(super) fn control(&self) -> MutexGuard<'_, Control> {
+    pub(super) fn control(&self) -> MutexGuard<'_, ControlRecords> {
         // Its one invariant, that bytes are counted where records are, a panic can only have left out of date.
         self.control.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Logs a control record.
-    pub(super) fn note(&self, control: &mut Control, epoch: Epoch, body: Body) -> Result<LogPosition, StorageError> {
+    pub(super) fn note(
+        &self,
+        control: &mut ControlRecords,
+        epoch: Epoch,
+        body: Body,
+    ) -> Result<LogPosition, StorageError> {
         let at = self.log.append(epoch, &body)?;
         control.note(at, &body);
         Ok(at.into())

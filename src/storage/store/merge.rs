@@ -37,13 +37,13 @@ use std::ops::RangeInclusive;
 use super::super::log::{MergeWriter, SegmentInfo};
 use super::super::table::{Shard, Usage};
 use super::control::is_floor;
-use super::runs::{Choice, Content, HEADER, choose};
+use super::runs::{HEADER, MergeChoice, SegmentUsage, choose};
 use super::*;
 use crate::sync::TryLockError;
 
 /// The merge under way, and when to look for the next.
 #[derive(Debug)]
-pub(super) struct Merging {
+pub(super) struct MergeState {
     pub(super) running: Option<Merge>,
     /// What a segment has room for.
     room: u64,
@@ -51,9 +51,9 @@ pub(super) struct Merging {
     looked: Option<LogState>,
 }
 
-impl Merging {
-    pub(super) fn new(segment_bytes: u32) -> Merging {
-        Merging { running: None, room: u64::from(segment_bytes).saturating_sub(HEADER), looked: None }
+impl MergeState {
+    pub(super) fn new(segment_bytes: u32) -> MergeState {
+        MergeState { running: None, room: u64::from(segment_bytes).saturating_sub(HEADER), looked: None }
     }
 }
 
@@ -78,7 +78,7 @@ pub(super) struct Merge {
     /// Whether a floor or a promise was kept.
     floor_kept: bool,
     /// Where the kept records were, in log order.
-    kept: Vec<(Location, Kept)>,
+    kept: Vec<(Location, MovedRecord)>,
     /// Droppable versions left out: the table forgets them when the run is gone.
     dropped: Vec<(Location, Key)>,
     /// Discards, floors and promises left out.
@@ -98,7 +98,7 @@ enum Left {
 
 /// What has to be told when a record moves.
 #[derive(Debug)]
-enum Kept {
+enum MovedRecord {
     /// The table, where the version of this key is.
     Version(Key),
     /// The control records.
@@ -139,18 +139,18 @@ impl Store {
         Ok(())
     }
 
-    fn start_merge(&self, merging: &mut Merging, now: Time) -> Result<Option<Merge>, StorageError> {
+    fn start_merge(&self, merging: &mut MergeState, now: Time) -> Result<Option<Merge>, StorageError> {
         let Some(contents) = self.contents(merging) else { return Ok(None) };
         let (run, is_clean_before) = match choose(&contents, merging.room, self.is_cluttered(merging.room)) {
-            Choice::Merge { run, is_clean_before } => (run, is_clean_before),
-            Choice::Close => {
+            MergeChoice::Merge { run, is_clean_before } => (run, is_clean_before),
+            MergeChoice::Close => {
                 // The next record begins another segment: this one, unless somebody is faster.
                 self.log.close_segment();
                 self.note_time(now)?;
                 self.log.write()?;
                 return Ok(None);
             }
-            Choice::Wait => return Ok(None),
+            MergeChoice::Wait => return Ok(None),
         };
         let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(None) };
         Ok(Some(Merge {
@@ -169,7 +169,7 @@ impl Store {
     }
 
     /// What each segment holds, oldest first; nothing when that was looked at before.
-    fn contents(&self, merging: &mut Merging) -> Option<Vec<Content>> {
+    fn contents(&self, merging: &mut MergeState) -> Option<Vec<SegmentUsage>> {
         let segments = self.log.segments();
         let grown = segments.last().map_or(0, |open| u64::from(open.bytes) / (merging.room / LOOKS).max(1));
         let state = (segments.iter().map(|segment| segment.segment).collect(), self.control().changes, grown);
@@ -187,7 +187,7 @@ impl Store {
         let content = |info: &SegmentInfo| {
             let versions = versions.get(&info.segment).copied().unwrap_or_default();
             let controls = controls.get(&info.segment).copied().unwrap_or_default();
-            Content {
+            SegmentUsage {
                 segment: info.segment,
                 closed: info.closed,
                 payload: payload(info),
@@ -236,7 +236,7 @@ impl Store {
             let Some((at, record)) = merge.left.pop() else { return Ok(true) };
             (records, bytes) = (records + 1, bytes + at.length);
             match record {
-                Left::Version(key) => merge.kept.push((at, Kept::Version(key))),
+                Left::Version(key) => merge.kept.push((at, MovedRecord::Version(key))),
                 Left::Control => {
                     let body = self.log.read(at)?.body;
                     if !self.counts(merge, at, &body) {
@@ -247,7 +247,7 @@ impl Store {
                         continue;
                     }
                     merge.floor_kept |= is_floor(&body);
-                    merge.kept.push((at, Kept::Control(Box::new(body))));
+                    merge.kept.push((at, MovedRecord::Control(Box::new(body))));
                 }
             }
             merge.writer.keep(at)?;
@@ -302,12 +302,12 @@ impl Store {
         let (mut kept, mut output) = (kept.into_iter(), None);
         self.log.finish_merge(writer, &mut |from, to| {
             output = Some(to.segment);
-            if let Some((_, Kept::Version(later))) = kept.as_slice().get(LOOKAHEAD) {
+            if let Some((_, MovedRecord::Version(later))) = kept.as_slice().get(LOOKAHEAD) {
                 self.table.prefetch(later.token());
             }
             match kept.find(|(at, _)| *at == from) {
-                Some((_, Kept::Version(key))) => self.table.lock(key.token()).relocate(&key, from, to),
-                Some((_, Kept::Control(body))) => self.control().relocate(from, to, &body),
+                Some((_, MovedRecord::Version(key))) => self.table.lock(key.token()).relocate(&key, from, to),
+                Some((_, MovedRecord::Control(body))) => self.control().relocate(from, to, &body),
                 None => debug_assert!(false, "the log moved a record at {from} that was not kept"),
             }
         })?;
@@ -330,7 +330,7 @@ fn payload(segment: &SegmentInfo) -> u64 {
 }
 
 /// Bytes of versions that the table, which uses so much of the segment, does not mean.
-pub(super) fn hidden_in(segment: &SegmentInfo, used: Usage, control: &Control) -> u64 {
+pub(super) fn hidden_in(segment: &SegmentInfo, used: Usage, control: &ControlRecords) -> u64 {
     payload(segment).saturating_sub(used.kept + used.droppable + control.bytes_in(segment.segment))
 }
 

@@ -26,15 +26,15 @@
 
 use super::StorageError;
 use super::disk::Disk;
-use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, Recovered};
-use super::lru::{Cache, Place};
+use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery};
+use super::lru::{Cache, CacheIndex};
 use super::record::{Body, Record};
-use super::table::{Locked, Shard, Slot, Table};
+use super::table::{Shard, ShardGuard, Slot, Table};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Arc, Mutex};
 use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Stamp, Time, TokenRange, Value};
-use control::Control;
-use merge::Merging;
+use control::ControlRecords;
+use merge::MergeState;
 
 mod control;
 mod merge;
@@ -77,7 +77,7 @@ impl From<StorageError> for StoreRefusal {
 
 /// A version found, and the log position the answer depends on while its record is only staged.
 #[derive(Clone, Debug)]
-pub struct Found<T> {
+pub struct Lookup<T> {
     /// What was found.
     pub found: T,
     /// To be committed before answering.
@@ -88,16 +88,16 @@ pub struct Found<T> {
 
 /// What a put did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Applied {
+pub enum PutResult {
     /// Applied and staged. `known` is whether the key was held before, as a value or as a tombstone above the floor.
-    Yes {
+    Applied {
         /// Commit this before answering.
         position: LogPosition,
         /// Whether the table held the key.
         known: bool,
     },
     /// This version or a newer one is held already.
-    No {
+    Superseded {
         /// The version held.
         held: Stamp,
         /// To be committed before answering, while that version's record is only staged.
@@ -126,7 +126,7 @@ pub struct StoreStats {
 
 /// A key as the table knows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listed {
+pub struct KeyListing {
     /// The key.
     pub key: Key,
     /// The newest version's stamp.
@@ -139,9 +139,9 @@ pub struct Listed {
 
 /// What recovery brought back, beside the table.
 #[derive(Debug, Default)]
-pub struct Restored {
+pub struct RecoveredState {
     /// What the log says of its recovery.
-    pub log: Recovered,
+    pub log: LogRecovery,
     /// The last topology adopted, encoded.
     pub topology: Option<Vec<u8>>,
     /// The newest stamp in the log.
@@ -164,8 +164,8 @@ pub struct Store {
     cache: Cache,
     /// Written only while every shard is locked, so under any shard's lock it stands still.
     epoch: AtomicU64,
-    control: Mutex<Control>,
-    merging: Mutex<Merging>,
+    control: Mutex<ControlRecords>,
+    merging: Mutex<MergeState>,
     /// Records that one step of a merge copies.
     merge_records: usize,
 }
@@ -176,10 +176,10 @@ impl Store {
         disk: Arc<dyn Disk>,
         identity: LogIdentity,
         options: StoreOptions,
-    ) -> Result<(Store, Restored), StorageError> {
+    ) -> Result<(Store, RecoveredState), StorageError> {
         let table = Table::new(options.shards);
         let segment_bytes = options.log.segment_bytes;
-        let mut fold = recover::Fold::new(&table);
+        let mut fold = recover::LogReplay::new(&table);
         let (log, recovered) = Log::open(disk, identity, options.log, &mut |at, record| fold.apply(at, record))?;
         let (control, epoch, restored) = fold.finish(recovered);
         let store = Store {
@@ -188,7 +188,7 @@ impl Store {
             cache: Cache::new(options.cache_entries),
             epoch: AtomicU64::new(epoch.0),
             control: Mutex::new(control),
-            merging: Mutex::new(Merging::new(segment_bytes)),
+            merging: Mutex::new(MergeState::new(segment_bytes)),
             merge_records: Limits::DEFAULT.merge_records,
         };
         Ok((store, restored))
@@ -202,13 +202,13 @@ impl Store {
     /// Merges in one version that nobody else may have, a client's or a hint: epoch check, comparison, append and table
     /// under one shard lock. No I/O, unless another value of the same stamp is held: then its bytes decide, and may have
     /// to be read. At or below the floor, or what is promised, nothing new is taken.
-    pub fn put(&self, epoch: Epoch, key: &Key, entry: &Entry) -> Result<Applied, StoreRefusal> {
+    pub fn put(&self, epoch: Epoch, key: &Key, entry: &Entry) -> Result<PutResult, StoreRefusal> {
         self.merge_in(epoch, key, entry, |shard, _| if planted!(B15) { Stamp::ZERO } else { shard.bound(key.token()) })
     }
 
     /// The same of a version that some replica holds or held: only a floor refuses it, and only for a key that is not
     /// held.
-    pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> Result<Applied, StoreRefusal> {
+    pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> Result<PutResult, StoreRefusal> {
         self.merge_in(
             epoch,
             key,
@@ -225,33 +225,33 @@ impl Store {
         key: &Key,
         entry: &Entry,
         bound: impl Fn(&Shard, bool) -> Stamp,
-    ) -> Result<Applied, StoreRefusal> {
+    ) -> Result<PutResult, StoreRefusal> {
         let mut shard = self.admit(epoch, key)?;
         let old = shard.get(key);
         let held = old.filter(|slot| !shard.is_droppable(key, slot));
         if let Some(slot) = held
             && !self.supersedes(key, entry, slot)?
         {
-            return Ok(Applied::No { held: slot.stamp, staged: self.staged(slot.at) });
+            return Ok(PutResult::Superseded { held: slot.stamp, staged: self.staged(slot.at) });
         }
         let bound = bound(&shard, held.is_some());
         if entry.stamp <= bound {
             return Err(StoreRefusal::BelowFloor(bound));
         }
         let at = self.log.append(epoch, &Body::Version { key: key.clone(), entry: entry.clone() })?;
-        let cached = old.map_or(Place::NONE, |slot| self.recache(key, entry, slot));
+        let cached = old.map_or(CacheIndex::NONE, |slot| self.recache(key, entry, slot));
         shard.insert(key, Slot::new(entry, at, cached));
-        Ok(Applied::Yes { position: at.into(), known: held.is_some() })
+        Ok(PutResult::Applied { position: at.into(), known: held.is_some() })
     }
 
     /// The newest version with its value, from the cache or by one positioned read. Counts a hit or a miss; a key that
     /// is not held, or deleted, is a miss that touches neither cache nor log.
-    pub fn get(&self, epoch: Epoch, key: &Key) -> Result<Found<Option<Entry>>, StoreRefusal> {
+    pub fn get(&self, epoch: Epoch, key: &Key) -> Result<Lookup<Option<Entry>>, StoreRefusal> {
         let mut shard = self.admit(epoch, key)?;
         shard.reads += 1;
-        let Some(slot) = shard.held(key) else {
+        let Some(slot) = shard.current(key) else {
             self.cache.count_miss(key);
-            return Ok(Found { found: None, staged: None, floor: shard.floor(key.token()) });
+            return Ok(Lookup { found: None, staged: None, floor: shard.floor(key.token()) });
         };
         let staged = self.staged(slot.at);
         let value = if slot.tombstone {
@@ -260,7 +260,7 @@ impl Store {
         } else {
             Some(self.value(&mut shard, key, slot)?)
         };
-        Ok(Found { found: Some(slot.entry(value)), staged, floor: Stamp::ZERO })
+        Ok(Lookup { found: Some(slot.entry(value)), staged, floor: Stamp::ZERO })
     }
 
     /// Has the processor fetch what a read of `key` will need first, while it does something else.
@@ -273,12 +273,12 @@ impl Store {
     /// The same of what a read or a write of the value will need next, if it is in the cache. Waits for what
     /// [`Store::prefetch`] fetches. Where it is.
     #[inline]
-    pub fn prefetch_cached(&self, key: &Key) -> Place {
+    pub fn prefetch_cached(&self, key: &Key) -> CacheIndex {
         if self.cache.capacity() == 0 {
-            return Place::NONE;
+            return CacheIndex::NONE;
         }
-        let place = self.table.lock(key.token()).get(key).map_or(Place::NONE, |slot| slot.cached);
-        if place != Place::NONE {
+        let place = self.table.lock(key.token()).get(key).map_or(CacheIndex::NONE, |slot| slot.cached);
+        if place != CacheIndex::NONE {
             self.cache.prefetch_entry(key, place);
         }
         place
@@ -286,36 +286,36 @@ impl Store {
 
     /// And of what it will need last. Waits for what [`Store::prefetch_cached`] fetches, which gave this place.
     #[inline]
-    pub fn prefetch_value(&self, key: &Key, place: Place) {
-        if place != Place::NONE {
+    pub fn prefetch_value(&self, key: &Key, place: CacheIndex) {
+        if place != CacheIndex::NONE {
             self.cache.prefetch_value(key, place);
         }
     }
 
     /// The newest version's stamp, from the table.
-    pub fn version(&self, epoch: Epoch, key: &Key) -> Result<Found<Option<Stamp>>, StoreRefusal> {
+    pub fn version(&self, epoch: Epoch, key: &Key) -> Result<Lookup<Option<Stamp>>, StoreRefusal> {
         let shard = self.admit(epoch, key)?;
-        let slot = shard.held(key);
+        let slot = shard.current(key);
         Ok(self.found(&shard, key, slot, slot.map(|slot| slot.stamp)))
     }
 
     /// Whether `stamp` of `key` would be news, from a replica that holds it.
-    pub fn lacks(&self, epoch: Epoch, key: &Key, stamp: Stamp) -> Result<Found<bool>, StoreRefusal> {
+    pub fn lacks(&self, epoch: Epoch, key: &Key, stamp: Stamp) -> Result<Lookup<bool>, StoreRefusal> {
         let shard = self.admit(epoch, key)?;
-        let slot = shard.held(key);
+        let slot = shard.current(key);
         let lacks = slot.map_or(shard.floor(key.token()) < stamp || planted!(B14), |slot| slot.stamp < stamp);
         Ok(self.found(&shard, key, slot, lacks))
     }
 
-    fn found<T>(&self, shard: &Shard, key: &Key, slot: Option<Slot>, found: T) -> Found<T> {
+    fn found<T>(&self, shard: &Shard, key: &Key, slot: Option<Slot>, found: T) -> Lookup<T> {
         let floor = if slot.is_some() { Stamp::ZERO } else { shard.floor(key.token()) };
-        Found { found, staged: slot.and_then(|slot| self.staged(slot.at)), floor }
+        Lookup { found, staged: slot.and_then(|slot| self.staged(slot.at)), floor }
     }
 
     /// The version of one key, past cache and counters.
     pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
         let shard = self.table.lock(key.token());
-        let Some(slot) = shard.held(key) else {
+        let Some(slot) = shard.current(key) else {
             return Ok(None);
         };
         let value = if slot.tombstone { None } else { Some(self.read_value(key, slot.at)?) };
@@ -391,7 +391,7 @@ impl Store {
 
     /// How many versions there are, what is droppable included; and of how many a floor may make that, now or when they have
     /// expired: tombstones, and values that expire.
-    pub fn held_and_gc_candidates(&self) -> (u64, u64) {
+    pub fn gc_counts(&self) -> (u64, u64) {
         self.table.held_and_gc_candidates()
     }
 
@@ -402,7 +402,7 @@ impl Store {
     }
 
     /// The shard of `key`, if the request is of this epoch. The epoch cannot change while the shard is held.
-    fn admit(&self, epoch: Epoch, key: &Key) -> Result<Locked<'_>, StoreRefusal> {
+    fn admit(&self, epoch: Epoch, key: &Key) -> Result<ShardGuard<'_>, StoreRefusal> {
         let shard = self.table.lock(key.token());
         match self.epoch() {
             own if own == epoch || planted!(B05) => Ok(shard),
@@ -437,13 +437,13 @@ impl Store {
     }
 
     /// What the cache has of the version that `entry` supersedes, it has of this one from now on. Returns where.
-    fn recache(&self, key: &Key, entry: &Entry, held: Slot) -> Place {
+    fn recache(&self, key: &Key, entry: &Entry, held: Slot) -> CacheIndex {
         match &entry.value {
             Some(_) if planted!(L01) => held.cached,
             Some(value) => self.cache.replace(key, held.stamp, held.cached, entry.stamp, value.clone()),
             None => {
                 self.cache.remove(key, held.stamp, held.cached);
-                Place::NONE
+                CacheIndex::NONE
             }
         }
     }

@@ -39,7 +39,7 @@ impl Store {
     pub fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Stamp) -> Result<Option<LogPosition>, StoreRefusal> {
         let range = TokenRange { first: key.token(), last: key.token() };
         let is_deleted = |slot: Slot| !slot.tombstone && slot.stamp <= floor;
-        let holds_deleted = self.table.lock(key.token()).held(key).is_some_and(is_deleted);
+        let holds_deleted = self.table.lock(key.token()).current(key).is_some_and(is_deleted);
         if !holds_deleted {
             return Ok(None);
         }
@@ -149,8 +149,8 @@ impl Store {
     /// Drops versions at or below `upto` from the `ranges` of all the `shards`, with one record if there is any need.
     fn discard_from(
         &self,
-        shards: &mut [Locked<'_>],
-        control: &mut Control,
+        shards: &mut [ShardGuard<'_>],
+        control: &mut ControlRecords,
         epoch: Epoch,
         ranges: &[TokenRange],
         upto: Stamp,
@@ -166,7 +166,7 @@ impl Store {
     }
 
     /// Takes keys that the table has dropped out of the cache.
-    fn forget(&self, control: &mut Control, dropped: &[(Key, Slot)]) {
+    fn forget(&self, control: &mut ControlRecords, dropped: &[(Key, Slot)]) {
         control.note_discarded(dropped);
         for (key, slot) in dropped {
             self.cache.remove(key, slot.stamp, slot.cached);

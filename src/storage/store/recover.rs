@@ -4,17 +4,22 @@ use super::*;
 
 /// The state that a log's records up to some point say.
 #[derive(Debug)]
-pub(super) struct Fold<'a> {
+pub(super) struct LogReplay<'a> {
     table: &'a Table,
-    control: Control,
+    control: ControlRecords,
     epoch: Epoch,
-    restored: Restored,
+    restored: RecoveredState,
 }
 
-impl<'a> Fold<'a> {
+impl<'a> LogReplay<'a> {
     /// Nothing replayed yet, into an empty table.
-    pub(super) fn new(table: &'a Table) -> Fold<'a> {
-        Fold { table, control: Control::new(), epoch: Epoch::default(), restored: Restored::default() }
+    pub(super) fn new(table: &'a Table) -> LogReplay<'a> {
+        LogReplay {
+            table,
+            control: ControlRecords::new(),
+            epoch: Epoch::default(),
+            restored: RecoveredState::default(),
+        }
     }
 
     /// The next record of the log, in its order.
@@ -56,12 +61,12 @@ impl<'a> Fold<'a> {
     }
 
     /// What was found, the epoch of the last topology among it.
-    pub(super) fn finish(self, log: Recovered) -> (Control, Epoch, Restored) {
-        let Fold { control, epoch, restored, .. } = self;
+    pub(super) fn finish(self, log: LogRecovery) -> (ControlRecords, Epoch, RecoveredState) {
+        let LogReplay { control, epoch, restored, .. } = self;
         let clock = control.time();
         let recovering = control.recovering();
         let incarnation = control.incarnation();
-        (control, epoch, Restored { log, clock, recovering, incarnation, ..restored })
+        (control, epoch, RecoveredState { log, clock, recovering, incarnation, ..restored })
     }
 
     /// A version is only ever appended when it supersedes the one held, so at equal stamps the later record is the
@@ -69,7 +74,7 @@ impl<'a> Fold<'a> {
     fn version(&self, at: Location, key: &Key, entry: &Entry) {
         let mut shard = self.table.lock(key.token());
         if shard.get(key).is_none_or(|held| held.stamp <= entry.stamp) {
-            shard.insert(key, Slot::new(entry, at, Place::NONE));
+            shard.insert(key, Slot::new(entry, at, CacheIndex::NONE));
         }
     }
 

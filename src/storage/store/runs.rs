@@ -10,7 +10,7 @@ use super::super::record::HEADER_BYTES;
 
 /// What is in a segment, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Content {
+pub(super) struct SegmentUsage {
     /// Which.
     pub(super) segment: u32,
     /// Whether it takes no more records.
@@ -29,7 +29,7 @@ pub(super) struct Content {
 
 /// What to do next.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Choice {
+pub(super) enum MergeChoice {
     /// Merge these adjacent segments.
     Merge {
         /// Oldest first.
@@ -45,27 +45,27 @@ pub(super) enum Choice {
 }
 
 /// `room` is what a segment holds; `is_cluttered` whether there is too much that is droppable.
-pub(super) fn choose(contents: &[Content], room: u64, is_cluttered: bool) -> Choice {
+pub(super) fn choose(contents: &[SegmentUsage], room: u64, is_cluttered: bool) -> MergeChoice {
     let (closed, open) = contents.split_at(contents.iter().take_while(|content| content.closed).count());
     let chosen = most_garbage(closed, room).or_else(|| oldest_clutter(closed, room).filter(|_| is_cluttered));
     if let Some((start, end)) = chosen {
         let run = closed[start..=end].iter().map(|content| content.segment).collect();
-        return Choice::Merge { run, is_clean_before: is_clean(&closed[..start]) };
+        return MergeChoice::Merge { run, is_clean_before: is_clean(&closed[..start]) };
     }
     let live: u64 = contents.iter().map(|content| content.kept).sum();
-    let is_worth_closing = |open: &Content| {
+    let is_worth_closing = |open: &SegmentUsage| {
         is_cluttered && open.droppable > 0 || open.payload > (room / OPEN_PARTS).max(live * OPEN_TIMES_LIVE)
     };
-    if open.iter().any(is_worth_closing) { Choice::Close } else { Choice::Wait }
+    if open.iter().any(is_worth_closing) { MergeChoice::Close } else { MergeChoice::Wait }
 }
 
-fn is_clean(older: &[Content]) -> bool {
+fn is_clean(older: &[SegmentUsage]) -> bool {
     older.iter().all(|content| content.hidden == 0)
 }
 
 /// The run with the most garbage, at least half of what it holds, whose live records fit one segment. The youngest closed
 /// segment is never in it. Each merge then at least halves what there is, so merging comes to an end.
-fn most_garbage(closed: &[Content], room: u64) -> Option<(usize, usize)> {
+fn most_garbage(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     let settled = closed.split_last().map_or(closed, |(_youngest, settled)| settled);
     let mut best = None;
     for start in 0..settled.len() {
@@ -95,7 +95,7 @@ fn most_garbage(closed: &[Content], room: u64) -> Option<(usize, usize)> {
 
 /// The oldest segment that hides something or holds something droppable, with those behind it that fit one segment with it.
 /// After its merge it does neither, so this comes to an end too.
-fn oldest_clutter(closed: &[Content], room: u64) -> Option<(usize, usize)> {
+fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     let start = closed.iter().position(|content| content.hidden + content.droppable > 0)?;
     let (mut payload, mut live) = (0, 0);
     let fit = closed[start..].iter().take(RUN_SEGMENTS).take_while(|content| {
@@ -122,22 +122,22 @@ mod tests {
     use super::*;
 
     /// Closed segments with so many bytes of records, of which so many are kept and so many droppable, and an open one.
-    fn contents(closed: &[(u64, u64, u64)]) -> Vec<Content> {
-        let content = |(index, (payload, kept, droppable)): (usize, &(u64, u64, u64))| Content {
+    fn contents(closed: &[(u64, u64, u64)]) -> Vec<SegmentUsage> {
+        let content = |(index, (payload, kept, droppable)): (usize, &(u64, u64, u64))| SegmentUsage {
             segment: index as u32,
             closed: index != closed.len(),
             payload: *payload,
             kept: *kept,
             droppable: *droppable,
             hidden: payload - kept - droppable,
-            ..Content::default()
+            ..SegmentUsage::default()
         };
         closed.iter().chain(&[(0, 0, 0)]).enumerate().map(content).collect()
     }
 
     fn run(closed: &[(u64, u64, u64)], is_cluttered: bool) -> Option<Vec<u32>> {
         match choose(&contents(closed), 1_000, is_cluttered) {
-            Choice::Merge { run, .. } => Some(run),
+            MergeChoice::Merge { run, .. } => Some(run),
             _ => None,
         }
     }
@@ -174,13 +174,13 @@ mod tests {
     #[test]
     fn the_open_segment_is_closed_for_its_clutter_or_when_it_outgrows_what_lives() {
         let choose = |payload, kept, droppable, is_cluttered| {
-            let open = Content { payload, kept, droppable, ..Content::default() };
+            let open = SegmentUsage { payload, kept, droppable, ..SegmentUsage::default() };
             choose(&[open], 1_000, is_cluttered)
         };
-        assert_eq!(choose(100, 10, 10, false), Choice::Wait);
-        assert_eq!(choose(100, 10, 10, true), Choice::Close);
-        assert_eq!(choose(100, 10, 0, true), Choice::Wait);
-        assert_eq!(choose(126, 31, 0, false), Choice::Close);
-        assert_eq!(choose(126, 32, 0, false), Choice::Wait);
+        assert_eq!(choose(100, 10, 10, false), MergeChoice::Wait);
+        assert_eq!(choose(100, 10, 10, true), MergeChoice::Close);
+        assert_eq!(choose(100, 10, 0, true), MergeChoice::Wait);
+        assert_eq!(choose(126, 31, 0, false), MergeChoice::Close);
+        assert_eq!(choose(126, 32, 0, false), MergeChoice::Wait);
     }
 }

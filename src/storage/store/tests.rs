@@ -43,20 +43,20 @@ fn identity() -> LogIdentity {
     LogIdentity { directory: "node1".to_owned(), uid: 7 }
 }
 
-fn open_on(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, Restored), StorageError> {
+fn open_on(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, RecoveredState), StorageError> {
     Store::open(disk, identity(), options)
 }
 
-fn open(disk: &MemoryDisk, segment_bytes: u32) -> (Store, Restored) {
+fn open(disk: &MemoryDisk, segment_bytes: u32) -> (Store, RecoveredState) {
     open_on(Arc::new(disk.clone()), options(segment_bytes)).unwrap()
 }
 
-fn put(store: &Store, number: u64, entry: &Entry) -> Applied {
+fn put(store: &Store, number: u64, entry: &Entry) -> PutResult {
     store.put(store.epoch(), &key(number), entry).unwrap()
 }
 
-fn commit(store: &Store, applied: Applied) {
-    if let Applied::Yes { position, .. } = applied {
+fn commit(store: &Store, applied: PutResult) {
+    if let PutResult::Applied { position, .. } = applied {
         store.commit(position).unwrap();
     }
 }

@@ -24,9 +24,9 @@ impl Store {
         let control = self.control();
         let shards = self.table.lock_all();
         self.log.write()?;
-        let mut naive = Naive::default();
+        let mut naive = NaiveReplay::default();
         self.log.scan(&mut |at, record| naive.apply(at, record))?;
-        let mut check = Check { differences: Vec::new(), naive, shards: &shards, control: &control };
+        let mut check = StoreCheck { differences: Vec::new(), naive, shards: &shards, control: &control };
         check.versions();
         check.floors(&self.table);
         check.counts(&self.table);
@@ -37,7 +37,7 @@ impl Store {
         Ok(check.differences)
     }
 
-    fn check_ties(&self, check: &mut Check<'_>) -> Result<(), StorageError> {
+    fn check_ties(&self, check: &mut StoreCheck<'_>) -> Result<(), StorageError> {
         for (old, new) in std::mem::take(&mut check.naive.ties) {
             let (old, new) = (self.log.read(old)?, self.log.read(new)?);
             if let (Body::Version { entry: old, .. }, Body::Version { key, entry: new }) = (old.body, new.body)
@@ -52,7 +52,7 @@ impl Store {
         Ok(())
     }
 
-    fn check_cache(&self, check: &mut Check<'_>) -> Result<(), StorageError> {
+    fn check_cache(&self, check: &mut StoreCheck<'_>) -> Result<(), StorageError> {
         let stats = self.cache.stats();
         if stats.entries > self.cache.capacity() {
             check.differs(
@@ -87,7 +87,7 @@ impl Store {
 
 /// The log's records folded without any cleverness.
 #[derive(Default)]
-struct Naive {
+struct NaiveReplay {
     versions: BTreeMap<Key, Slot>,
     /// Bytes of the others in the log, by segment.
     hidden: BTreeMap<u32, u64>,
@@ -109,14 +109,14 @@ struct Naive {
     lasting: Vec<(Location, Body)>,
 }
 
-impl Naive {
+impl NaiveReplay {
     fn apply(&mut self, at: Location, record: Record) {
         if matches!(record.body, Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. }) {
             self.lasting.push((at, record.body.clone()));
         }
         match record.body {
             Body::Version { key, entry } => {
-                let slot = Slot::new(&entry, at, Place::NONE);
+                let slot = Slot::new(&entry, at, CacheIndex::NONE);
                 match self.versions.get(&key) {
                     Some(held) if held.stamp > slot.stamp => return self.hide(at),
                     Some(held) if held.stamp == slot.stamp => self.ties.push((held.at, at)),
@@ -186,11 +186,11 @@ fn raised(changes: &[(TokenRange, Option<Stamp>)], token: Token) -> Stamp {
 }
 
 /// The comparison of one naive fold with the store.
-struct Check<'a> {
+struct StoreCheck<'a> {
     differences: Vec<String>,
-    naive: Naive,
-    shards: &'a [Locked<'a>],
-    control: &'a Control,
+    naive: NaiveReplay,
+    shards: &'a [ShardGuard<'a>],
+    control: &'a ControlRecords,
 }
 
 /// As people know it.
@@ -198,7 +198,7 @@ fn shown(key: &Key) -> impl Display + '_ {
     key.bytes().escape_ascii()
 }
 
-impl Check<'_> {
+impl StoreCheck<'_> {
     fn differs(&mut self, invariant: &str, how: String) {
         if self.differences.len() < MAX_DIFFERENCES {
             self.differences.push(format!("{invariant} {how}"));
@@ -209,7 +209,7 @@ impl Check<'_> {
         let mut table = BTreeMap::new();
         for shard in self.shards {
             let versions = shard.within(TokenRange::ALL);
-            table.extend(versions.map(|(key, slot)| (key.clone(), Slot { cached: Place::NONE, ..slot })));
+            table.extend(versions.map(|(key, slot)| (key.clone(), Slot { cached: CacheIndex::NONE, ..slot })));
         }
         let log = std::mem::take(&mut self.naive.versions);
         for (key, slot) in &log {
@@ -295,15 +295,15 @@ impl Check<'_> {
     }
 
     fn control(&mut self, epoch: Epoch) {
-        let Control { topology, clock, recovering, boot, ballot, incarnation, .. } = *self.control;
+        let ControlRecords { topology, clock, recovering, boot, ballot, incarnation, .. } = *self.control;
         let held = (epoch, topology, clock, recovering, boot, ballot, incarnation);
-        let Naive { epoch, topology, clock, recovering, boot, ballot, incarnation, .. } = self.naive;
+        let NaiveReplay { epoch, topology, clock, recovering, boot, ballot, incarnation, .. } = self.naive;
         let logged = (epoch, topology, clock, recovering, boot, ballot, incarnation);
         if held != logged {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
             self.differs("WAL-3", format!("{what} are not all as the log says"));
         }
-        let mut again = Control::new();
+        let mut again = ControlRecords::new();
         for (at, body) in &self.naive.lasting {
             again.note(*at, body);
         }

@@ -11,9 +11,9 @@ impl Store {
     }
 
     /// As [`Store::versions`], with whether each key has a value that is visible at `now`. Reads no value.
-    pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<Listed>, bool) {
+    pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<KeyListing>, bool) {
         let (page, more) = self.table.page(ranges, after, limit);
-        let listed = page.into_iter().map(|(key, slot)| Listed {
+        let listed = page.into_iter().map(|(key, slot)| KeyListing {
             key,
             stamp: slot.stamp,
             visible: !slot.is_dead(now),

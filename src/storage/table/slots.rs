@@ -19,7 +19,7 @@ use std::mem;
 use super::hint::Hinted;
 use super::{LINE, Slot};
 use crate::storage::log::Location;
-use crate::storage::lru::Place;
+use crate::storage::lru::CacheIndex;
 use crate::storage::record::MAX_RECORD_BYTES;
 use crate::types::{ByToken, Key, Stamp, Time, Token, TokenRange};
 
@@ -61,7 +61,7 @@ impl Slots {
             self.resize((self.buckets.len() * 2).max(LEAST_BUCKETS));
         }
         let place = self.place_of(key);
-        let packed = Packed::new(slot);
+        let packed = PackedSlot::new(slot);
         let old = match &mut self.buckets[place] {
             Some(held) => Some(mem::replace(&mut held.packed, packed)),
             empty => {
@@ -91,7 +91,7 @@ impl Slots {
         Some(slot)
     }
 
-    pub(super) fn set_cached(&mut self, key: &Key, cached: Place) {
+    pub(super) fn set_cached(&mut self, key: &Key, cached: CacheIndex) {
         let place = self.place_of(key);
         if let Some(Some(bucket)) = self.buckets.get_mut(place) {
             bucket.packed.cached = cached;
@@ -136,7 +136,7 @@ impl Slots {
         packed.slot(expires)
     }
 
-    fn take_expiry(&mut self, key: &Key, packed: Packed) -> Option<Time> {
+    fn take_expiry(&mut self, key: &Key, packed: PackedSlot) -> Option<Time> {
         if !packed.expires() {
             return None;
         }
@@ -200,7 +200,7 @@ const LEAST_BUCKETS: usize = 4;
 #[repr(align(64))]
 pub(super) struct Bucket {
     key: Key,
-    packed: Packed,
+    packed: PackedSlot,
 }
 
 const _: () = assert!(align_of::<Bucket>() == LINE && size_of::<Option<Bucket>>() == LINE);
@@ -213,20 +213,20 @@ impl Bucket {
 
 /// A slot but for its expiry.
 #[derive(Clone, Copy, Debug)]
-struct Packed {
+struct PackedSlot {
     stamp: Stamp,
     segment: u32,
     offset: u32,
     length_and_flags: u32,
-    cached: Place,
+    cached: CacheIndex,
 }
 
-impl Packed {
-    fn new(slot: Slot) -> Packed {
+impl PackedSlot {
+    fn new(slot: Slot) -> PackedSlot {
         let Slot { stamp, expires, tombstone, at: Location { segment, offset, length }, cached } = slot;
         debug_assert!(length <= LENGTH, "the log takes no record of {length} bytes");
         let flags = if tombstone { TOMBSTONE } else { 0 } | if expires.is_some() { EXPIRES } else { 0 };
-        Packed { stamp, segment, offset, length_and_flags: length & LENGTH | flags, cached }
+        PackedSlot { stamp, segment, offset, length_and_flags: length & LENGTH | flags, cached }
     }
 
     fn expires(self) -> bool {
@@ -234,7 +234,7 @@ impl Packed {
     }
 
     fn slot(self, expires: Option<Time>) -> Slot {
-        let Packed { stamp, segment, offset, length_and_flags, cached } = self;
+        let PackedSlot { stamp, segment, offset, length_and_flags, cached } = self;
         let at = Location { segment, offset, length: length_and_flags & LENGTH };
         Slot { stamp, expires, tombstone: length_and_flags & TOMBSTONE != 0, at, cached }
     }

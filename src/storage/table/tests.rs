@@ -19,7 +19,7 @@ fn slot(time: u64, tombstone: bool, segment: u32, offset: u32) -> Slot {
         expires: None,
         tombstone,
         at: Location { segment, offset, length: 10 },
-        cached: Place::NONE,
+        cached: CacheIndex::NONE,
     }
 }
 
@@ -136,8 +136,8 @@ fn apply(table: &Table, naive: &mut Naive, step: u32, action: Action) {
             naive.slots.insert(key(k), slot);
         }
         Action::SetCached(k, place) => {
-            table.lock(key(k).token()).set_cached(&key(k), Place::at(place));
-            naive.slots.entry(key(k)).and_modify(|slot| slot.cached = Place::at(place));
+            table.lock(key(k).token()).set_cached(&key(k), CacheIndex::at(place));
+            naive.slots.entry(key(k)).and_modify(|slot| slot.cached = CacheIndex::at(place));
         }
         Action::Remove(k) => {
             assert_eq!(table.lock(key(k).token()).remove(&key(k)), naive.slots.remove(&key(k)));

@@ -29,9 +29,9 @@ fn words_are_quoted_where_they_must_be() {
 
 #[test]
 fn long_words_are_cut() {
-    assert_eq!(shown(&[b'a'; 64]), "a".repeat(64));
-    assert_eq!(shown(&[b'a'; 65]), "a".repeat(64) + "…");
-    assert_eq!(shown(&vec![0xff; 100 << 20]).chars().count(), 65);
+    assert_eq!(abbreviated(&[b'a'; 64]), "a".repeat(64));
+    assert_eq!(abbreviated(&[b'a'; 65]), "a".repeat(64) + "…");
+    assert_eq!(abbreviated(&vec![0xff; 100 << 20]).chars().count(), 65);
 }
 
 #[test]
@@ -47,7 +47,7 @@ proptest! {
 
     #[test]
     fn nothing_unsafe_passes(bytes in proptest::collection::vec(any::<u8>(), 0..100), text in "\\PC{0,5}.{0,30}") {
-        for text in [escaped(&bytes), word(&bytes), shown(&bytes), escaped(text.as_bytes())] {
+        for text in [escaped(&bytes), word(&bytes), abbreviated(&bytes), escaped(text.as_bytes())] {
             prop_assert!(!text.chars().any(is_unsafe));
             prop_assert_eq!(escaped(text.as_bytes()), text, "escaping again changes nothing");
         }

@@ -30,7 +30,7 @@ fn the_generators_are_the_published_ones() {
 
 #[test]
 fn a_stream_depends_on_its_seed_and_purpose_only() {
-    let draw = |seed, purpose| Streams::new(seed).stream(purpose).next_u64();
+    let draw = |seed, purpose| RngStreams::new(seed).stream(purpose).next_u64();
     assert_eq!(draw(1, "network"), draw(1, "network"));
     assert_ne!(draw(1, "network"), draw(1, "disk"));
     assert_ne!(draw(1, "network"), draw(2, "network"));

@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::types::Value;
 
-/// The version of the protocol that a client speaks: what [`Reply`]s look like to it.
+/// The version of the protocol that a client speaks: what [`Resp`]s look like to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Protocol {
     /// Until it says otherwise.
@@ -16,7 +16,7 @@ pub enum Protocol {
 
 /// What a server answers.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Reply {
+pub enum Resp {
     /// `+OK`.
     Simple(&'static str),
     /// `-ERR ..`, in Redis's words. Line ends in it become spaces.
@@ -34,36 +34,36 @@ pub enum Reply {
     /// There is no list: `EXEC` was called off.
     NilArray,
     /// A list.
-    Array(Vec<Reply>),
+    Array(Vec<Resp>),
     /// Names with their values: of RESP3 a map, else a list of both in turn.
-    Map(Vec<(Reply, Reply)>),
+    Map(Vec<(Resp, Resp)>),
 }
 
-impl Reply {
+impl Resp {
     /// Bytes.
-    pub fn bulk(bytes: impl Into<Bytes>) -> Reply {
-        Reply::Bulk(bytes.into())
+    pub fn bulk(bytes: impl Into<Bytes>) -> Resp {
+        Resp::Bulk(bytes.into())
     }
 
     /// Appends it.
     pub fn encode(&self, protocol: Protocol, into: &mut BytesMut) {
         let is_third = protocol == Protocol::Resp3;
         match self {
-            Reply::Simple(text) => line(b'+', text.as_bytes(), into),
-            Reply::Error(text) => line(b'-', text.replace(['\r', '\n'], " ").as_bytes(), into),
-            Reply::Integer(number) => line(b':', decimal(*number, &mut [0; DIGITS]), into),
-            Reply::Bulk(bytes) => bulk(b'$', &[bytes], into),
-            Reply::Value(value) => bulk(b'$', &[value], into),
-            Reply::Text(text) if is_third => bulk(b'=', &[b"txt:", text.as_bytes()], into),
-            Reply::Text(text) => bulk(b'$', &[text.as_bytes()], into),
-            Reply::Nil | Reply::NilArray if is_third => into.extend_from_slice(b"_\r\n"),
-            Reply::Nil => into.extend_from_slice(b"$-1\r\n"),
-            Reply::NilArray => into.extend_from_slice(b"*-1\r\n"),
-            Reply::Array(items) => {
+            Resp::Simple(text) => line(b'+', text.as_bytes(), into),
+            Resp::Error(text) => line(b'-', text.replace(['\r', '\n'], " ").as_bytes(), into),
+            Resp::Integer(number) => line(b':', decimal(*number, &mut [0; DIGITS]), into),
+            Resp::Bulk(bytes) => bulk(b'$', &[bytes], into),
+            Resp::Value(value) => bulk(b'$', &[value], into),
+            Resp::Text(text) if is_third => bulk(b'=', &[b"txt:", text.as_bytes()], into),
+            Resp::Text(text) => bulk(b'$', &[text.as_bytes()], into),
+            Resp::Nil | Resp::NilArray if is_third => into.extend_from_slice(b"_\r\n"),
+            Resp::Nil => into.extend_from_slice(b"$-1\r\n"),
+            Resp::NilArray => into.extend_from_slice(b"*-1\r\n"),
+            Resp::Array(items) => {
                 length(b'*', items.len(), into);
                 items.iter().for_each(|item| item.encode(protocol, into));
             }
-            Reply::Map(pairs) => {
+            Resp::Map(pairs) => {
                 if is_third {
                     length(b'%', pairs.len(), into)
                 } else {

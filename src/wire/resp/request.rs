@@ -15,7 +15,7 @@ pub const MAX_LINE_BYTES: usize = 64 << 10;
 
 /// What is wrong with the bytes of a client, in Redis's words. Whoever sent them cannot be understood any further.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Malformed {
+pub enum RespError {
     /// The number of elements is none, or too large.
     #[error("Protocol error: invalid multibulk length")]
     ArrayLength,
@@ -44,14 +44,14 @@ pub enum Malformed {
 
 /// The requests of one client. See the module's page.
 #[derive(Debug, Default)]
-pub struct Requests {
+pub struct RequestParser {
     received: BytesMut,
-    array: Option<Array>,
+    array: Option<PartialRequest>,
 }
 
 /// A request whose end has not come yet.
 #[derive(Debug)]
-struct Array {
+struct PartialRequest {
     words: Vec<Bytes>,
     missing: usize,
     /// Of the words so far.
@@ -60,14 +60,14 @@ struct Array {
     next: Option<usize>,
 }
 
-impl Requests {
+impl RequestParser {
     /// Where what is received goes, at the end.
     pub fn received(&mut self) -> &mut BytesMut {
         &mut self.received
     }
 
     /// The next request: its words, at least one. `None`: its end has not come yet. After an error nothing more can be read.
-    pub fn next_request(&mut self) -> Result<Option<Vec<Bytes>>, Malformed> {
+    pub fn next_request(&mut self) -> Result<Option<Vec<Bytes>>, RespError> {
         loop {
             if self.array.is_some() {
                 return self.rest_of_array();
@@ -75,20 +75,20 @@ impl Requests {
             match self.received.first() {
                 None => return Ok(None),
                 Some(b'*') => {
-                    let Some(count) = self.length(Malformed::ArrayLine)? else { return Ok(None) };
-                    let count = count.ok_or(Malformed::ArrayLength)?;
+                    let Some(count) = self.length(RespError::ArrayLine)? else { return Ok(None) };
+                    let count = count.ok_or(RespError::ArrayLength)?;
                     let missing = usize::try_from(count.max(0)).unwrap_or(usize::MAX);
                     if missing > MAX_WORDS {
-                        return Err(Malformed::ArrayLength);
+                        return Err(RespError::ArrayLength);
                     }
                     // As Redis: an array of nothing asks nothing.
                     let words = Vec::with_capacity(missing.min(FEW_WORDS));
-                    let array = Array { words, missing, bytes: 0, next: None };
+                    let array = PartialRequest { words, missing, bytes: 0, next: None };
                     self.array = Some(array).filter(|array| array.missing > 0);
                 }
                 Some(_) => {
                     let Some(line) = self.inline_line()? else { return Ok(None) };
-                    let words = inline::split(&line).ok_or(Malformed::Quotes)?;
+                    let words = inline::split(&line).ok_or(RespError::Quotes)?;
                     if !words.is_empty() {
                         return Ok(Some(words));
                     }
@@ -97,7 +97,7 @@ impl Requests {
         }
     }
 
-    fn rest_of_array(&mut self) -> Result<Option<Vec<Bytes>>, Malformed> {
+    fn rest_of_array(&mut self) -> Result<Option<Vec<Bytes>>, RespError> {
         while let Some(word) = self.word()? {
             let Some(array) = &mut self.array else { break };
             array.words.push(word);
@@ -110,18 +110,18 @@ impl Requests {
     }
 
     /// The next bulk string of the array.
-    fn word(&mut self) -> Result<Option<Bytes>, Malformed> {
-        let Some(Array { bytes, next, .. }) = self.array else { return Ok(None) };
+    fn word(&mut self) -> Result<Option<Bytes>, RespError> {
+        let Some(PartialRequest { bytes, next, .. }) = self.array else { return Ok(None) };
         let length = match next {
             Some(length) => length,
             None => {
                 if let Some(other) = self.received.first().filter(|first| **first != b'$') {
-                    return Err(Malformed::NoBulk(*other));
+                    return Err(RespError::NoBulk(*other));
                 }
-                let Some(length) = self.length(Malformed::BulkLine)? else { return Ok(None) };
+                let Some(length) = self.length(RespError::BulkLine)? else { return Ok(None) };
                 let length = length.and_then(|length| usize::try_from(length).ok());
                 let length = length.filter(|length| *length <= MAX_REQUEST_BYTES - bytes);
-                let length = length.ok_or(Malformed::BulkLength)?;
+                let length = length.ok_or(RespError::BulkLength)?;
                 if let Some(array) = &mut self.array {
                     (array.next, array.bytes) = (Some(length), bytes + length);
                 }
@@ -133,7 +133,7 @@ impl Requests {
         }
         let word = self.received.split_to(length).freeze();
         if !self.received.starts_with(END) {
-            return Err(Malformed::BulkEnd);
+            return Err(RespError::BulkEnd);
         }
         self.received.advance(END.len());
         if let Some(array) = &mut self.array {
@@ -143,7 +143,7 @@ impl Requests {
     }
 
     /// What the next line names behind its first byte, if it is a number; once all of the line is there.
-    fn length(&mut self, too_long: Malformed) -> Result<Option<Option<i64>>, Malformed> {
+    fn length(&mut self, too_long: RespError) -> Result<Option<Option<i64>>, RespError> {
         let looked = self.received.get(..MAX_LINE_BYTES.min(self.received.len())).unwrap_or_default();
         let Some(at) = looked.windows(END.len()).position(|end| end == END) else {
             return if self.received.len() > MAX_LINE_BYTES { Err(too_long) } else { Ok(None) };
@@ -154,10 +154,10 @@ impl Requests {
     }
 
     /// An inline request, without its end, which may be a line feed alone.
-    fn inline_line(&mut self) -> Result<Option<BytesMut>, Malformed> {
+    fn inline_line(&mut self) -> Result<Option<BytesMut>, RespError> {
         let looked = self.received.get(..MAX_LINE_BYTES.min(self.received.len())).unwrap_or_default();
         let Some(at) = looked.iter().position(|byte| *byte == b'\n') else {
-            return if self.received.len() > MAX_LINE_BYTES { Err(Malformed::Inline) } else { Ok(None) };
+            return if self.received.len() > MAX_LINE_BYTES { Err(RespError::Inline) } else { Ok(None) };
         };
         let mut line = self.received.split_to(at);
         self.received.advance(1);

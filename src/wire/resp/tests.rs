@@ -9,8 +9,8 @@ use redis_protocol::resp3::types::OwnedFrame as Frame3;
 use super::*;
 
 /// All requests in these bytes, which come in pieces that end at `cuts`; and what is wrong behind them.
-fn read(bytes: &[u8], cuts: &[usize]) -> (Vec<Vec<Bytes>>, Option<Malformed>) {
-    let (mut requests, mut all, mut from) = (Requests::default(), Vec::new(), 0);
+fn read(bytes: &[u8], cuts: &[usize]) -> (Vec<Vec<Bytes>>, Option<RespError>) {
+    let (mut requests, mut all, mut from) = (RequestParser::default(), Vec::new(), 0);
     let mut ends: Vec<usize> = cuts.iter().map(|cut| cut % (bytes.len() + 1)).chain([bytes.len()]).collect();
     ends.sort_unstable();
     for end in ends {
@@ -49,7 +49,7 @@ fn inline_requests_are_cut_as_redis_cuts_them() {
     assert_eq!(words("x \"\\x41\\n\\t\\\\\\q\\xg\" ''\r\n"), [["x", "A\n\t\\qxg", ""]]);
     assert_eq!(words("a\"b c\" d\n"), [["ab c", "d"]]);
     for unbalanced in ["x \"a\r\n", "x 'a\r\n", "x \"a\"b\r\n", "x 'a'b\r\n", "\"\\\"\r\n"] {
-        assert_eq!(read(unbalanced.as_bytes(), &[]).1, Some(Malformed::Quotes), "{unbalanced}");
+        assert_eq!(read(unbalanced.as_bytes(), &[]).1, Some(RespError::Quotes), "{unbalanced}");
     }
 }
 
@@ -87,7 +87,7 @@ fn what_is_wrong_is_said_in_rediss_words() {
 
 #[test]
 fn a_length_alone_takes_no_memory() {
-    let mut requests = Requests::default();
+    let mut requests = RequestParser::default();
     requests.received().extend_from_slice(format!("*{MAX_WORDS}\r\n${MAX_REQUEST_BYTES}\r\n").as_bytes());
     assert_eq!(requests.next_request(), Ok(None));
     assert!(requests.received().capacity() < 1_000);
@@ -123,45 +123,45 @@ fn shape3(frame: &Frame3) -> String {
     }
 }
 
-fn shape(reply: &Reply, is_third: bool) -> String {
+fn shape(reply: &Resp, is_third: bool) -> String {
     let shapes =
-        |items: Vec<&Reply>| format!("{:?}", items.iter().map(|item| shape(item, is_third)).collect::<Vec<_>>());
+        |items: Vec<&Resp>| format!("{:?}", items.iter().map(|item| shape(item, is_third)).collect::<Vec<_>>());
     match reply {
-        Reply::Simple(text) => format!("+{text}"),
-        Reply::Error(text) => format!("-{}", text.replace(['\r', '\n'], " ")),
-        Reply::Integer(number) => format!(":{number}"),
-        Reply::Bulk(bytes) => format!("${:?}", bytes.to_vec()),
-        Reply::Value(value) => format!("${:?}", value.to_vec()),
-        Reply::Text(text) if is_third => format!("={:?}", text.as_bytes()),
-        Reply::Text(text) => format!("${:?}", text.as_bytes()),
-        Reply::Nil | Reply::NilArray => "nil".to_owned(),
-        Reply::Array(items) => shapes(items.iter().collect()),
-        Reply::Map(pairs) if is_third => {
+        Resp::Simple(text) => format!("+{text}"),
+        Resp::Error(text) => format!("-{}", text.replace(['\r', '\n'], " ")),
+        Resp::Integer(number) => format!(":{number}"),
+        Resp::Bulk(bytes) => format!("${:?}", bytes.to_vec()),
+        Resp::Value(value) => format!("${:?}", value.to_vec()),
+        Resp::Text(text) if is_third => format!("={:?}", text.as_bytes()),
+        Resp::Text(text) => format!("${:?}", text.as_bytes()),
+        Resp::Nil | Resp::NilArray => "nil".to_owned(),
+        Resp::Array(items) => shapes(items.iter().collect()),
+        Resp::Map(pairs) if is_third => {
             let mut pairs: Vec<_> = pairs.iter().map(|(name, value)| (shape(name, true), shape(value, true))).collect();
             pairs.sort();
             format!("{pairs:?}")
         }
-        Reply::Map(pairs) => shapes(pairs.iter().flat_map(|(name, value)| [name, value]).collect()),
+        Resp::Map(pairs) => shapes(pairs.iter().flat_map(|(name, value)| [name, value]).collect()),
     }
 }
 
-fn replies() -> impl Strategy<Value = Reply> {
+fn replies() -> impl Strategy<Value = Resp> {
     let leaf = prop_oneof![
-        Just(Reply::Simple("OK")),
-        "ERR [ -~\r\n]{0,20}".prop_map(Reply::Error),
-        any::<i64>().prop_map(Reply::Integer),
-        any::<Vec<u8>>().prop_map(Reply::bulk),
-        any::<Vec<u8>>().prop_map(|value| Reply::Value(value.into())),
-        "[ -~\r\n]{0,20}".prop_map(Reply::Text),
-        Just(Reply::Nil),
-        Just(Reply::NilArray),
+        Just(Resp::Simple("OK")),
+        "ERR [ -~\r\n]{0,20}".prop_map(Resp::Error),
+        any::<i64>().prop_map(Resp::Integer),
+        any::<Vec<u8>>().prop_map(Resp::bulk),
+        any::<Vec<u8>>().prop_map(|value| Resp::Value(value.into())),
+        "[ -~\r\n]{0,20}".prop_map(Resp::Text),
+        Just(Resp::Nil),
+        Just(Resp::NilArray),
     ];
     leaf.prop_recursive(3, 40, 6, |inner| {
         let names = prop::collection::btree_map("[a-z]{1,8}", inner.clone(), 0..5);
-        let pairs = |named: std::collections::BTreeMap<String, Reply>| {
-            Reply::Map(named.into_iter().map(|(name, value)| (Reply::bulk(name.into_bytes()), value)).collect())
+        let pairs = |named: std::collections::BTreeMap<String, Resp>| {
+            Resp::Map(named.into_iter().map(|(name, value)| (Resp::bulk(name.into_bytes()), value)).collect())
         };
-        prop_oneof![prop::collection::vec(inner, 0..6).prop_map(Reply::Array), names.prop_map(pairs)]
+        prop_oneof![prop::collection::vec(inner, 0..6).prop_map(Resp::Array), names.prop_map(pairs)]
     })
 }
 

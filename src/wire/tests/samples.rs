@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use crate::protocol::agent::{self, ChangeId};
-use crate::protocol::election::{self, Position};
-use crate::protocol::envelope::{About, Body, OperationId, RunId, TaskId};
-use crate::protocol::membership::Condition;
+use crate::protocol::election::{self, TopologyOrder};
+use crate::protocol::envelope::{Body, OperationId, RequestId, RunId, TaskId};
+use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::ring::Member;
 use crate::topology::{MAX_VOTERS, Stage, Topology};
 use crate::types::{Entry, Epoch, Key, NodeId, RangeDigest, RangeFloor, Stamp, Time, Token, TokenRange};
-use crate::wire::{Book, Envelope, Listing};
+use crate::wire::{Envelope, PeerAddr, PeerList};
 
 pub(super) const EPOCH: Epoch = Epoch(300);
 const STAMP: Stamp = Stamp { time: Time(1 << 50), coordinator: NodeId(3), counter: 200 };
@@ -50,36 +50,36 @@ pub(super) fn topology() -> Arc<Topology> {
     Arc::new(Topology::new(record))
 }
 
-pub(super) fn book() -> Book {
-    let listing = |node: u32, address: &str| Listing {
+pub(super) fn book() -> PeerList {
+    let listing = |node: u32, address: &str| PeerAddr {
         node: NodeId(node),
         label: format!("node{node}"),
         address: address.to_owned(),
         since: Time(u64::MAX),
     };
-    Book(vec![listing(1, "127.0.0.1:7001"), listing(2, "[::1]:7002"), listing(300, &"h".repeat(255))])
+    PeerList(vec![listing(1, "127.0.0.1:7001"), listing(2, "[::1]:7002"), listing(300, &"h".repeat(255))])
 }
 
 pub(super) fn envelopes() -> Vec<Envelope> {
     let requests = requests().into_iter().map(Body::Request);
     let answers = replies().into_iter().map(Ok).chain(refusals().into_iter().map(Err)).map(Body::Answer);
-    let elections = elections().into_iter().map(agent::Message::Election);
+    let elections = elections().into_iter().map(agent::AgentMessage::Election);
     let agents = agents().into_iter().chain(elections).map(Body::Agent);
     let bodies = requests.chain(answers).chain(agents).enumerate();
     bodies
         .map(|(at, body)| {
             let about = abouts()[at % 4];
-            Envelope { from: NodeId(at as u32), to: NodeId(u32::MAX), about, body }
+            Envelope { from: NodeId(at as u32), to: NodeId(u32::MAX), request_id: about, body }
         })
         .collect()
 }
 
-fn abouts() -> [About; 4] {
+fn abouts() -> [RequestId; 4] {
     [
-        About::Task { run: RunId(u64::MAX), task: TaskId(9), operation: OperationId(u64::MAX), stamping: 2 },
-        About::Hint { run: RunId(1), id: 1 << 40 },
-        About::Change { run: RunId(2), change: ChangeId { term: 5, number: 6 }, id: 7 },
-        About::Agent,
+        RequestId::Task { run: RunId(u64::MAX), task: TaskId(9), operation: OperationId(u64::MAX), attempt: 2 },
+        RequestId::Hint { run: RunId(1), id: 1 << 40 },
+        RequestId::Change { run: RunId(2), change: ChangeId { term: 5, number: 6 }, id: 7 },
+        RequestId::Agent,
     ]
 }
 
@@ -117,7 +117,10 @@ fn replies() -> Vec<Reply> {
         Reply::Value { token: Token(1), entry: Some(entry(1)), floor: Stamp::ZERO },
         Reply::Value { token: Token(1), entry: None, floor: Stamp::MAX },
         Reply::Version { token: Token(0), stamp: Some(STAMP), floor: STAMP },
-        Reply::Fenced { epoch: EPOCH, condition: Condition { owing: true, recovering: false, forgetful: true } },
+        Reply::Fenced {
+            epoch: EPOCH,
+            condition: DataHealth { has_foreign_data: true, recovering: false, lost_vote: true },
+        },
         Reply::Page { entries: vec![(key(22), entry(1)), (key(23), entry(0))], more: true, floors: floors() },
         Reply::Versions { versions: vec![(key(1), STAMP)], more: false },
         Reply::Absorbed { arrived: 1, fresh: 2, bytes: 1 << 33, fresh_bytes: 4, applied: 5 },
@@ -141,26 +144,26 @@ fn refusals() -> Vec<Refusal> {
     ]
 }
 
-fn agents() -> Vec<agent::Message> {
+fn agents() -> Vec<agent::AgentMessage> {
     vec![
-        agent::Message::Gossip { bytes: vec![0, 1, 255].into(), leader: Some((4, NodeId(2))) },
-        agent::Message::Gossip { bytes: [].into(), leader: None },
-        agent::Message::Fetch,
-        agent::Message::Topology(topology()),
+        agent::AgentMessage::Gossip { bytes: vec![0, 1, 255].into(), leader: Some((4, NodeId(2))) },
+        agent::AgentMessage::Gossip { bytes: [].into(), leader: None },
+        agent::AgentMessage::Fetch,
+        agent::AgentMessage::Topology(topology()),
     ]
 }
 
-fn elections() -> Vec<election::Message> {
-    let (term, newest) = (9, Position { term: 8, epoch: EPOCH });
+fn elections() -> Vec<election::ElectionMessage> {
+    let (term, newest) = (9, TopologyOrder { term: 8, epoch: EPOCH });
     vec![
-        election::Message::PreVoteRequest { term, prospective: 10, newest },
-        election::Message::PreVoteAnswer { term, prospective: 10, granted: true },
-        election::Message::VoteRequest { term, newest },
-        election::Message::VoteAnswer { term, granted: false },
-        election::Message::Heartbeat { term, committed: Some(EPOCH) },
-        election::Message::Heartbeat { term, committed: None },
-        election::Message::Propose { term, topology: topology(), former: vec![NodeId(1), NodeId(2)] },
-        election::Message::Progress { term, newest },
+        election::ElectionMessage::PreVoteRequest { term, prospective: 10, newest },
+        election::ElectionMessage::PreVoteAnswer { term, prospective: 10, granted: true },
+        election::ElectionMessage::VoteRequest { term, newest },
+        election::ElectionMessage::VoteAnswer { term, granted: false },
+        election::ElectionMessage::Heartbeat { term, committed: Some(EPOCH) },
+        election::ElectionMessage::Heartbeat { term, committed: None },
+        election::ElectionMessage::Propose { term, topology: topology(), former: vec![NodeId(1), NodeId(2)] },
+        election::ElectionMessage::Progress { term, newest },
     ]
 }
 
@@ -181,7 +184,7 @@ pub(super) fn unsound() -> Vec<Body> {
     ];
     let page = Reply::Page { entries: Vec::new(), more: false, floors: floors(range(2, 1), STAMP) };
     let former = (0..=MAX_VOTERS as u32).map(NodeId).collect();
-    let propose = election::Message::Propose { term: 1, topology: topology(), former };
-    let others = [Body::Answer(Ok(page)), Body::Agent(agent::Message::Election(propose))];
+    let propose = election::ElectionMessage::Propose { term: 1, topology: topology(), former };
+    let others = [Body::Answer(Ok(page)), Body::Agent(agent::AgentMessage::Election(propose))];
     requests.map(Body::Request).into_iter().chain(others).collect()
 }

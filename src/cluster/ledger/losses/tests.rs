@@ -15,22 +15,22 @@ fn entry(value: &str, through: u32, stamp: u64) -> Entry {
 }
 
 /// A write that begins at `began`, where `holders` have what was there, and is acknowledged by `by` at once.
-fn write(ledger: &mut Ledger, entry: &Entry, began: u64, holders: &[u32], by: &[u32]) {
+fn write(ledger: &mut AckHistory, entry: &Entry, began: u64, holders: &[u32], by: &[u32]) {
     let beginning = begin(ledger, began, holders);
     complete(ledger, entry, beginning, began, by);
 }
 
-fn begin(ledger: &Ledger, began: u64, holders: &[u32]) -> Beginning {
+fn begin(ledger: &AckHistory, began: u64, holders: &[u32]) -> WriteStart {
     let holders = nodes(holders);
-    ledger.begins(&key(), nodes(&[1, 2, 3]), Time(began), |node, _| holders.contains(node))
+    ledger.start_write(&key(), nodes(&[1, 2, 3]), Time(began), |node, _| holders.contains(node))
 }
 
-fn complete(ledger: &mut Ledger, entry: &Entry, beginning: Beginning, at: u64, by: &[u32]) {
-    let acknowledged = Acknowledged::new(entry, nodes(by), nodes(&[1, 2, 3]));
-    ledger.completes(&key(), acknowledged, beginning, None, Time(at));
+fn complete(ledger: &mut AckHistory, entry: &Entry, beginning: WriteStart, at: u64, by: &[u32]) {
+    let acknowledged = AckedWrite::new(entry, nodes(by), nodes(&[1, 2, 3]));
+    ledger.on_stored(&key(), acknowledged, beginning, None, Time(at));
 }
 
-fn counts(ledger: &Ledger) -> (u64, u64) {
+fn counts(ledger: &AckHistory) -> (u64, u64) {
     (ledger.lost_to_skew.count, ledger.lost_to_conflict.count)
 }
 
@@ -40,7 +40,7 @@ fn an_overwrite_that_saw_the_other_is_no_loss() {
     for (holders, by, value) in
         [(&[][..], &[2, 3][..], "new"), (&[][..], &[1][..], "new"), (&[3][..], &[3][..], "new"), (&[], &[3], "old")]
     {
-        let mut ledger = Ledger::default();
+        let mut ledger = AckHistory::default();
         write(&mut ledger, &entry("old", 1, 10), 10, &[], &[1, 2]);
         write(&mut ledger, &entry(value, 3, 20), 20, holders, by);
         assert_eq!(counts(&ledger), (0, 0), "{holders:?} {by:?} {value}");
@@ -49,7 +49,7 @@ fn an_overwrite_that_saw_the_other_is_no_loss() {
 
 #[test]
 fn of_two_writes_on_disjoint_sides_the_lower_stamp_is_lost() {
-    let mut ledger = Ledger::default();
+    let mut ledger = AckHistory::default();
     write(&mut ledger, &entry("left", 1, 10), 10, &[], &[1]);
     write(&mut ledger, &entry("right", 3, 20), 20, &[], &[3]);
     assert_eq!(counts(&ledger), (0, 1));
@@ -65,7 +65,7 @@ fn of_two_writes_on_disjoint_sides_the_lower_stamp_is_lost() {
 #[test]
 fn of_two_writes_at_once_on_disjoint_sides_the_lower_stamp_is_lost_whichever_is_acknowledged_first() {
     for first_is_newer in [false, true] {
-        let mut ledger = Ledger::default();
+        let mut ledger = AckHistory::default();
         let (older, newer) = (entry("older", 1, 10), entry("newer", 3, 11));
         let (one, other) = (begin(&ledger, 10, &[]), begin(&ledger, 11, &[]));
         if first_is_newer {
@@ -82,7 +82,7 @@ fn of_two_writes_at_once_on_disjoint_sides_the_lower_stamp_is_lost_whichever_is_
 
 #[test]
 fn of_two_writes_at_once_through_a_common_replica_none_is_lost() {
-    let mut ledger = Ledger::default();
+    let mut ledger = AckHistory::default();
     let (one, other) = (begin(&ledger, 10, &[]), begin(&ledger, 11, &[]));
     complete(&mut ledger, &entry("newer", 3, 11), other, 12, &[2, 3]);
     complete(&mut ledger, &entry("older", 1, 10), one, 13, &[1, 2]);
@@ -91,7 +91,7 @@ fn of_two_writes_at_once_through_a_common_replica_none_is_lost() {
 
 #[test]
 fn a_write_below_one_that_had_completed_is_lost_to_skew() {
-    let mut ledger = Ledger::default();
+    let mut ledger = AckHistory::default();
     write(&mut ledger, &entry("ahead", 2, 400_010), 10, &[], &[1, 2, 3]);
     write(&mut ledger, &entry("right", 3, 510), 510, &[1, 2, 3], &[1, 3]);
     assert_eq!(counts(&ledger), (1, 0));
@@ -102,28 +102,28 @@ fn a_write_below_one_that_had_completed_is_lost_to_skew() {
 
 #[test]
 fn all_are_counted_and_the_newest_are_told() {
-    let mut ledger = Ledger::default();
-    for number in 0..=TOLD_LOSSES as u64 + 5 {
+    let mut ledger = AckHistory::default();
+    for number in 0..=MAX_LISTED as u64 + 5 {
         let side = if number.is_multiple_of(2) { 1 } else { 3 };
         write(&mut ledger, &entry(&number.to_string(), side, 10 + number), 10 + number, &[], &[side]);
     }
     let losses = &ledger.lost_to_conflict;
-    assert_eq!((losses.count, losses.newest.len()), (TOLD_LOSSES as u64 + 5, TOLD_LOSSES));
+    assert_eq!((losses.count, losses.newest.len()), (MAX_LISTED as u64 + 5, MAX_LISTED));
     assert_eq!(losses.newest[0].lost.value.as_deref(), Some(&b"5"[..]));
 }
 
 #[test]
 fn a_write_below_one_in_doubt_is_lost_to_skew_if_some_replica_has_that() {
     for (newer, lost) in [(Some(500), 1), (Some(600), 1), (Some(25), 0), (None, 0)] {
-        let mut ledger = Ledger::default();
+        let mut ledger = AckHistory::default();
         let ahead = entry("ahead", 1, 500);
         let beginning = begin(&ledger, 10, &[]);
-        ledger.doubts(&key(), &ahead, &beginning, Time(15));
+        ledger.on_indeterminate(&key(), &ahead, &beginning, Time(15));
         let beginning = begin(&ledger, 20, &[]);
         let late = entry("late", 2, 20);
-        let acknowledged = Acknowledged::new(&late, nodes(&[2, 3]), nodes(&[1, 2, 3]));
+        let acknowledged = AckedWrite::new(&late, nodes(&[2, 3]), nodes(&[1, 2, 3]));
         let newer = newer.map(|time| Stamp { time: Time(time), ..ahead.stamp });
-        ledger.completes(&key(), acknowledged, beginning, newer, Time(21));
+        ledger.on_stored(&key(), acknowledged, beginning, newer, Time(21));
         assert_eq!(counts(&ledger), (lost, 0), "{newer:?}");
         let loss = ledger.lost_to_skew.newest.front();
         assert_eq!(loss.map(|loss| (loss.before(), loss.ahead())), (lost > 0).then_some((Time(5), Time(490))));

@@ -1,9 +1,9 @@
 //! Commands that help to choose a store. Each is also a command of the program, with the same flags.
 
 use super::{SAVE, SEED, THREADS, option, optional, plain, required, setting, switch};
-use crate::command::grammar::{Flag, Given, Group, Kind, Spec};
+use crate::command::grammar::{ArgKind, Args, Flag, HelpGroup, Spec};
 
-const QUERY: Spec = Spec { build: Given::query, ..plain(Group::Choose) };
+const QUERY: Spec = Spec { build: Args::query, ..plain(HelpGroup::Choose) };
 
 const PRESET: Flag = setting(
     "--preset",
@@ -17,7 +17,7 @@ const LATENCY: Flag = setting(
 );
 const ROUND_TRIPS: Flag = option(
     "--round-trips",
-    required("FILE", Kind::Path),
+    required("FILE", ArgKind::Path),
     "measured times from a coordinator to one replica and back, in ms, one a line",
 );
 const DELAYS: Flag = setting(
@@ -112,7 +112,7 @@ pub(super) const SPECS: &[Spec] = &[
     },
     Spec {
         name: "inevitable",
-        arguments: &[optional("SCRIPT", Kind::Path)],
+        arguments: &[optional("SCRIPT", ArgKind::Path)],
         flags: &[
             setting("--ending", "KIND", "the kind of ending to explain: lost, stale, refused or violation"),
             setting("--key", "KEY", "explains an ending of this key"),
@@ -132,7 +132,7 @@ pub(super) const SPECS: &[Spec] = &[
     },
     Spec {
         name: "validate",
-        arguments: &[optional("SOURCE", Kind::Text)],
+        arguments: &[optional("SOURCE", ArgKind::Text)],
         flags: &[SEED, THREADS, SAVE],
         summary: "Computes published figures again, and compares. SOURCE chooses one publication: pbs, jump, copysets, vnodes, tail or backblaze.",
         example: "validate backblaze",

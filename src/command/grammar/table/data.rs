@@ -2,7 +2,7 @@
 
 use super::{CONSISTENCY, KEY, TTL, VALUE, VIA, optional, plain, required, switch};
 use crate::command::error::UsageError;
-use crate::command::grammar::{Group, Kind, Spec};
+use crate::command::grammar::{ArgKind, HelpGroup, Spec};
 use crate::command::parse::Command;
 
 pub(super) const SPECS: &[Spec] = &[
@@ -14,7 +14,7 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Writes a value to the key's replicas. Waits until as many as the level asks for have it.",
         example: "put apple 1",
         build: |given| Ok(Command::Put { key: given.bytes()?, value: given.bytes()?, options: given.request() }),
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "get",
@@ -23,7 +23,7 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Reads a key from as many replicas as the level asks for. The newest version wins. (nil) if there is none.",
         example: "get apple",
         build: |given| Ok(Command::Get { key: given.bytes()?, quiet: given.has("-q"), options: given.request() }),
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "del",
@@ -33,7 +33,7 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Deletes a key, by writing a tombstone to its replicas.",
         example: "del apple",
         build: |given| Ok(Command::Delete { key: given.bytes()?, options: given.request() }),
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "exists",
@@ -42,7 +42,7 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Says whether a key has a value.",
         example: "exists apple",
         build: |given| Ok(Command::Exists { key: given.bytes()?, options: given.request() }),
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "mput",
@@ -58,7 +58,7 @@ pub(super) const SPECS: &[Spec] = &[
             }
             Ok(Command::PutMany { pairs, options: given.request() })
         },
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "mget",
@@ -74,40 +74,40 @@ pub(super) const SPECS: &[Spec] = &[
             }
             Ok(Command::GetMany { keys, options: given.request() })
         },
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "load",
-        arguments: &[required("FILE", Kind::Path)],
+        arguments: &[required("FILE", ArgKind::Path)],
         flags: &[CONSISTENCY, VIA],
         summary: "Puts every line of a file: key, tab, value. Stops at the first line that cannot be put.",
         example: "put apple 1; dump apples.tsv; load apples.tsv",
         build: |given| Ok(Command::Load { path: given.text()?.into(), options: given.request() }),
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "dump",
-        arguments: &[required("FILE", Kind::Path)],
+        arguments: &[required("FILE", ArgKind::Path)],
         flags: &[CONSISTENCY, VIA],
         summary: "Writes every key and its value to a new file, in the form that load reads.",
         example: "dump fruits.tsv",
         build: |given| Ok(Command::Dump { path: given.text()?.into(), options: given.request() }),
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "keys",
-        arguments: &[optional("NODE", Kind::Node)],
+        arguments: &[optional("NODE", ArgKind::Node)],
         summary: "Lists all keys, or those that one node holds.",
         example: "keys node1",
         build: |given| Ok(Command::Keys { node: given.optional_text() }),
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "count",
         summary: "Counts the keys.",
         example: "count",
         build: |_| Ok(Command::Count),
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
     Spec {
         name: "clear",
@@ -124,6 +124,6 @@ pub(super) const SPECS: &[Spec] = &[
                 Err(UsageError::BadFlag { spec: given.spec(), flag: "--yes", problem: "goes with --data" })
             }
         },
-        ..plain(Group::Data)
+        ..plain(HelpGroup::Data)
     },
 ];

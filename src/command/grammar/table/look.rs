@@ -3,7 +3,7 @@
 use super::{AS, CONSISTENCY, KEY, NODE, TTL, VIA, option, optional, plain, required, switch};
 use crate::command::error::UsageError;
 use crate::command::escape;
-use crate::command::grammar::{Group, Kind, Spec};
+use crate::command::grammar::{ArgKind, HelpGroup, Spec};
 use crate::command::parse::Command;
 
 /// Those of the control plane, of changes of the ring, of processes and faults, of operations, of messages, of disks.
@@ -15,7 +15,7 @@ const EVENT_KINDS_NAMED: &str = "only of this kind: meet, suspect, refuted, dead
 pub(super) const SPECS: &[Spec] = &[
     Spec {
         name: "explain",
-        arguments: &[required("put|get", Kind::Operation), KEY, optional("VALUE", Kind::Value)],
+        arguments: &[required("put|get", ArgKind::Operation), KEY, optional("VALUE", ArgKind::Value)],
         flags: &[TTL, CONSISTENCY, VIA],
         summary: "Runs a put or a get and shows every message: when it was sent, when it arrived, which version won.",
         example: "explain put apple 1",
@@ -25,14 +25,14 @@ pub(super) const SPECS: &[Spec] = &[
             match (operation == "put", value) {
                 (true, Some(value)) => Ok(Command::ExplainPut { key, value, options }),
                 (true, None) => Err(UsageError::MissingArgument { spec, name: "VALUE", commented: false }),
-                (false, Some(value)) => Err(UsageError::ExtraArgument { spec, typed: escape::shown(&value) }),
+                (false, Some(value)) => Err(UsageError::ExtraArgument { spec, typed: escape::abbreviated(&value) }),
                 (false, None) if options.ttl.is_some() => {
                     Err(UsageError::BadFlag { spec, flag: "--ttl", problem: "goes with put" })
                 }
                 (false, None) => Ok(Command::ExplainGet { key, options }),
             }
         },
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "where",
@@ -40,28 +40,28 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Shows the nodes that hold a key, and its place on the ring.",
         example: "where apple",
         build: |given| Ok(Command::Where { key: given.bytes()? }),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "nodes",
         summary: "Lists the nodes and their state.",
         example: "nodes",
         build: |_| Ok(Command::Nodes),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "show",
         summary: "Draws a bar for each node: the keys it holds, and those whose primary it is.",
         example: "show",
         build: |_| Ok(Command::Show),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "stats",
         summary: "Shows each node's keys, cache and log, and how many operations succeeded.",
         example: "stats",
         build: |_| Ok(Command::Stats),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "status",
@@ -69,7 +69,7 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Shows the nodes as Cassandra's nodetool does: up or down, log size, tokens, share of the ring.",
         example: "status",
         build: |given| Ok(Command::Status { seen_by: given.flag_text("--as") }),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "members",
@@ -77,14 +77,14 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Shows which nodes are believed to be up, suspect or down. Phi says how likely it is that a node has failed; at 8 it is suspected.",
         example: "kill node2; advance 2500ms; members; members --as node3",
         build: |given| Ok(Command::Members { seen_by: given.flag_text("--as") }),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "leader",
         summary: "Shows the leader, its term and the voters, or why there is no leader.",
         example: "advance 1s; leader",
         build: |_| Ok(Command::Leader),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "ring",
@@ -92,21 +92,21 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Draws the ring and the part that each node owns.",
         example: "ring",
         build: |given| Ok(Command::Ring { tokens: given.has("--tokens") }),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "metrics",
         summary: "Shows how long operations took, and what became of messages, hints and repairs.",
         example: "metrics",
         build: |_| Ok(Command::Metrics),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "events",
-        arguments: &[optional("N", Kind::Count)],
+        arguments: &[optional("N", ArgKind::Count)],
         flags: &[
             option("--node", NODE, "only of this node"),
-            option("--kind", required("K", Kind::EventKind), EVENT_KINDS_NAMED),
+            option("--kind", required("K", ArgKind::EventKind), EVENT_KINDS_NAMED),
         ],
         summary: "Shows the latest events, 20 unless you say how many.",
         example: "advance 1s; events --kind elect",
@@ -118,7 +118,7 @@ pub(super) const SPECS: &[Spec] = &[
                 kind: given.flag_text("--kind"),
             })
         },
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
     Spec {
         name: "check",
@@ -126,6 +126,6 @@ pub(super) const SPECS: &[Spec] = &[
         summary: "Checks what is visible now: ring, logs, caches, replicas, and every acknowledged write.",
         example: "check",
         build: |given| Ok(Command::Check { lists: given.has("--all") }),
-        ..plain(Group::Look)
+        ..plain(HelpGroup::Look)
     },
 ];

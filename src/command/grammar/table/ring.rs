@@ -2,16 +2,16 @@
 
 use super::{NODE, SAVE, WEIGHT, option, optional, plain, required, setting, switch};
 use crate::command::error::UsageError;
-use crate::command::grammar::{Group, Kind, Spec};
+use crate::command::grammar::{ArgKind, HelpGroup, Spec};
 use crate::command::parse::Command;
 
 pub(super) const SPECS: &[Spec] = &[
     Spec {
         name: "addnode",
-        arguments: &[required("ID", Kind::NewNode)],
+        arguments: &[required("ID", ArgKind::NewNode)],
         flags: &[
             WEIGHT,
-            option("--via", required("NODE", Kind::Node), "the node that it joins through, which must be up"),
+            option("--via", required("NODE", ArgKind::Node), "the node that it joins through, which must be up"),
         ],
         summary: "Adds a node and copies to it the keys that it now owns. Reads and writes go on.",
         example: "addnode node4",
@@ -19,7 +19,7 @@ pub(super) const SPECS: &[Spec] = &[
             let (weight, via) = (given.weight().unwrap_or(1.0), given.flag_text("--via"));
             Ok(Command::AddNode { id: given.text()?, weight, via })
         },
-        ..plain(Group::Ring)
+        ..plain(HelpGroup::Ring)
     },
     Spec {
         name: "removenode",
@@ -36,11 +36,11 @@ pub(super) const SPECS: &[Spec] = &[
             }
             Ok(Command::RemoveNode { ids, force })
         },
-        ..plain(Group::Ring)
+        ..plain(HelpGroup::Ring)
     },
     Spec {
         name: "plan",
-        arguments: &[required("addnode|removenode", Kind::RingChange), optional("ID", Kind::NewNode)],
+        arguments: &[required("addnode|removenode", ArgKind::RingChange), optional("ID", ArgKind::NewNode)],
         repeats: 1,
         flags: &[
             WEIGHT,
@@ -77,13 +77,13 @@ pub(super) const SPECS: &[Spec] = &[
                 _ => Ok(Command::PlanRemoveNode { ids }),
             }
         },
-        ..plain(Group::Ring)
+        ..plain(HelpGroup::Ring)
     },
     Spec {
         name: "repair",
         summary: "Compares the replicas of all keys and makes them equal. The newest versions win.",
         example: "repair",
         build: |_| Ok(Command::Repair),
-        ..plain(Group::Ring)
+        ..plain(HelpGroup::Ring)
     },
 ];

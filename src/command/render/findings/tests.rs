@@ -1,15 +1,15 @@
 use super::*;
 use crate::command::findings::{Plot, Scale};
 
-fn shown(tables: Vec<FigureTable>, plots: Vec<Plot>, look: Look) -> String {
+fn shown(tables: Vec<FigureTable>, plots: Vec<Plot>, look: TextStyle) -> String {
     let (headline, remarks) = ("The answer.".to_owned(), vec!["A remark.".to_owned()]);
-    let mut page = Page::new(look);
+    let mut page = TextWriter::new(look);
     text(&mut page, &Findings { headline, tables, plots, remarks, ..Findings::default() }, look);
     String::from_utf8(page.into_bytes()).unwrap()
 }
 
-fn terminal(width: usize) -> Look {
-    Look { terminal: true, color: false, width }
+fn terminal(width: usize) -> TextStyle {
+    TextStyle { terminal: true, color: false, width }
 }
 
 fn table(field: &'static str) -> FigureTable {
@@ -90,7 +90,7 @@ fn odd_plots_fit_and_are_escaped() {
 fn colour_changes_no_character() {
     let plot = lines(Scale::Linear, &[("up", &[(0.0, 0.0), (1.0, 1.0)]), ("point", &[(0.5, 0.1)])], &[]);
     let [plain, colored] =
-        [false, true].map(|color| shown(vec![table("")], vec![plot.clone()], Look { color, ..terminal(80) }));
+        [false, true].map(|color| shown(vec![table("")], vec![plot.clone()], TextStyle { color, ..terminal(80) }));
     assert!(colored.contains("\x1b[33mb"), "{colored}");
     assert_eq!(anstream::adapter::strip_str(&colored).to_string(), plain);
 }

@@ -1,13 +1,13 @@
 //! Plans, repairs, stories, ownership and metrics.
 
-use super::{Clock, Object, faults, hex, ring_change};
+use super::{Object, TimeBase, faults, hex, ring_change};
 use crate::cluster::{
-    Answer, ChangeUnderWay, ClientsReport, Explanation, LostWrite, Message, MessageEnd, MetricsReport, PlannedTraffic,
-    RepairReport, RingPlan, RingReport, StatusReport, ToldWrite,
+    ChangeUnderWay, ClientsReport, Explanation, LostWrite, MessageEnd, MetricsReport, OpReport, PlannedTraffic,
+    RepairReport, RingPlan, RingReport, StatusReport, TracedMessage, WriteSummary,
 };
 use crate::command::error::message;
-use crate::command::response::NodeFigures;
-use crate::protocol::hints::{HintCounts, HintEnd};
+use crate::command::response::NodeCounters;
+use crate::protocol::hints::{HintCounts, HintOutcome};
 
 pub(super) fn planned(object: Object, plan: &RingPlan) -> Object {
     let balance = |(cv, max_over_mean): (f64, f64)| Object::new().with("cv", cv).with("max_over_mean", max_over_mean);
@@ -27,10 +27,10 @@ fn traffic(node: Option<PlannedTraffic>) -> Object {
     })
 }
 
-pub(super) fn repaired(object: Object, report: &RepairReport, by: Clock) -> Object {
+pub(super) fn repaired(object: Object, report: &RepairReport, by: TimeBase) -> Object {
     let repaired: u64 = report.pairs.iter().map(|pair| pair.keys).sum();
     let object = object.with("repaired", repaired).with("pairs", &report.pairs).with("left_out", &report.left_out);
-    let object = if by == Clock::Wall { object } else { object.with("groups", report.compared.groups) };
+    let object = if by == TimeBase::Wall { object } else { object.with("groups", report.compared.groups) };
     object
         .with("digests", report.compared.digests)
         .with("tombstones_collectable", report.compared.tombstones)
@@ -50,12 +50,12 @@ pub(super) fn explained(object: Object, key: &[u8], put: Option<&[u8]>, story: &
         .with("taken_for_dead", &story.taken_for_dead)
         .with("hinted", &story.hinted);
     let object = match &story.answer {
-        Ok(Answer::Written(report)) => object
+        Ok(OpReport::Written(report)) => object
             .bytes("value", put.unwrap_or_default())
             .with("acks", &report.acks)
             .with("needed", report.needed)
             .with("version", report.version.to_string()),
-        Ok(Answer::Read(report)) => object
+        Ok(OpReport::Read(report)) => object
             .value(report.value.as_deref())
             .with("acks", &report.acks)
             .with("needed", report.needed)
@@ -67,9 +67,9 @@ pub(super) fn explained(object: Object, key: &[u8], put: Option<&[u8]>, story: &
 }
 
 /// Times are counted from the beginning of the operation.
-fn told(each: &Message, story: &Explanation) -> Object {
+fn told(each: &TracedMessage, story: &Explanation) -> Object {
     let (state, at) = match each.end {
-        MessageEnd::OnItsWay => ("on its way", None),
+        MessageEnd::InFlight => ("on its way", None),
         MessageEnd::Arrived(at) => ("arrived", Some(at)),
         MessageEnd::Lost(at) => ("lost", Some(at)),
     };
@@ -144,7 +144,7 @@ pub(super) fn metrics(object: Object, metrics: &MetricsReport) -> Object {
 }
 
 /// What a live node counts.
-pub(super) fn figures(node: &NodeFigures) -> Object {
+pub(super) fn figures(node: &NodeCounters) -> Object {
     let operations = Object::new()
         .with("ok", node.operations.ok)
         .with("failed", node.operations.failed)
@@ -162,12 +162,13 @@ pub(super) fn figures(node: &NodeFigures) -> Object {
 
 fn hints(counts: &HintCounts) -> Object {
     let object = Object::new().with("created", counts.created);
-    let ended =
-        HintEnd::ALL.iter().fold(object, |object, end| object.with(&end.name().replace(' ', "_"), counts.ended(*end)));
+    let ended = HintOutcome::ALL
+        .iter()
+        .fold(object, |object, end| object.with(&end.name().replace(' ', "_"), counts.ended(*end)));
     ended.with("pending", counts.pending)
 }
 
-pub(super) fn told_write(write: &ToldWrite) -> Object {
+pub(super) fn told_write(write: &WriteSummary) -> Object {
     let object = Object::new().with("version", write.version.to_string()).value(write.value.as_deref());
     object.with("deletion", write.is_deletion).with("through", &write.through).time("virtual_us", write.at)
 }

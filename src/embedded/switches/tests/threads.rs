@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use super::*;
-use crate::sim::checkers::history::{self, Action, Observation};
+use crate::sim::checkers::history::{self, HistoryAction, Observation};
 
 const THREADS: u64 = 6;
 /// Keys that all threads read and write; their histories are checked.
@@ -43,7 +43,7 @@ fn judge(store: &KeyValueStore, notes: &mut [Notes], ticks: &AtomicU64) {
         let start = ticks.fetch_add(1, Ordering::SeqCst);
         let value = store.get(contended(key)).unwrap().map(|bytes| parse(&bytes));
         let finish = Some(ticks.fetch_add(1, Ordering::SeqCst));
-        notes[0].seen.push(Observation { key, start, finish, action: Action::Read(value) });
+        notes[0].seen.push(Observation { key, start, finish, action: HistoryAction::Read(value) });
     }
     let seen: Vec<Observation<u64>> = notes.iter().flat_map(|notes| notes.seen.iter().cloned()).collect();
     let violations = history::check(&seen);
@@ -185,7 +185,7 @@ impl<'a> Worker<'a> {
     fn read_contended(&mut self, key: u64) {
         let start = self.tick();
         if let Ok(value) = self.call(|store| store.get(contended(key))) {
-            let action = Action::Read(value.map(|bytes| parse(&bytes)));
+            let action = HistoryAction::Read(value.map(|bytes| parse(&bytes)));
             let finish = Some(self.tick());
             self.notes.seen.push(Observation { key, start, finish, action });
         }
@@ -199,7 +199,7 @@ impl<'a> Worker<'a> {
             Err(error) if error.code() == "KV-E201" => return,
             Err(_) => None,
         };
-        self.notes.seen.push(Observation { key, start, finish, action: Action::Write(value) });
+        self.notes.seen.push(Observation { key, start, finish, action: HistoryAction::Write(value) });
     }
 
     fn write_own(&mut self, key: u64) {

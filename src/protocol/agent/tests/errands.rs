@@ -1,14 +1,14 @@
 //! What a leader sees to by itself: it learns of it from the gossip alone.
 
-use super::super::Errand;
-use super::super::errands::REST;
+use super::super::LeaderTask;
+use super::super::errands::BACKOFF;
 use super::*;
 
-const OWING: Condition = Condition { owing: true, recovering: false, forgetful: false };
-const RECOVERING: Condition = Condition { owing: false, recovering: true, forgetful: false };
+const OWING: DataHealth = DataHealth { has_foreign_data: true, recovering: false, lost_vote: false };
+const RECOVERING: DataHealth = DataHealth { has_foreign_data: false, recovering: true, lost_vote: false };
 
 impl World {
-    fn says(&mut self, node: NodeId, condition: Condition) {
+    fn says(&mut self, node: NodeId, condition: DataHealth) {
         self.with(node, |agent, _, _, _| agent.set_condition(condition));
     }
 
@@ -20,9 +20,9 @@ impl World {
     }
 
     /// Errands that were begun since the event of that number, and by whom.
-    fn begun(&self, since: usize) -> Vec<(NodeId, Errand)> {
+    fn begun(&self, since: usize) -> Vec<(NodeId, LeaderTask)> {
         let begun = self.events[since..].iter().filter_map(|(node, event)| match event {
-            Event::ChangeBegun { errand, .. } => Some((*node, *errand)),
+            AgentEvent::ChangeBegun { task: errand, .. } => Some((*node, *errand)),
             _ => None,
         });
         begun.collect()
@@ -40,9 +40,9 @@ fn who_says_that_it_owes_hands_over_once() {
     let node = world.other_than(leader);
     let seen = world.events.len();
     world.says(node, OWING);
-    world.run(Time(3 * REST.0));
-    assert_eq!(world.begun(seen), [(leader, Errand::Return(node))]);
-    assert_eq!(world.agents[&leader].membership().said(node).condition, Condition::default());
+    world.run(Time(3 * BACKOFF.0));
+    assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
+    assert_eq!(world.agents[&leader].membership().self_report(node).condition, DataHealth::default());
 }
 
 #[test]
@@ -53,9 +53,9 @@ fn who_says_that_it_lost_data_gets_it_back_after_all_have_handed_over() {
     let seen = world.events.len();
     world.says(lost, RECOVERING);
     world.says(owing, OWING);
-    world.until(|world| world.agents[&leader].membership().said(lost).condition == RECOVERING);
+    world.until(|world| world.agents[&leader].membership().self_report(lost).condition == RECOVERING);
     world.run(Time::SECOND);
-    assert_eq!(world.begun(seen), [(leader, Errand::Return(owing)), (leader, Errand::Restore(lost))]);
+    assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(owing)), (leader, LeaderTask::Restore(lost))]);
 }
 
 #[test]
@@ -68,11 +68,11 @@ fn who_lost_data_waits_for_those_that_may_still_have_it() {
     world.until(|world| !world.agents[&leader].membership().is_up(dead));
     let seen = world.events.len();
     world.says(lost, RECOVERING);
-    world.run(Time(3 * REST.0));
+    world.run(Time(3 * BACKOFF.0));
     assert_eq!(world.begun(seen), []);
     assert_eq!(world.agents[&leader].awaited_by(lost), [dead]);
     world.cut = None;
-    world.until(|world| world.begun(seen) == [(leader, Errand::Restore(lost))]);
+    world.until(|world| world.begun(seen) == [(leader, LeaderTask::Restore(lost))]);
 }
 
 #[test]
@@ -81,17 +81,17 @@ fn what_comes_to_nothing_rests_and_is_tried_again() {
     let leader = world.leader();
     let node = world.other_than(leader);
     world.says(node, OWING);
-    world.until(|world| world.agents[&leader].membership().said(node).condition == OWING);
+    world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
     let seen = world.events.len();
     // It is not missed yet, and does not answer.
     world.cut = Some(node);
-    world.until(|world| world.events[seen..].iter().any(|(_, event)| matches!(event, Event::ChangeEnded { .. })));
-    assert_eq!(world.begun(seen), [(leader, Errand::Return(node))]);
-    assert_eq!(world.agents[&leader].errand(world.now), None, "it rests");
-    assert_eq!(world.agents[&leader].errand(world.now.plus(REST)), Some(Errand::Return(node)));
+    world.until(|world| world.events[seen..].iter().any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. })));
+    assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
+    assert_eq!(world.agents[&leader].next_task(world.now), None, "it rests");
+    assert_eq!(world.agents[&leader].next_task(world.now.plus(BACKOFF)), Some(LeaderTask::HandOff(node)));
     world.cut = None;
-    world.until(|world| world.agents[&leader].membership().said(node).condition == Condition::default());
-    assert_eq!(world.begun(seen), [(leader, Errand::Return(node)); 2]);
+    world.until(|world| world.agents[&leader].membership().self_report(node).condition == DataHealth::default());
+    assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node)); 2]);
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn the_next_leader_sees_to_it_as_well() {
     world.says(node, OWING);
     world.until(|world| !world.begun(0).is_empty());
     let begun = world.begun(0);
-    assert!(matches!(begun[..], [(leader, Errand::Return(owing))] if leader != old && owing == node), "{begun:?}");
+    assert!(matches!(begun[..], [(leader, LeaderTask::HandOff(owing))] if leader != old && owing == node), "{begun:?}");
 }
 
 #[test]
@@ -116,11 +116,11 @@ fn an_errand_leaves_an_operators_change_alone() {
     world.says(owing, OWING);
     world.until(|world| world.is_at(leader, Stage::Fencing));
     world.says(leader, OWING);
-    assert_eq!(world.agents[&leader].errand(world.now), None);
-    world.says(leader, Condition::default());
+    assert_eq!(world.agents[&leader].next_task(world.now), None);
+    world.says(leader, DataHealth::default());
     world.until(|world| world.ended(change).is_some());
     assert_eq!(world.begun(0), [], "one change at a time");
-    world.until(|world| world.begun(0) == [(leader, Errand::Return(owing))]);
+    world.until(|world| world.begun(0) == [(leader, LeaderTask::HandOff(owing))]);
 }
 
 #[test]
@@ -130,13 +130,13 @@ fn a_leader_repairs_once_a_minute_when_nothing_else_is_to_be_seen_to() {
     let elected = world.now;
     let every = AgentOptions::default().repair_every;
     world.until(|world| !world.begun(0).is_empty());
-    assert_eq!(world.begun(0), [(leader, Errand::Repair)]);
+    assert_eq!(world.begun(0), [(leader, LeaderTask::Repair)]);
     assert!(world.now >= elected.plus(every) && world.now < elected.plus(every).plus(Time::SECOND));
     let node = world.other_than(leader);
     world.run(Time(every.0 - 5 * Time::SECOND.0));
     world.says(node, OWING);
     world.run(Time(10 * Time::SECOND.0));
-    let begun = [Errand::Repair, Errand::Return(node), Errand::Repair];
+    let begun = [LeaderTask::Repair, LeaderTask::HandOff(node), LeaderTask::Repair];
     assert_eq!(world.begun(0), begun.map(|errand| (leader, errand)));
 }
 

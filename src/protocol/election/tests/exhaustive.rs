@@ -16,7 +16,7 @@ use super::*;
 struct State {
     voters: Vec<Voter>,
     /// From, to.
-    mail: BTreeMap<String, (NodeId, NodeId, Message)>,
+    mail: BTreeMap<String, (NodeId, NodeId, ElectionMessage)>,
     campaigns: u32,
     crashes: u32,
     proposals: u8,
@@ -29,8 +29,8 @@ struct State {
 #[derive(Clone)]
 struct Voter {
     election: Election,
-    disk: Ballot,
-    unsynced: Option<(u64, Ballot)>,
+    disk: HardState,
+    unsynced: Option<(u64, HardState)>,
 }
 
 #[derive(Clone, Debug)]
@@ -58,21 +58,21 @@ fn first() -> Arc<Topology> {
     }))
 }
 
-fn booted(voter: usize, ballot: Ballot) -> Election {
+fn booted(voter: usize, ballot: HardState) -> Election {
     Election::new(id(voter), Some(ballot), first(), ElectionOptions::default(), NOW, &mut || 0)
 }
 
 /// A message without the topology's many words.
-fn brief(message: &Message) -> String {
+fn brief(message: &ElectionMessage) -> String {
     match message {
-        Message::Propose { term, topology, former } => {
+        ElectionMessage::Propose { term, topology, former } => {
             format!("Propose {term} {:?} {} {former:?}", topology.epoch(), topology.record().copies)
         }
         other => format!("{other:?}"),
     }
 }
 
-fn brief_ballot(ballot: &Ballot) -> String {
+fn brief_ballot(ballot: &HardState) -> String {
     let accepted = ballot.accepted.as_ref().map(|of| (of.position(), of.topology.record().copies));
     format!("{} {:?} {accepted:?}", ballot.term, ballot.vote)
 }
@@ -80,7 +80,7 @@ fn brief_ballot(ballot: &Ballot) -> String {
 impl State {
     fn new() -> State {
         let voter =
-            |voter| Voter { election: booted(voter, Ballot::default()), disk: Ballot::default(), unsynced: None };
+            |voter| Voter { election: booted(voter, HardState::default()), disk: HardState::default(), unsynced: None };
         State {
             voters: (0..VOTERS).map(voter).collect(),
             mail: BTreeMap::new(),
@@ -98,7 +98,7 @@ impl State {
         for Voter { election, disk, unsynced } in &self.voters {
             let ballots = (brief_ballot(disk), unsynced.as_ref().map(|(_, ballot)| brief_ballot(ballot)));
             let committed = (election.committed.epoch(), election.committed.record().copies);
-            let _ = write!(text, "|{ballots:?} {} {committed:?}", brief_ballot(&election.ballot));
+            let _ = write!(text, "|{ballots:?} {} {committed:?}", brief_ballot(&election.hard_state));
             let _ = write!(text, " {:?} {:?} {:?}", election.role, election.leader, election.waiting.kinds());
         }
         self.mail.keys().for_each(|message| text.push_str(message));
@@ -161,29 +161,30 @@ impl State {
         Ok(next)
     }
 
-    fn act(&mut self, voter: usize, step: impl FnOnce(&mut Election, &mut Outbox)) -> Result<(), String> {
-        let mut out = Outbox::default();
+    fn act(&mut self, voter: usize, step: impl FnOnce(&mut Election, &mut ElectionOutbox)) -> Result<(), String> {
+        let mut out = ElectionOutbox::default();
         let acting = &mut self.voters[voter];
         step(&mut acting.election, &mut out);
         acting.unsynced = out.persist.or(acting.unsynced.take());
         for (to, message) in out.messages {
-            if self.votes_only && matches!(message, Message::Heartbeat { .. } | Message::Propose { .. }) {
+            if self.votes_only && matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. })
+            {
                 continue;
             }
             self.mail.insert(format!("{voter} {to:?} {}", brief(&message)), (id(voter), to, message));
         }
         for event in out.events {
             match event {
-                Event::Elected { term } if *self.leaders.entry(term).or_insert(id(voter)) != id(voter) => {
+                ElectionEvent::Elected { term } if *self.leaders.entry(term).or_insert(id(voter)) != id(voter) => {
                     return Err(format!("two lead term {term}"));
                 }
-                Event::Committed(topology) => {
+                ElectionEvent::Committed(topology) => {
                     let copies = topology.record().copies;
                     if *self.committed.entry(topology.epoch()).or_insert(copies) != copies {
                         return Err(format!("two are committed as {:?}", topology.epoch()));
                     }
                 }
-                Event::Elected { .. } | Event::Deposed { .. } => {}
+                ElectionEvent::Elected { .. } | ElectionEvent::Deposed { .. } => {}
             }
         }
         Ok(())

@@ -54,17 +54,17 @@ pub(super) struct World {
 pub(super) struct Node {
     /// `None` while it is down.
     pub(super) election: Option<Election>,
-    pub(super) disk: Ballot,
+    pub(super) disk: HardState,
     is_disk_lost: bool,
     /// Handed out, not synced.
-    unsynced: Vec<(u64, Ballot)>,
+    unsynced: Vec<(u64, HardState)>,
     /// The newest commit it has learnt in any life.
     known: Arc<Topology>,
     life: u64,
 }
 
 enum What {
-    Deliver { to: NodeId, from: NodeId, message: Message },
+    Deliver { to: NodeId, from: NodeId, message: ElectionMessage },
     Synced { node: NodeId, life: u64, serial: u64 },
 }
 
@@ -83,7 +83,7 @@ impl World {
         let node = |id| {
             let node = Node {
                 election: None,
-                disk: Ballot::default(),
+                disk: HardState::default(),
                 is_disk_lost: false,
                 unsynced: Vec::new(),
                 known: Arc::clone(&first),
@@ -113,8 +113,8 @@ impl World {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.election.is_none()) else { return };
         let committed = if forgetful { &self.first } else { &node.known };
         // By way of its bytes, as from a log.
-        let noted = if node.is_disk_lost { FORGOTTEN.to_vec() } else { node.disk.encode() };
-        let ballot = Ballot::remembered(Some(&noted));
+        let noted = if node.is_disk_lost { LOST_VOTE.to_vec() } else { node.disk.encode() };
+        let ballot = HardState::from_log(Some(&noted));
         assert_eq!(ballot.is_none(), node.is_disk_lost, "a ballot of its own");
         let mut random = || self.rng.next_u64();
         let options = ElectionOptions::default();
@@ -139,7 +139,7 @@ impl World {
         self.crash(id);
         if let Some(node) = self.nodes.get_mut(&id) {
             node.is_disk_lost = true;
-            node.disk = Ballot::default();
+            node.disk = HardState::default();
         }
     }
 
@@ -243,7 +243,7 @@ impl World {
         self.act(to, |election, now, random, out| {
             election.learn(now, committed, random, out);
             if let Some(leader) = leader {
-                election.hear_of(term, leader, out);
+                election.learn_leader(term, leader, out);
             }
         });
     }
@@ -268,15 +268,19 @@ impl World {
     }
 
     /// Lets `id` do something, checks what it did, and carries out what it wants done.
-    fn act(&mut self, id: NodeId, step: impl FnOnce(&mut Election, Time, &mut dyn FnMut() -> u64, &mut Outbox)) {
+    fn act(
+        &mut self,
+        id: NodeId,
+        step: impl FnOnce(&mut Election, Time, &mut dyn FnMut() -> u64, &mut ElectionOutbox),
+    ) {
         let now = self.now;
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(election) = &mut node.election else { return };
-        let mut out = Outbox::default();
+        let mut out = ElectionOutbox::default();
         step(election, now, &mut || self.rng.next_u64(), &mut out);
         node.known = Arc::clone(election.committed());
         self.checker.acted(id, &self.nodes, &out);
-        let Outbox { messages, persist, .. } = out;
+        let ElectionOutbox { messages, persist, .. } = out;
         if let Some((serial, mut ballot)) = persist {
             let Some(node) = self.nodes.get_mut(&id) else { return };
             if self.weather.forgets_votes {
@@ -295,7 +299,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: NodeId, to: NodeId, message: Message) {
+    fn send(&mut self, from: NodeId, to: NodeId, message: ElectionMessage) {
         if self.cut.contains(&(from, to)) || self.rng.below(100) < self.weather.lost {
             return;
         }
@@ -364,7 +368,7 @@ impl Checker {
         self.terms.remove(&id);
     }
 
-    fn acted(&mut self, id: NodeId, nodes: &BTreeMap<NodeId, Node>, out: &Outbox) {
+    fn acted(&mut self, id: NodeId, nodes: &BTreeMap<NodeId, Node>, out: &ElectionOutbox) {
         let node = &nodes[&id];
         let election = node.election.as_ref().expect("it acted");
         for (to, message) in &out.messages {
@@ -372,31 +376,31 @@ impl Checker {
         }
         for event in &out.events {
             match event {
-                Event::Elected { term } => self.elected(id, *term),
-                Event::Deposed { .. } => {}
-                Event::Committed(topology) => self.was_committed(id, election, topology, nodes),
+                ElectionEvent::Elected { term } => self.elected(id, *term),
+                ElectionEvent::Deposed { .. } => {}
+                ElectionEvent::Committed(topology) => self.was_committed(id, election, topology, nodes),
             }
         }
         let known = election.committed().epoch();
         if self.known.insert(id, known).is_some_and(|before| before > known) {
             self.wrong.push(format!("{id:?} went back to {known:?}"));
         }
-        let term = election.ballot().term;
+        let term = election.hard_state().term;
         if self.terms.insert(id, term).is_some_and(|before| before > term) {
             self.wrong.push(format!("{id:?} went back to term {term}"));
         }
     }
 
-    fn sent(&mut self, from: NodeId, to: NodeId, message: &Message, disk: &Ballot) {
+    fn sent(&mut self, from: NodeId, to: NodeId, message: &ElectionMessage, disk: &HardState) {
         let (vote, durable) = match message {
-            Message::VoteRequest { term, .. } => {
+            ElectionMessage::VoteRequest { term, .. } => {
                 (Some((*term, from)), disk.term > *term || disk.term == *term && disk.vote == Some(from))
             }
-            Message::VoteAnswer { term, granted: true } => {
+            ElectionMessage::VoteAnswer { term, granted: true } => {
                 (Some((*term, to)), disk.term > *term || disk.term == *term && disk.vote == Some(to))
             }
-            Message::Progress { newest, .. } => {
-                let accepted = disk.accepted.as_ref().map(Accepted::position).unwrap_or_default();
+            ElectionMessage::Progress { newest, .. } => {
+                let accepted = disk.accepted.as_ref().map(AcceptedTopology::position).unwrap_or_default();
                 (None, newest.term == 0 || accepted >= *newest)
             }
             _ => (None, true),
@@ -428,7 +432,7 @@ impl Checker {
             return;
         }
         // The first to know is the leader: a majority has it on disk, of these voters and of those before.
-        let place = Position { term: election.ballot().term, epoch };
+        let place = TopologyOrder { term: election.hard_state().term, epoch };
         let has =
             |voter: &&NodeId| nodes[*voter].disk.accepted.as_ref().is_some_and(|accepted| accepted.position() >= place);
         let before = epoch.0.checked_sub(1).and_then(|before| self.committed.get(&Epoch(before)));

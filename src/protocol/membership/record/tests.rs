@@ -3,19 +3,28 @@ use proptest::prelude::*;
 use super::*;
 
 /// Few values, so that incarnations and heartbeats often meet. One owner gives one epoch and one condition with each heartbeat.
-fn records() -> impl Strategy<Value = Record> {
-    let standing = prop_oneof![Just(Standing::Up), Just(Standing::Suspect), Just(Standing::Down), Just(Standing::Left)];
-    (0..3u64, 0..3u64, standing, any::<bool>()).prop_map(|(incarnation, heartbeat, standing, removed)| Record {
+fn records() -> impl Strategy<Value = MemberRecord> {
+    let standing = prop_oneof![
+        Just(MemberState::Up),
+        Just(MemberState::Suspect),
+        Just(MemberState::Down),
+        Just(MemberState::Left)
+    ];
+    (0..3u64, 0..3u64, standing, any::<bool>()).prop_map(|(incarnation, heartbeat, standing, removed)| MemberRecord {
         incarnation,
         heartbeat,
         standing,
         removed,
         epoch: Epoch(heartbeat * 10 + incarnation),
-        condition: Condition { owing: heartbeat == 1, recovering: incarnation == 1, forgetful: heartbeat == 2 },
+        condition: DataHealth {
+            has_foreign_data: heartbeat == 1,
+            recovering: incarnation == 1,
+            lost_vote: heartbeat == 2,
+        },
     })
 }
 
-fn merged(mut a: Record, b: Record) -> Record {
+fn merged(mut a: MemberRecord, b: MemberRecord) -> MemberRecord {
     a.merge(&b);
     a
 }
@@ -45,24 +54,24 @@ proptest! {
 
     #[test]
     fn a_rumour_is_read_as_it_was_written(record in records(), node: u32, first_hand: bool) {
-        let first_hand = first_hand && record.standing == Standing::Suspect && !record.removed;
-        let standing = if record.removed { Standing::Down } else { record.standing };
-        let rumour = Rumour { node: NodeId(node), record: Record { standing, ..record }, first_hand };
+        let first_hand = first_hand && record.standing == MemberState::Suspect && !record.removed;
+        let standing = if record.removed { MemberState::Down } else { record.standing };
+        let rumour = MemberUpdate { node: NodeId(node), record: MemberRecord { standing, ..record }, first_hand };
         let bytes = postcard::to_stdvec(&rumour).unwrap();
-        prop_assert_eq!(postcard::from_bytes::<Rumour>(&bytes).unwrap(), rumour);
+        prop_assert_eq!(postcard::from_bytes::<MemberUpdate>(&bytes).unwrap(), rumour);
     }
 }
 
 #[test]
 fn a_removal_is_above_every_incarnation() {
-    let removed = Record { removed: true, ..Record::UNHEARD };
-    let reborn = Record { incarnation: u64::MAX, ..Record::UNHEARD };
+    let removed = MemberRecord { removed: true, ..MemberRecord::UNHEARD };
+    let reborn = MemberRecord { incarnation: u64::MAX, ..MemberRecord::UNHEARD };
     assert!(merged(reborn, removed).removed && merged(removed, reborn).removed);
     assert!(removed.has_news_for(&reborn) && !reborn.has_news_for(&removed));
 }
 
 #[test]
 fn an_unknown_standing_is_refused() {
-    let written: Written = (NodeId(1), 1, 1, Epoch(1), 6);
-    assert_eq!(Rumour::try_from(written), Err(UnknownStanding(6)));
+    let written: EncodedUpdate = (NodeId(1), 1, 1, Epoch(1), 6);
+    assert_eq!(MemberUpdate::try_from(written), Err(UnknownMemberState(6)));
 }

@@ -240,9 +240,9 @@ impl World {
         assert!(membership.incarnation() <= self.disks.get(&node).copied().unwrap_or(0), "told before it was durable");
     }
 
-    pub(super) fn standing(&self, observer: u32, node: u32) -> Option<Standing> {
+    pub(super) fn standing(&self, observer: u32, node: u32) -> Option<MemberState> {
         let view = self.hosts[&observer].membership.view(Time(self.now));
-        view.iter().find(|member| member.node.0 == node).map(|member| member.standing)
+        view.iter().find(|member| member.node.0 == node).map(|member| member.state)
     }
 
     /// Whether every living node sees the living up, the dead down, and nobody else, under the same incarnations.
@@ -256,8 +256,8 @@ impl World {
         let mut incarnations = BTreeSet::new();
         for host in self.hosts.iter().filter(|(node, _)| !self.removed.contains(node)).map(|(_, host)| host) {
             let view = host.membership.view(Time(self.now));
-            let seen: Vec<(u32, bool)> = view.iter().map(|m| (m.node.0, m.standing == Standing::Up)).collect();
-            let doubted = view.iter().any(|m| m.standing == Standing::Suspect || m.label.is_none());
+            let seen: Vec<(u32, bool)> = view.iter().map(|m| (m.node.0, m.state == MemberState::Up)).collect();
+            let doubted = view.iter().any(|m| m.state == MemberState::Suspect || m.label.is_none());
             incarnations.insert(view.iter().map(|m| m.incarnation).collect::<Vec<_>>());
             if seen != expected || doubted {
                 return false;

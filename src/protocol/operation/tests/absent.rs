@@ -153,6 +153,6 @@ fn who_is_believed_dead_keeps_an_operation_from_beginning() {
     };
     assert_eq!(dead(&[]), Ok(vec![]));
     assert_eq!(dead(&[1, 5]), Ok(vec![NodeId(1), NodeId(5)]));
-    assert_eq!(dead(&[1, 2]), Err(Hopeless::TooFewAlive(current)));
-    assert_eq!(dead(&[3, 5]), Err(Hopeless::TooFewAlive(next)));
+    assert_eq!(dead(&[1, 2]), Err(Unavailable::TooFewAlive(current)));
+    assert_eq!(dead(&[3, 5]), Err(Unavailable::TooFewAlive(next)));
 }

@@ -369,7 +369,7 @@ fn refused_by_floors_it_takes_a_stamp_above_the_highest() {
     put.on_reply(n(2), below_floor(17));
     assert_eq!(play(&mut put), ["wait"], "node 3 may hold it");
     assert_eq!(reply(&mut put, 3, below_floor(16)), ["restamp above 17", "wait"]);
-    put.restamp(stamp(18));
+    put.set_version(stamp(18));
     assert_eq!(play(&mut put), ["put 1 18 e1", "put 2 18 e1", "put 3 18 e1", "wait"]);
     assert_eq!(reply(&mut put, 1, below_floor(15)), ["wait"], "a late answer to the old stamp");
     assert_eq!(reply(&mut put, 1, stored_below(12)), ["wait"], "and another");
@@ -422,7 +422,7 @@ fn a_floor_that_always_rises_ends_in_failure() {
             reply(&mut put, 1, below_floor(10 * round)),
             [format!("restamp above {}", 10 * round), "wait".into()]
         );
-        put.restamp(stamp(10 * round + 1));
+        put.set_version(stamp(10 * round + 1));
         play(&mut put);
     }
     assert_eq!(reply(&mut put, 1, below_floor(50)), ["failed 1 needed, have [], miss [1:Refused]", "drained"]);
@@ -431,7 +431,7 @@ fn a_floor_that_always_rises_ends_in_failure() {
 #[test]
 fn a_stamp_that_was_not_asked_for_is_not_taken() {
     let mut put = put_sent();
-    put.restamp(stamp(99));
+    put.set_version(stamp(99));
     put.on_reply(n(1), stored());
     assert_eq!(reply(&mut put, 2, stored()), ["stored 10 by 1,2", "wait"]);
 }

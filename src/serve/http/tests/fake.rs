@@ -11,14 +11,16 @@ use tokio::sync::{oneshot, watch};
 
 use super::super::*;
 use crate::error::Error;
-use crate::serve::service::{Change, Listed, Node, Page, Read, Terms, Votes, WriteResult};
+use crate::serve::service::{
+    AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, StatusView, WriteResult,
+};
 use crate::sim::recording::Recording;
 use crate::types::{Epoch, Key, NodeId, Stamp, Time, Value};
 
 /// A node of which everything is known.
 #[derive(Clone)]
 pub(super) struct Fake {
-    held: Arc<Mutex<BTreeMap<Key, Read>>>,
+    held: Arc<Mutex<BTreeMap<Key, FoundValue>>>,
     /// What it was asked, one line each.
     pub(super) calls: Arc<Mutex<Vec<String>>>,
     pub(super) ready: Arc<watch::Sender<bool>>,
@@ -37,7 +39,7 @@ impl Fake {
     }
 
     pub(super) fn hold(&self, key: &str, value: Vec<u8>) {
-        let read = Read { value: Value::from(value), version: stamp(1), expires: None };
+        let read = FoundValue { value: Value::from(value), version: stamp(1), expires: None };
         self.held.lock().unwrap().insert(Key::new(key).unwrap(), read);
     }
 
@@ -52,13 +54,13 @@ impl Fake {
     }
 }
 
-fn told(Terms { level, timeout }: Terms) -> String {
+fn told(CallOptions { level, timeout }: CallOptions) -> String {
     let timeout = timeout.map_or(String::new(), |timeout| format!(" {timeout:?}"));
     format!("{level:?}{timeout}")
 }
 
-fn votes() -> Votes {
-    Votes { replicas: vec!["a".to_owned(), "b".to_owned()], acks: vec!["b".to_owned()], needed: 1 }
+fn votes() -> QuorumInfo {
+    QuorumInfo { replicas: vec!["a".to_owned(), "b".to_owned()], acks: vec!["b".to_owned()], needed: 1 }
 }
 
 fn stamp(time: u64) -> Stamp {
@@ -66,7 +68,7 @@ fn stamp(time: u64) -> Stamp {
 }
 
 impl Service for Fake {
-    async fn get(&self, key: Key, terms: Terms) -> Result<(Option<Read>, Votes), Error> {
+    async fn get(&self, key: Key, terms: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
         self.note(format!("get {}", told(terms)));
         match key.bytes() {
             b"wait" => _ = self.open.subscribe().wait_for(|is_open| *is_open).await,
@@ -84,22 +86,22 @@ impl Service for Fake {
         key: Key,
         value: Option<Value>,
         ttl: Option<Time>,
-        terms: Terms,
-    ) -> Result<(WriteResult, Votes), Error> {
+        terms: CallOptions,
+    ) -> Result<(WriteResult, QuorumInfo), Error> {
         let Some(value) = value else {
             let existed = self.held.lock().unwrap().remove(&key).is_some();
             return Ok((WriteResult { version: self.note(format!("delete {}", told(terms))), existed }, votes()));
         };
         let version = self.note(format!("put {ttl:?} {}", told(terms)));
-        self.held.lock().unwrap().insert(key, Read { value, version, expires: None });
+        self.held.lock().unwrap().insert(key, FoundValue { value, version, expires: None });
         Ok((WriteResult { version, existed: false }, votes()))
     }
 
-    async fn page(&self, page: Page) -> Result<serde_json::Value, Error> {
+    async fn view(&self, page: StatusView) -> Result<serde_json::Value, Error> {
         Ok(serde_json::json!({ "page": format!("{page:?}") }))
     }
 
-    async fn picture(&self) -> Result<Recording, Error> {
+    async fn snapshot(&self) -> Result<Recording, Error> {
         Ok(Recording::default())
     }
 
@@ -111,11 +113,11 @@ impl Service for Fake {
         *self.ready.borrow()
     }
 
-    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<Listed>, bool), Error> {
+    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
         self.note(format!("keys {after:?} {limit}"));
         let held = self.held.lock().unwrap();
         let mut rest = held.iter().filter(|(key, _)| after.as_ref().is_none_or(|after| after < key));
-        let listed = |(key, read): (&Key, &Read)| Listed {
+        let listed = |(key, read): (&Key, &FoundValue)| KeyListing {
             key: key.clone(),
             stamp: read.version,
             visible: true,
@@ -125,9 +127,9 @@ impl Service for Fake {
         Ok((page, rest.next().is_some()))
     }
 
-    async fn change(&self, change: Change) -> Result<serde_json::Value, Error> {
+    async fn change(&self, change: AdminChange) -> Result<serde_json::Value, Error> {
         self.note(format!("{change:?}"));
-        let Change::Remove { label, .. } = change else { return Ok(serde_json::json!({ "done": true })) };
+        let AdminChange::Remove { label, .. } = change else { return Ok(serde_json::json!({ "done": true })) };
         match label.as_str() {
             "busy" => Err(Error::ChangeInProgress { percent: 3 }),
             "node1" => Ok(serde_json::json!({ "node": label })),
@@ -136,12 +138,12 @@ impl Service for Fake {
     }
 }
 
-impl Node for Fake {
+impl PeerService for Fake {
     fn identity(&self) -> Identity {
         Identity { cluster: 0xabc, node: Some(NodeId(7)) }
     }
 
-    async fn hear(&self, frames: Vec<u8>) -> bool {
+    async fn receive_frames(&self, frames: Vec<u8>) -> bool {
         self.note(format!("hear {}", frames.len()));
         frames != b"another version"
     }
@@ -154,27 +156,27 @@ impl Node for Fake {
 /// An endpoint on a port of its own. It ends with the test.
 pub(super) struct Server {
     pub(super) port: u16,
-    pub(super) counters: Arc<Counters>,
+    pub(super) counters: Arc<HttpCounters>,
     pub(super) fake: Fake,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<io::Result<()>>>,
 }
 
 impl Server {
-    pub(super) fn start(options: Options) -> Server {
+    pub(super) fn start(options: HttpLimits) -> Server {
         let fake = Fake::new();
-        let endpoint = Endpoint::of_node(fake.clone(), options);
+        let endpoint = HttpServer::for_node(fake.clone(), options);
         Server::serve(fake, endpoint)
     }
 
     /// As of a whole cluster in one process.
     pub(super) fn of_cluster() -> Server {
         let fake = Fake::new();
-        let endpoint = Endpoint::new(fake.clone(), Options::default());
+        let endpoint = HttpServer::new(fake.clone(), HttpLimits::default());
         Server::serve(fake, endpoint)
     }
 
-    fn serve(fake: Fake, endpoint: Endpoint) -> Server {
+    fn serve(fake: Fake, endpoint: HttpServer) -> Server {
         let counters = endpoint.counters();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();

@@ -8,7 +8,7 @@ use super::fake::{Reply, Server};
 /// Times that a test can wait for, and that an honest request on a busy machine still keeps.
 fn quick() -> Server {
     let span = Duration::from_millis(400);
-    Server::start(Options { max_value: 1000, head: span, body: span, answer: span, ..Options::default() })
+    Server::start(HttpLimits { max_value: 1000, head: span, body: span, answer: span, ..HttpLimits::default() })
 }
 
 /// A request, whether the client then says that no more will come, and the status of the answer.
@@ -16,7 +16,7 @@ type Attack = (Vec<u8>, bool, u16);
 
 /// Sends it and looks at the answer; then an honest client must be served.
 #[track_caller]
-fn attack(server: &Server, kind: Hostile, (bytes, ends, status): &Attack) {
+fn attack(server: &Server, kind: HostileKind, (bytes, ends, status): &Attack) {
     let shown = String::from_utf8_lossy(bytes.get(..bytes.len().min(200)).unwrap()).into_owned();
     let before = server.counters.hostile(kind);
     let mut client = server.connect();
@@ -250,18 +250,18 @@ fn foreign_origins() -> Vec<Attack> {
 #[test]
 fn every_hostile_request_is_refused_counted_and_harms_nobody() {
     let server = quick();
-    let attacks: [(Hostile, Vec<Attack>); 9] = [
-        (Hostile::SlowHead, slow_heads()),
-        (Hostile::SlowBody, slow_bodies()),
-        (Hostile::TooLarge, too_large()),
-        (Hostile::TooManyHeaders, too_many_headers()),
-        (Hostile::Malformed, malformed_heads()),
-        (Hostile::Malformed, malformed_bodies()),
-        (Hostile::Truncated, truncated()),
-        (Hostile::ForeignHost, foreign_hosts()),
-        (Hostile::ForeignOrigin, foreign_origins()),
+    let attacks: [(HostileKind, Vec<Attack>); 9] = [
+        (HostileKind::SlowHead, slow_heads()),
+        (HostileKind::SlowBody, slow_bodies()),
+        (HostileKind::TooLarge, too_large()),
+        (HostileKind::TooManyHeaders, too_many_headers()),
+        (HostileKind::Malformed, malformed_heads()),
+        (HostileKind::Malformed, malformed_bodies()),
+        (HostileKind::Truncated, truncated()),
+        (HostileKind::ForeignHost, foreign_hosts()),
+        (HostileKind::ForeignOrigin, foreign_origins()),
     ];
-    let mut expected: BTreeMap<Hostile, u64> = BTreeMap::new();
+    let mut expected: BTreeMap<HostileKind, u64> = BTreeMap::new();
     for (kind, attacks) in attacks {
         for each in &attacks {
             attack(&server, kind, each);
@@ -274,7 +274,7 @@ fn every_hostile_request_is_refused_counted_and_harms_nobody() {
     assert!(all >= 100);
     assert_eq!(server.counters.all_hostile(), all);
     let metrics = String::from_utf8(server.ask("GET", "/metrics", "").body).unwrap();
-    for kind in Hostile::ALL {
+    for kind in HostileKind::ALL {
         let count = expected.get(&kind).copied().unwrap_or(0);
         let line = format!("kvsim_http_hostile_requests_total{{kind=\"{}\"}} {count}\n", kind.name());
         assert!(metrics.contains(&line), "{line}{metrics}");
@@ -289,9 +289,9 @@ fn a_trickle_is_cut_off() {
     let body = put("Content-Length: 1000\r\n", "");
     let chunks = put("Transfer-Encoding: chunked\r\n", "");
     for (start, drop, kind) in [
-        (&b""[..], head.as_slice(), Hostile::SlowHead),
-        (&body, &[b'x'; 900], Hostile::SlowBody),
-        (&chunks, b"00000000", Hostile::SlowBody),
+        (&b""[..], head.as_slice(), HostileKind::SlowHead),
+        (&body, &[b'x'; 900], HostileKind::SlowBody),
+        (&chunks, b"00000000", HostileKind::SlowBody),
     ] {
         let mut client = server.connect();
         client.send(start);
@@ -305,8 +305,8 @@ fn a_trickle_is_cut_off() {
         assert_eq!((reply.status, server.counters.hostile(kind)), (408, server.counters.hostile(kind).max(1)));
         assert_eq!(server.ask("GET", "/healthz", "").status, 200);
     }
-    assert_eq!(server.counters.hostile(Hostile::SlowHead), 1);
-    assert_eq!(server.counters.hostile(Hostile::SlowBody), 2);
+    assert_eq!(server.counters.hostile(HostileKind::SlowHead), 1);
+    assert_eq!(server.counters.hostile(HostileKind::SlowBody), 2);
 }
 
 /// More than the buffers between the two take.
@@ -317,7 +317,7 @@ fn a_client_that_does_not_read_is_cut_off() {
     let mut client = server.connect();
     client.send(request("GET /kv/large", "", ""));
     let mut honest = server.connect();
-    while server.counters.hostile(Hostile::SlowReader) == 0 {
+    while server.counters.hostile(HostileKind::SlowReader) == 0 {
         assert_eq!(honest.ask("GET", "/healthz", "", "").status, 200);
     }
     // It gets what was on the way, and then the end.

@@ -2,23 +2,23 @@
 
 use bytes::Bytes;
 
-use super::super::clients::{Chosen, ClientsCall};
-use super::super::server::Server;
-use super::super::session::{Effect, Session, Silence};
+use super::super::clients::{ClientFilter, ClientsCall};
+use super::super::server::ServerInfo;
+use super::super::session::{ReplyMode, RespSession, SessionEffect};
 use super::numbers::integer_or;
 use super::{SYNTAX, is, shown, word};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
-pub(super) fn id(_: &[Bytes], session: &mut Session, _: &Server) -> Effect {
-    Effect::Reply(Reply::Integer(session.id as i64))
+pub(super) fn id(_: &[Bytes], session: &mut RespSession, _: &ServerInfo) -> SessionEffect {
+    SessionEffect::Reply(Resp::Integer(session.id as i64))
 }
 
-pub(super) fn getname(_: &[Bytes], session: &mut Session, _: &Server) -> Effect {
+pub(super) fn getname(_: &[Bytes], session: &mut RespSession, _: &ServerInfo) -> SessionEffect {
     let name = Some(&session.name).filter(|name| !name.is_empty());
-    Effect::Reply(name.map_or(Reply::Nil, |name| Reply::bulk(name.clone())))
+    SessionEffect::Reply(name.map_or(Resp::Nil, |name| Resp::bulk(name.clone())))
 }
 
-pub(super) fn setname(words: &[Bytes], session: &mut Session, _: &Server) -> Effect {
+pub(super) fn setname(words: &[Bytes], session: &mut RespSession, _: &ServerInfo) -> SessionEffect {
     done(name(word(words, 2), "Client names").map(|name| session.name = name))
 }
 
@@ -30,12 +30,12 @@ pub(super) fn name(text: &[u8], what: &str) -> Result<String, String> {
     }
 }
 
-pub(super) fn info(_: &[Bytes], _: &mut Session, _: &Server) -> Effect {
-    Effect::Clients(ClientsCall::Info)
+pub(super) fn info(_: &[Bytes], _: &mut RespSession, _: &ServerInfo) -> SessionEffect {
+    SessionEffect::Clients(ClientsCall::Info)
 }
 
-pub(super) fn list(words: &[Bytes], _: &mut Session, _: &Server) -> Effect {
-    let mut chosen = Chosen::default();
+pub(super) fn list(words: &[Bytes], _: &mut RespSession, _: &ServerInfo) -> SessionEffect {
+    let mut chosen = ClientFilter::default();
     let read = match words.get(2..).unwrap_or_default() {
         [] => Ok(()),
         [option, kind] if is(option, "type") => read_type(kind, &mut chosen),
@@ -46,24 +46,24 @@ pub(super) fn list(words: &[Bytes], _: &mut Session, _: &Server) -> Effect {
         _ => Err(SYNTAX.to_owned()),
     };
     match read {
-        Ok(()) => Effect::Clients(ClientsCall::List(chosen)),
-        Err(error) => Effect::Reply(Reply::Error(error)),
+        Ok(()) => SessionEffect::Clients(ClientsCall::List(chosen)),
+        Err(error) => SessionEffect::Reply(Resp::Error(error)),
     }
 }
 
-pub(super) fn kill(words: &[Bytes], _: &mut Session, _: &Server) -> Effect {
+pub(super) fn kill(words: &[Bytes], _: &mut RespSession, _: &ServerInfo) -> SessionEffect {
     let call = match words.get(2..).unwrap_or_default() {
         [address] => Ok(ClientsCall::KillOne(text(address))),
         options => read_kill(options),
     };
     match call {
-        Ok(call) => Effect::Clients(call),
-        Err(error) => Effect::Reply(Reply::Error(error)),
+        Ok(call) => SessionEffect::Clients(call),
+        Err(error) => SessionEffect::Reply(Resp::Error(error)),
     }
 }
 
 fn read_kill(words: &[Bytes]) -> Result<ClientsCall, String> {
-    let (mut chosen, mut skips_me) = (Chosen::default(), true);
+    let (mut chosen, mut skips_me) = (ClientFilter::default(), true);
     let (options, rest) = words.as_chunks::<2>();
     for [option, argument] in options {
         if is(option, "id") {
@@ -92,7 +92,7 @@ fn read_id(text: &[u8], wrong: &str) -> Result<u64, String> {
     u64::try_from(id).ok().filter(|id| *id > 0).ok_or_else(|| wrong.to_owned())
 }
 
-fn read_type(kind: &[u8], chosen: &mut Chosen) -> Result<(), String> {
+fn read_type(kind: &[u8], chosen: &mut ClientFilter) -> Result<(), String> {
     if ["master", "replica", "slave", "pubsub"].iter().any(|name| is(kind, name)) {
         chosen.nobody = true;
     } else if !is(kind, "normal") {
@@ -102,20 +102,20 @@ fn read_type(kind: &[u8], chosen: &mut Chosen) -> Result<(), String> {
 }
 
 /// Nobody is evicted: to be left out is granted.
-pub(super) fn on_or_off(words: &[Bytes], _: &mut Session, _: &Server) -> Effect {
+pub(super) fn on_or_off(words: &[Bytes], _: &mut RespSession, _: &ServerInfo) -> SessionEffect {
     let is_either = ["on", "off"].iter().any(|either| is(word(words, 2), either));
     done(if is_either { Ok(()) } else { Err(SYNTAX.to_owned()) })
 }
 
 /// Itself it is answered only if commands are from now on.
-pub(super) fn reply(words: &[Bytes], session: &mut Session, _: &Server) -> Effect {
+pub(super) fn reply(words: &[Bytes], session: &mut RespSession, _: &ServerInfo) -> SessionEffect {
     let option = word(words, 2);
     session.silence = if is(option, "on") {
-        Silence::No
-    } else if is(option, "off") || (is(option, "skip") && session.silence == Silence::All) {
-        Silence::All
+        ReplyMode::No
+    } else if is(option, "off") || (is(option, "skip") && session.silence == ReplyMode::All) {
+        ReplyMode::All
     } else if is(option, "skip") {
-        Silence::Next
+        ReplyMode::Next
     } else {
         return done(Err(SYNTAX.to_owned()));
     };
@@ -126,6 +126,6 @@ fn text(word: &[u8]) -> String {
     String::from_utf8_lossy(word).into_owned()
 }
 
-fn done(result: Result<(), String>) -> Effect {
-    Effect::Reply(result.map_or_else(Reply::Error, |()| Reply::Simple("OK")))
+fn done(result: Result<(), String>) -> SessionEffect {
+    SessionEffect::Reply(result.map_or_else(Resp::Error, |()| Resp::Simple("OK")))
 }

@@ -2,39 +2,39 @@
 
 use bytes::Bytes;
 
-use super::super::server::Server;
-use super::super::session::{Effect, Session, Silence};
-use super::super::view::View;
+use super::super::server::ServerInfo;
+use super::super::session::{ReplyMode, RespSession, SessionEffect};
+use super::super::view::WorkingSet;
 use super::numbers::{integer, integer_or};
 use super::{SYNTAX, clients, is, shown, word, wrong_number};
 use crate::types::{DATABASES, Time};
-use crate::wire::resp::{Protocol, Reply};
+use crate::wire::resp::{Protocol, Resp};
 
-pub(super) fn ping(words: &[Bytes], _: &mut View) -> Result<Reply, String> {
+pub(super) fn ping(words: &[Bytes], _: &mut WorkingSet) -> Result<Resp, String> {
     match words {
-        [_] => Ok(Reply::Simple("PONG")),
-        [_, text] => Ok(Reply::Bulk(text.clone())),
+        [_] => Ok(Resp::Simple("PONG")),
+        [_, text] => Ok(Resp::Bulk(text.clone())),
         _ => Err(wrong_number("ping")),
     }
 }
 
-pub(super) fn echo(words: &[Bytes], _: &mut View) -> Result<Reply, String> {
-    Ok(words.get(1).map_or(Reply::Nil, |text| Reply::Bulk(text.clone())))
+pub(super) fn echo(words: &[Bytes], _: &mut WorkingSet) -> Result<Resp, String> {
+    Ok(words.get(1).map_or(Resp::Nil, |text| Resp::Bulk(text.clone())))
 }
 
-pub(super) fn time(_: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn time(_: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     let Time(now) = view.unix_of(view.now());
     let parts = [now / Time::SECOND.0, now % Time::SECOND.0];
-    Ok(Reply::Array(parts.map(|part| Reply::bulk(part.to_string())).into()))
+    Ok(Resp::Array(parts.map(|part| Resp::bulk(part.to_string())).into()))
 }
 
-pub(super) fn select(words: &[Bytes], session: &mut Session, _: &Server) -> Effect {
-    Effect::Reply(match database(word(words, 1)) {
+pub(super) fn select(words: &[Bytes], session: &mut RespSession, _: &ServerInfo) -> SessionEffect {
+    SessionEffect::Reply(match database(word(words, 1)) {
         Ok(database) => {
             session.database = database;
-            Reply::Simple("OK")
+            Resp::Simple("OK")
         }
-        Err(error) => Reply::Error(error),
+        Err(error) => Resp::Error(error),
     })
 }
 
@@ -48,12 +48,12 @@ fn database(number: &[u8]) -> Result<u8, String> {
 }
 
 /// There are no passwords: the one user that there is may say any.
-pub(super) fn auth(words: &[Bytes], _: &mut View) -> Result<Reply, String> {
+pub(super) fn auth(words: &[Bytes], _: &mut WorkingSet) -> Result<Resp, String> {
     match words {
         [_, _] => Err("ERR AUTH <password> called without any password configured for the default user. \
                        Are you sure your configuration is correct?"
             .to_owned()),
-        [_, user, _] => authenticate(user).map(|()| Reply::Simple("OK")),
+        [_, user, _] => authenticate(user).map(|()| Resp::Simple("OK")),
         _ => Err(SYNTAX.to_owned()),
     }
 }
@@ -63,11 +63,11 @@ fn authenticate(user: &[u8]) -> Result<(), String> {
     is_known.then_some(()).ok_or_else(|| "WRONGPASS invalid username-password pair or user is disabled.".to_owned())
 }
 
-pub(super) fn hello(words: &[Bytes], session: &mut Session, _: &Server) -> Effect {
-    Effect::Reply(greet(words, session).unwrap_or_else(Reply::Error))
+pub(super) fn hello(words: &[Bytes], session: &mut RespSession, _: &ServerInfo) -> SessionEffect {
+    SessionEffect::Reply(greet(words, session).unwrap_or_else(Resp::Error))
 }
 
-fn greet(words: &[Bytes], session: &mut Session) -> Result<Reply, String> {
+fn greet(words: &[Bytes], session: &mut RespSession) -> Result<Resp, String> {
     let mut protocol = session.protocol;
     if words.len() > 1 {
         let version = integer_or(word(words, 1), "ERR Protocol version is not an integer or out of range")?;
@@ -97,29 +97,29 @@ fn greet(words: &[Bytes], session: &mut Session) -> Result<Reply, String> {
     session.protocol = protocol;
     let number = if protocol == Protocol::Resp3 { 3 } else { 2 };
     let pairs = [
-        ("server", Reply::bulk("redis")),
-        ("version", Reply::bulk(super::server::REDIS_VERSION)),
-        ("proto", Reply::Integer(number)),
-        ("id", Reply::Integer(session.id as i64)),
-        ("mode", Reply::bulk("standalone")),
-        ("role", Reply::bulk("master")),
-        ("modules", Reply::Array(Vec::new())),
+        ("server", Resp::bulk("redis")),
+        ("version", Resp::bulk(super::server::REDIS_VERSION)),
+        ("proto", Resp::Integer(number)),
+        ("id", Resp::Integer(session.id as i64)),
+        ("mode", Resp::bulk("standalone")),
+        ("role", Resp::bulk("master")),
+        ("modules", Resp::Array(Vec::new())),
     ];
-    Ok(Reply::Map(pairs.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect()))
+    Ok(Resp::Map(pairs.into_iter().map(|(name, value)| (Resp::bulk(name), value)).collect()))
 }
 
-pub(super) fn quit(_: &[Bytes], _: &mut Session, _: &Server) -> Effect {
-    Effect::Close(Reply::Simple("OK"))
+pub(super) fn quit(_: &[Bytes], _: &mut RespSession, _: &ServerInfo) -> SessionEffect {
+    SessionEffect::Close(Resp::Simple("OK"))
 }
 
-pub(super) fn reset(_: &[Bytes], session: &mut Session, _: &Server) -> Effect {
+pub(super) fn reset(_: &[Bytes], session: &mut RespSession, _: &ServerInfo) -> SessionEffect {
     session.protocol = Protocol::default();
     session.database = 0;
     session.name.clear();
     session.transaction = None;
     session.watched.clear();
-    if session.silence == Silence::All {
-        session.silence = Silence::No;
+    if session.silence == ReplyMode::All {
+        session.silence = ReplyMode::No;
     }
-    Effect::Reply(Reply::Simple("RESET"))
+    SessionEffect::Reply(Resp::Simple("RESET"))
 }

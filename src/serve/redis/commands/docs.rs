@@ -11,32 +11,39 @@ pub(super) struct Doc {
     pub(super) summary: &'static str,
 }
 
-type Text = &'static str;
+type DocText = &'static str;
 
-const fn doc(name: Text, since: Text, group: Text, complexity: Text, arguments: Text, summary: Text) -> Doc {
+const fn doc(
+    name: DocText,
+    since: DocText,
+    group: DocText,
+    complexity: DocText,
+    arguments: DocText,
+    summary: DocText,
+) -> Doc {
     Doc { name, since, group, complexity, arguments, summary }
 }
 
-const CLIENT: Text = "connection";
-const KEY: Text = "generic";
-const VALUE: Text = "string";
-const SERVER: Text = "server";
-const TOGETHER: Text = "transactions";
-const ONE: Text = "O(1)";
-const EACH: Text = "O(n), the number of keys named";
-const ALL: Text = "O(n), the number of all keys";
-const CONDITION: Text = "key seconds [NX | XX | GT | LT]";
-const CONDITION_MS: Text = "key milliseconds [NX | XX | GT | LT]";
-const CONDITION_AT: Text = "key unix-time-seconds [NX | XX | GT | LT]";
-const CONDITION_AT_MS: Text = "key unix-time-milliseconds [NX | XX | GT | LT]";
-const SET: Text = "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
+const CLIENT: DocText = "connection";
+const KEY: DocText = "generic";
+const VALUE: DocText = "string";
+const SERVER: DocText = "server";
+const TOGETHER: DocText = "transactions";
+const ONE: DocText = "O(1)";
+const EACH: DocText = "O(n), the number of keys named";
+const ALL: DocText = "O(n), the number of all keys";
+const CONDITION: DocText = "key seconds [NX | XX | GT | LT]";
+const CONDITION_MS: DocText = "key milliseconds [NX | XX | GT | LT]";
+const CONDITION_AT: DocText = "key unix-time-seconds [NX | XX | GT | LT]";
+const CONDITION_AT_MS: DocText = "key unix-time-milliseconds [NX | XX | GT | LT]";
+const SET: DocText = "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds | \
                    PXAT unix-time-milliseconds | KEEPTTL]";
-const GETEX: Text =
+const GETEX: DocText =
     "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]";
-const KILL: Text =
+const KILL: DocText =
     "(address | [ID client-id] [TYPE type] [USER user] [ADDR address] [LADDR address] [SKIPME yes-or-no])";
 
-const FILTER: Text = "[FILTERBY (MODULE module-name | ACLCAT category | PATTERN pattern)]";
+const FILTER: DocText = "[FILTERBY (MODULE module-name | ACLCAT category | PATTERN pattern)]";
 
 /// In the table's order.
 pub(super) static DOCS: &[Doc] = &[

@@ -2,47 +2,51 @@
 
 use bytes::Bytes;
 
-use super::super::view::{Held, View};
+use super::super::view::{LiveValue, WorkingSet};
 use super::numbers::integer;
 use super::{SYNTAX, is, key, shown, word};
 use crate::types::Time;
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// When a value is to go, as a client says it.
 #[derive(Clone, Copy)]
-pub(super) struct Expiry<'a> {
+pub(super) struct ExpiryArg<'a> {
     text: &'a [u8],
     /// In milliseconds.
     unit: i64,
     is_absolute: bool,
 }
 
-impl Expiry<'_> {
-    pub(super) fn seconds(text: &[u8]) -> Expiry<'_> {
-        Expiry { text, unit: 1_000, is_absolute: false }
+impl ExpiryArg<'_> {
+    pub(super) fn seconds(text: &[u8]) -> ExpiryArg<'_> {
+        ExpiryArg { text, unit: 1_000, is_absolute: false }
     }
 
-    pub(super) fn milliseconds(text: &[u8]) -> Expiry<'_> {
-        Expiry { text, unit: 1, is_absolute: false }
+    pub(super) fn milliseconds(text: &[u8]) -> ExpiryArg<'_> {
+        ExpiryArg { text, unit: 1, is_absolute: false }
     }
 
     /// The option at `at` and the word behind it: one of the same kind may have been `said` before.
-    pub(super) fn read<'a>(words: &'a [Bytes], at: usize, said: Option<Expiry<'_>>) -> Result<Expiry<'a>, String> {
+    pub(super) fn read<'a>(
+        words: &'a [Bytes],
+        at: usize,
+        said: Option<ExpiryArg<'_>>,
+    ) -> Result<ExpiryArg<'a>, String> {
         let option = word(words, at);
         let kinds = [("ex", false), ("px", false), ("exat", true), ("pxat", true)];
         let kind = kinds.iter().find(|(name, _)| is(option, name));
         let text = words.get(at + 1).map(Bytes::as_ref);
         let (Some((name, is_absolute)), Some(text)) = (kind, text) else { return Err(SYNTAX.to_owned()) };
         let unit = if name.starts_with('e') { 1_000 } else { 1 };
-        let is_other = |said: Expiry<'_>| said.unit != unit || said.is_absolute != *is_absolute;
+        let is_other = |said: ExpiryArg<'_>| said.unit != unit || said.is_absolute != *is_absolute;
         if said.is_some_and(is_other) {
             return Err(SYNTAX.to_owned());
         }
-        Ok(Expiry { text, unit, is_absolute: *is_absolute })
+        Ok(ExpiryArg { text, unit, is_absolute: *is_absolute })
     }
 
     /// When that is by the engine's clock. `command`: who asks.
-    pub(super) fn time(self, command: &str, view: &View) -> Result<Time, String> {
+    pub(super) fn time(self, command: &str, view: &WorkingSet) -> Result<Time, String> {
         let number = integer(self.text)?;
         let base = if self.is_absolute { 0 } else { now(view) };
         let at = number.checked_mul(self.unit).filter(|_| number > 0).and_then(|ms| ms.checked_add(base));
@@ -55,48 +59,48 @@ fn invalid(command: &str) -> String {
 }
 
 /// Milliseconds since 1970.
-fn now(view: &View) -> i64 {
+fn now(view: &WorkingSet) -> i64 {
     (view.unix_of(view.now()).0 / 1_000) as i64
 }
 
 /// By the engine's clock; what was before 1970 is over, as anything before now.
-fn time_of(ms: i64, view: &View) -> Time {
+fn time_of(ms: i64, view: &WorkingSet) -> Time {
     view.time_of(Time(ms.max(0).unsigned_abs().saturating_mul(1_000)))
 }
 
 /// When a value goes, in milliseconds since 1970.
-fn goes(held: &Held, view: &View) -> Option<i64> {
+fn goes(held: &LiveValue, view: &WorkingSet) -> Option<i64> {
     held.expires.map(|at| (view.unix_of(at).0 / 1_000) as i64)
 }
 
-pub(super) fn expire(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn expire(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     expire_at(words, "expire", 1_000, now(view), view)
 }
 
-pub(super) fn pexpire(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn pexpire(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     expire_at(words, "pexpire", 1, now(view), view)
 }
 
-pub(super) fn expireat(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn expireat(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     expire_at(words, "expireat", 1_000, 0, view)
 }
 
-pub(super) fn pexpireat(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn pexpireat(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     expire_at(words, "pexpireat", 1, 0, view)
 }
 
 /// Under which condition a value's end is moved.
 #[derive(Default)]
-struct Condition {
+struct ExpireCondition {
     if_none: bool,
     if_some: bool,
     if_later: bool,
     if_earlier: bool,
 }
 
-impl Condition {
-    fn read(words: &[Bytes]) -> Result<Condition, String> {
-        let mut condition = Condition::default();
+impl ExpireCondition {
+    fn read(words: &[Bytes]) -> Result<ExpireCondition, String> {
+        let mut condition = ExpireCondition::default();
         for option in words.iter().skip(3) {
             if is(option, "nx") {
                 condition.if_none = true;
@@ -130,52 +134,52 @@ impl Condition {
 }
 
 /// Moves a value's end to `base` and so many of `unit`, both in milliseconds. Options are looked at first.
-fn expire_at(words: &[Bytes], command: &str, unit: i64, base: i64, view: &mut View) -> Result<Reply, String> {
-    let condition = Condition::read(words)?;
+fn expire_at(words: &[Bytes], command: &str, unit: i64, base: i64, view: &mut WorkingSet) -> Result<Resp, String> {
+    let condition = ExpireCondition::read(words)?;
     let when = integer(word(words, 2))?.checked_mul(unit).and_then(|ms| ms.checked_add(base));
     let when = when.ok_or_else(|| invalid(command))?;
     let key = key(words, 1)?;
-    let Some(held) = view.get(&key)? else { return Ok(Reply::Integer(0)) };
+    let Some(held) = view.get(&key)? else { return Ok(Resp::Integer(0)) };
     if !condition.holds(when, goes(&held, view)) {
-        return Ok(Reply::Integer(0));
+        return Ok(Resp::Integer(0));
     }
     let expires = time_of(when, view);
     view.put(key, held.value, Some(expires))?;
-    Ok(Reply::Integer(1))
+    Ok(Resp::Integer(1))
 }
 
-pub(super) fn persist(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn persist(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     let key = key(words, 1)?;
     match view.get(&key)? {
-        Some(Held { value, expires: Some(_) }) => {
+        Some(LiveValue { value, expires: Some(_) }) => {
             view.put(key, value, None)?;
-            Ok(Reply::Integer(1))
+            Ok(Resp::Integer(1))
         }
-        _ => Ok(Reply::Integer(0)),
+        _ => Ok(Resp::Integer(0)),
     }
 }
 
-pub(super) fn ttl(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn ttl(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     let base = now(view);
     tell(words, view, |at| ((at - base).max(0) + 500) / 1_000)
 }
 
-pub(super) fn pttl(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn pttl(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     let base = now(view);
     tell(words, view, |at| (at - base).max(0))
 }
 
-pub(super) fn expiretime(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn expiretime(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     tell(words, view, |at| (at + 500) / 1_000)
 }
 
-pub(super) fn pexpiretime(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn pexpiretime(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     tell(words, view, |at| at)
 }
 
-fn tell(words: &[Bytes], view: &View, shape: impl Fn(i64) -> i64) -> Result<Reply, String> {
-    let Some(held) = view.get(&key(words, 1)?)? else { return Ok(Reply::Integer(NO_KEY)) };
-    Ok(Reply::Integer(goes(&held, view).map_or(NEVER, shape)))
+fn tell(words: &[Bytes], view: &WorkingSet, shape: impl Fn(i64) -> i64) -> Result<Resp, String> {
+    let Some(held) = view.get(&key(words, 1)?)? else { return Ok(Resp::Integer(NO_KEY)) };
+    Ok(Resp::Integer(goes(&held, view).map_or(NEVER, shape)))
 }
 
 const NO_KEY: i64 = -2;

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::super::view::View;
+use super::super::view::WorkingSet;
 use super::{all_keys, key};
 use crate::types::Key;
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
-pub(super) fn del(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn del(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     let keys = all_keys(words.iter().skip(1))?;
     // If one cannot be read, none is deleted.
     keys.iter().try_for_each(|key| view.get(key).map(drop))?;
@@ -18,14 +18,14 @@ pub(super) fn del(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
             deleted += 1;
         }
     }
-    Ok(Reply::Integer(deleted))
+    Ok(Resp::Integer(deleted))
 }
 
-pub(super) fn exists(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+pub(super) fn exists(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     let held = |key: &Key| view.get(key).map(|held| i64::from(held.is_some()));
-    all_keys(words.iter().skip(1))?.iter().map(held).sum::<Result<_, _>>().map(Reply::Integer)
+    all_keys(words.iter().skip(1))?.iter().map(held).sum::<Result<_, _>>().map(Resp::Integer)
 }
 
-pub(super) fn type_of(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
-    Ok(Reply::Simple(if view.get(&key(words, 1)?)?.is_some() { "string" } else { "none" }))
+pub(super) fn type_of(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
+    Ok(Resp::Simple(if view.get(&key(words, 1)?)?.is_some() { "string" } else { "none" }))
 }

@@ -1,7 +1,7 @@
 //! The commands, as Redis has them (<https://redis.io/docs/latest/commands/>): what each takes, which keys it names, what it
 //! does. One [table](table::COMMANDS), which `COMMAND` shows too.
 //!
-//! A command on keys is a function of its words and of a [`View`]: it performs nothing. Which keys it reads is known before,
+//! A command on keys is a function of its words and of a [`WorkingSet`]: it performs nothing. Which keys it reads is known before,
 //! so that they are read for all commands of a turn at once.
 //!
 //! # Caveats
@@ -30,15 +30,15 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub(super) use self::scan::DELETE_ALL;
-use super::keyspace::Look;
-use super::server::Server;
-use super::session::{Effect, Session};
-use super::view::View;
+use super::keyspace::KeyQuery;
+use super::server::ServerInfo;
+use super::session::{RespSession, SessionEffect};
+use super::view::WorkingSet;
 use crate::types::{Key, LimitError, database_of};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// One command.
-pub(super) struct Spec {
+pub(super) struct RedisCommand {
     /// In small letters; of a subcommand behind its command's, as `client|id`.
     pub(super) name: &'static str,
     /// How many words it has, its name counted; `-n`: at least n.
@@ -47,23 +47,23 @@ pub(super) struct Spec {
     pub(super) flags: &'static [&'static str],
     /// Its keys: the first's place, the last's (from the end, if negative), and how far each is from the next. 0: none.
     pub(super) keys: (usize, i32, usize),
-    pub(super) run: Run,
+    pub(super) run: Handler,
 }
 
 /// What a command needs to run.
-pub(super) enum Run {
+pub(super) enum Handler {
     /// A view of its keys, which it may write or not; it may name none. An error is in Redis's words, its code first.
     Keys { reads: Reads, writes: bool, apply: Apply },
     /// All keys, or the cluster.
     Store(fn(&[Bytes]) -> Result<StoreCall, String>),
     /// What the server knows of itself.
-    Server(fn(&[Bytes], &Server) -> Reply),
+    Server(fn(&[Bytes], &ServerInfo) -> Resp),
     /// The connection. Between `MULTI` and `EXEC` it waits with the others, unless it runs `at_once`.
-    Session { at_once: bool, run: fn(&[Bytes], &mut Session, &Server) -> Effect },
+    Session { at_once: bool, run: fn(&[Bytes], &mut RespSession, &ServerInfo) -> SessionEffect },
 }
 
 /// What a command on keys does.
-pub(super) type Apply = fn(&[Bytes], &mut View) -> Result<Reply, String>;
+pub(super) type Apply = fn(&[Bytes], &mut WorkingSet) -> Result<Resp, String>;
 
 /// Whether a command reads its keys.
 pub(super) enum Reads {
@@ -77,7 +77,7 @@ pub(super) enum Reads {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum StoreCall {
     /// `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY`.
-    Look(Look),
+    Look(KeyQuery),
     /// `FLUSHALL`.
     FlushAll,
     /// `FLUSHDB`.
@@ -88,13 +88,13 @@ pub(super) enum StoreCall {
     Refused(String),
 }
 
-impl std::fmt::Debug for Spec {
+impl std::fmt::Debug for RedisCommand {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl Spec {
+impl RedisCommand {
     /// The keys among its words.
     pub(super) fn keys<'a>(&self, words: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         words.get(self.key_words(words.len())).unwrap_or_default().iter().step_by(self.keys.2.max(1))
@@ -118,15 +118,15 @@ impl Spec {
     /// Whether it reads its keys.
     pub(super) fn reads(&self, words: &[Bytes]) -> bool {
         match &self.run {
-            Run::Keys { reads: Reads::Always, .. } => true,
-            Run::Keys { reads: Reads::If(when), .. } => when(words),
+            Handler::Keys { reads: Reads::Always, .. } => true,
+            Handler::Keys { reads: Reads::If(when), .. } => when(words),
             _ => false,
         }
     }
 
     /// Whether it may write its keys.
     pub(super) fn is_write(&self) -> bool {
-        matches!(self.run, Run::Keys { writes: true, .. })
+        matches!(self.run, Handler::Keys { writes: true, .. })
     }
 
     fn takes(&self, words: usize) -> bool {
@@ -137,8 +137,8 @@ impl Spec {
 
 /// The command that the first word names, or the first two, if it takes so many; else an error in Redis's words. It is
 /// found at once if it is the `last` one again, and one on keys: those have no second name.
-pub(super) fn look_up(words: &[Bytes], last: Option<&'static Spec>) -> Result<&'static Spec, String> {
-    let is_again = |last: &&Spec| last.keys != table::NO_KEYS && is(word(words, 0), last.name);
+pub(super) fn look_up(words: &[Bytes], last: Option<&'static RedisCommand>) -> Result<&'static RedisCommand, String> {
+    let is_again = |last: &&RedisCommand| last.keys != table::NO_KEYS && is(word(words, 0), last.name);
     let spec = last.filter(is_again).map_or_else(|| table::named(words), Ok)?;
     if spec.takes(words.len()) { Ok(spec) } else { Err(wrong_number(spec.name)) }
 }

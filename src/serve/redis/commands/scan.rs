@@ -2,23 +2,23 @@
 
 use bytes::Bytes;
 
-use super::super::keyspace::Look;
-use super::super::view::View;
+use super::super::keyspace::KeyQuery;
+use super::super::view::WorkingSet;
 use super::numbers::integer;
-use super::{Reads, Run, SYNTAX, Spec, StoreCall, all_keys, is, word};
+use super::{Handler, Reads, RedisCommand, SYNTAX, StoreCall, all_keys, is, word};
 use crate::types::Key;
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 pub(super) fn dbsize(_: &[Bytes]) -> Result<StoreCall, String> {
-    Ok(StoreCall::Look(Look::Count))
+    Ok(StoreCall::Look(KeyQuery::Count))
 }
 
 pub(super) fn keys(words: &[Bytes]) -> Result<StoreCall, String> {
-    Ok(StoreCall::Look(Look::Keys { pattern: pattern(word(words, 1))? }))
+    Ok(StoreCall::Look(KeyQuery::Keys { pattern: pattern(word(words, 1))? }))
 }
 
 pub(super) fn randomkey(_: &[Bytes]) -> Result<StoreCall, String> {
-    Ok(StoreCall::Look(Look::Random))
+    Ok(StoreCall::Look(KeyQuery::Random))
 }
 
 pub(super) fn scan(words: &[Bytes]) -> Result<StoreCall, String> {
@@ -39,7 +39,7 @@ pub(super) fn scan(words: &[Bytes]) -> Result<StoreCall, String> {
     if !rest.is_empty() {
         return Err(SYNTAX.to_owned());
     }
-    Ok(StoreCall::Look(Look::Scan { cursor, pattern: wanted, count, has_type }))
+    Ok(StoreCall::Look(KeyQuery::Scan { cursor, pattern: wanted, count, has_type }))
 }
 
 /// A cursor as Redis reads it, with C's `strtoul`: nothing is 0, and -1 the last one.
@@ -74,17 +74,17 @@ fn flush(words: &[Bytes], call: StoreCall) -> Result<StoreCall, String> {
 }
 
 /// Deletes keys that are there. No client's command: what `FLUSHDB` comes to where other databases have keys.
-pub(in super::super) static DELETE_ALL: Spec = Spec {
+pub(in super::super) static DELETE_ALL: RedisCommand = RedisCommand {
     name: "flushdb",
     arity: -1,
     flags: &[],
     keys: (1, -1, 1),
-    run: Run::Keys { reads: Reads::Never, writes: true, apply: delete_all },
+    run: Handler::Keys { reads: Reads::Never, writes: true, apply: delete_all },
 };
 
-fn delete_all(words: &[Bytes], view: &mut View) -> Result<Reply, String> {
+fn delete_all(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
     all_keys(words.iter().skip(1))?.into_iter().for_each(|key| view.delete(key));
-    Ok(Reply::Simple("OK"))
+    Ok(Resp::Simple("OK"))
 }
 
 /// In bytes: that of the longest key with four for each of its bytes.

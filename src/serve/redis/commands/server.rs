@@ -5,14 +5,14 @@ use std::fmt::{Display, Write};
 use bytes::Bytes;
 
 use super::super::glob;
-use super::super::server::Server;
-use super::super::session::{Effect, Session};
-use super::super::view::View;
+use super::super::server::ServerInfo;
+use super::super::session::{RespSession, SessionEffect};
+use super::super::view::WorkingSet;
 use super::{SYNTAX, is, shown};
 use crate::types::{DATABASES, KeyCount, Time};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
-pub(super) fn info(words: &[Bytes], server: &Server) -> Reply {
+pub(super) fn info(words: &[Bytes], server: &ServerInfo) -> Resp {
     let asked = words.get(1..).unwrap_or_default();
     let is_all =
         asked.is_empty() || asked.iter().any(|word| ["default", "all", "everything"].iter().any(|all| is(word, all)));
@@ -30,11 +30,11 @@ pub(super) fn info(words: &[Bytes], server: &Server) -> Reply {
             let _ = write!(text, "{line}\r\n");
         }
     }
-    Reply::Text(text)
+    Resp::Text(text)
 }
 
-fn sections(server: &Server) -> Vec<(&'static str, Vec<String>)> {
-    let Server { address, max_clients, max_value, now, clients, figures, facts } = server;
+fn sections(server: &ServerInfo) -> Vec<(&'static str, Vec<String>)> {
+    let ServerInfo { address, max_clients, max_value, now, clients, counters: figures, engine: facts } = server;
     let line = |name: &str, value: &dyn Display| format!("{name}:{value}");
     let keyspace = facts.databases.iter().map(|(database, KeyCount { keys, expiring })| {
         format!("db{database}:keys={keys},expires={expiring},avg_ttl=0")
@@ -88,23 +88,23 @@ fn sections(server: &Server) -> Vec<(&'static str, Vec<String>)> {
     ]
 }
 
-pub(super) fn config_get(words: &[Bytes], server: &Server) -> Reply {
+pub(super) fn config_get(words: &[Bytes], server: &ServerInfo) -> Resp {
     let patterns: Vec<_> = words.iter().skip(2).map(|word| word.to_ascii_lowercase()).collect();
     let settings = settings(server).into_iter();
     let wanted = settings.filter(|(name, _)| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes())));
-    Reply::Map(wanted.map(|(name, value)| (Reply::bulk(name), Reply::bulk(value))).collect())
+    Resp::Map(wanted.map(|(name, value)| (Resp::bulk(name), Resp::bulk(value))).collect())
 }
 
-pub(super) fn config_set(words: &[Bytes], server: &Server) -> Reply {
+pub(super) fn config_set(words: &[Bytes], server: &ServerInfo) -> Resp {
     let (pairs, rest) = words.get(2..).unwrap_or_default().as_chunks::<2>();
     if !rest.is_empty() {
-        return Reply::Error(SYNTAX.to_owned());
+        return Resp::Error(SYNTAX.to_owned());
     }
     let settings = settings(server);
     let is_known = |name: &Bytes| settings.iter().any(|(known, _)| is(name, known));
     let unknown = pairs.iter().map(|[name, _]| name).find(|name| !is_known(name));
     let first = pairs.first().map(|[name, _]| name);
-    Reply::Error(match unknown {
+    Resp::Error(match unknown {
         Some(name) => {
             format!("ERR Unknown option or number of arguments for CONFIG SET - '{}'", shown(name, name.len()))
         }
@@ -116,10 +116,10 @@ pub(super) fn config_set(words: &[Bytes], server: &Server) -> Reply {
 }
 
 /// What clients and tools ask for. All of it is as the server was started.
-fn settings(server: &Server) -> Vec<(&'static str, String)> {
+fn settings(server: &ServerInfo) -> Vec<(&'static str, String)> {
     let text = str::to_owned;
     vec![
-        ("appendonly", text(if server.facts.is_on_disk { "yes" } else { "no" })),
+        ("appendonly", text(if server.engine.is_on_disk { "yes" } else { "no" })),
         ("bind", server.address.ip().to_string()),
         ("databases", DATABASES.to_string()),
         ("maxclients", server.max_clients.to_string()),
@@ -132,16 +132,16 @@ fn settings(server: &Server) -> Vec<(&'static str, String)> {
     ]
 }
 
-pub(super) fn config_rewrite(_: &[Bytes], _: &Server) -> Reply {
-    Reply::Error("ERR The server is running without a config file".to_owned())
+pub(super) fn config_rewrite(_: &[Bytes], _: &ServerInfo) -> Resp {
+    Resp::Error("ERR The server is running without a config file".to_owned())
 }
 
-pub(super) fn config_resetstat(_: &[Bytes], _: &mut Session, _: &Server) -> Effect {
-    Effect::ResetFigures
+pub(super) fn config_resetstat(_: &[Bytes], _: &mut RespSession, _: &ServerInfo) -> SessionEffect {
+    SessionEffect::ResetFigures
 }
 
 /// The nodes behind this endpoint are not seen as those of a Redis cluster.
-pub(super) fn cluster(_: &[Bytes], _: &mut View) -> Result<Reply, String> {
+pub(super) fn cluster(_: &[Bytes], _: &mut WorkingSet) -> Result<Resp, String> {
     Err("ERR This instance has cluster support disabled".to_owned())
 }
 

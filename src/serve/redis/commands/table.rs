@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
-use super::super::server::Server;
-use super::super::session::{Effect, Session};
+use super::super::server::ServerInfo;
+use super::super::session::{RespSession, SessionEffect};
 use super::{
-    Apply, LONGEST_SHOWN, Reads, Run, Spec, StoreCall, clients, connection, expiry, introspection, keys, kvsim,
-    numbers, scan, server, shown, strings, transactions,
+    Apply, Handler, LONGEST_SHOWN, Reads, RedisCommand, StoreCall, clients, connection, expiry, introspection, keys,
+    kvsim, numbers, scan, server, shown, strings, transactions,
 };
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// The command that the first word names, or the first two.
-pub(super) fn named(words: &[Bytes]) -> Result<&'static Spec, String> {
+pub(super) fn named(words: &[Bytes]) -> Result<&'static RedisCommand, String> {
     let name = words.first().map(Bytes::as_ref).unwrap_or_default();
     // The bar is in the names of subcommands, which nobody types so.
     let Some(at) = place(&[name]).filter(|_| !name.contains(&b'|')) else { return Err(unknown(words)) };
@@ -26,16 +26,16 @@ pub(super) fn named(words: &[Bytes]) -> Result<&'static Spec, String> {
 }
 
 /// The command of that name, as it is written in the table.
-pub(super) fn find(name: &[u8]) -> Option<&'static Spec> {
+pub(super) fn find(name: &[u8]) -> Option<&'static RedisCommand> {
     COMMANDS.get(place(&[name])?)
 }
 
 /// What is behind a command's bar.
-pub(super) fn subcommands(spec: &Spec) -> impl Iterator<Item = &'static Spec> {
+pub(super) fn subcommands(spec: &RedisCommand) -> impl Iterator<Item = &'static RedisCommand> {
     COMMANDS.iter().filter(|other| is_part(other, spec))
 }
 
-fn is_part(other: &Spec, spec: &Spec) -> bool {
+fn is_part(other: &RedisCommand, spec: &RedisCommand) -> bool {
     other.name.strip_prefix(spec.name).is_some_and(|rest| rest.starts_with('|'))
 }
 
@@ -65,64 +65,92 @@ fn unknown(words: &[Bytes]) -> String {
     format!("ERR unknown command '{name}', with args beginning with: {arguments}")
 }
 
-const fn reading(name: &'static str, arity: i32, flags: Flags, keys: Keys, apply: Apply) -> Spec {
-    Spec { name, arity, flags, keys, run: Run::Keys { reads: Reads::Always, writes: false, apply } }
+const fn reading(
+    name: &'static str,
+    arity: i32,
+    flags: CommandFlags,
+    keys: KeyPositions,
+    apply: Apply,
+) -> RedisCommand {
+    RedisCommand { name, arity, flags, keys, run: Handler::Keys { reads: Reads::Always, writes: false, apply } }
 }
 
-const fn changing(name: &'static str, arity: i32, flags: Flags, keys: Keys, apply: Apply) -> Spec {
-    Spec { name, arity, flags, keys, run: Run::Keys { reads: Reads::Always, writes: true, apply } }
+const fn changing(
+    name: &'static str,
+    arity: i32,
+    flags: CommandFlags,
+    keys: KeyPositions,
+    apply: Apply,
+) -> RedisCommand {
+    RedisCommand { name, arity, flags, keys, run: Handler::Keys { reads: Reads::Always, writes: true, apply } }
 }
 
-const fn writing(name: &'static str, arity: i32, flags: Flags, keys: Keys, apply: Apply) -> Spec {
-    Spec { name, arity, flags, keys, run: Run::Keys { reads: Reads::Never, writes: true, apply } }
+const fn writing(
+    name: &'static str,
+    arity: i32,
+    flags: CommandFlags,
+    keys: KeyPositions,
+    apply: Apply,
+) -> RedisCommand {
+    RedisCommand { name, arity, flags, keys, run: Handler::Keys { reads: Reads::Never, writes: true, apply } }
 }
 
 /// Of no keys.
-const fn plain(name: &'static str, arity: i32, flags: Flags, apply: Apply) -> Spec {
-    Spec { name, arity, flags, keys: NO_KEYS, run: Run::Keys { reads: Reads::Never, writes: false, apply } }
+const fn plain(name: &'static str, arity: i32, flags: CommandFlags, apply: Apply) -> RedisCommand {
+    RedisCommand { name, arity, flags, keys: NO_KEYS, run: Handler::Keys { reads: Reads::Never, writes: false, apply } }
 }
 
-const fn store(name: &'static str, arity: i32, flags: Flags, read: fn(&[Bytes]) -> Result<StoreCall, String>) -> Spec {
-    Spec { name, arity, flags, keys: NO_KEYS, run: Run::Store(read) }
+const fn store(
+    name: &'static str,
+    arity: i32,
+    flags: CommandFlags,
+    read: fn(&[Bytes]) -> Result<StoreCall, String>,
+) -> RedisCommand {
+    RedisCommand { name, arity, flags, keys: NO_KEYS, run: Handler::Store(read) }
 }
 
-const fn of_server(name: &'static str, arity: i32, flags: Flags, run: fn(&[Bytes], &Server) -> Reply) -> Spec {
-    Spec { name, arity, flags, keys: NO_KEYS, run: Run::Server(run) }
+const fn of_server(
+    name: &'static str,
+    arity: i32,
+    flags: CommandFlags,
+    run: fn(&[Bytes], &ServerInfo) -> Resp,
+) -> RedisCommand {
+    RedisCommand { name, arity, flags, keys: NO_KEYS, run: Handler::Server(run) }
 }
 
-type OfSession = fn(&[Bytes], &mut Session, &Server) -> Effect;
+type OfSession = fn(&[Bytes], &mut RespSession, &ServerInfo) -> SessionEffect;
 
-const fn of_session(name: &'static str, arity: i32, flags: Flags, run: OfSession) -> Spec {
-    Spec { name, arity, flags, keys: NO_KEYS, run: Run::Session { at_once: false, run } }
+const fn of_session(name: &'static str, arity: i32, flags: CommandFlags, run: OfSession) -> RedisCommand {
+    RedisCommand { name, arity, flags, keys: NO_KEYS, run: Handler::Session { at_once: false, run } }
 }
 
 /// Not queued between `MULTI` and `EXEC`.
-const fn at_once(name: &'static str, arity: i32, keys: Keys, run: OfSession) -> Spec {
-    Spec { name, arity, flags: CONNECTION, keys, run: Run::Session { at_once: true, run } }
+const fn at_once(name: &'static str, arity: i32, keys: KeyPositions, run: OfSession) -> RedisCommand {
+    RedisCommand { name, arity, flags: CONNECTION, keys, run: Handler::Session { at_once: true, run } }
 }
 
-type Flags = &'static [&'static str];
-type Keys = (usize, i32, usize);
+type CommandFlags = &'static [&'static str];
+type KeyPositions = (usize, i32, usize);
 
-const READ: Flags = &["readonly"];
-const READ_FAST: Flags = &["readonly", "fast"];
-const WRITE: Flags = &["write"];
-const WRITE_FAST: Flags = &["write", "fast"];
-const GROW: Flags = &["write", "denyoom"];
-const GROW_FAST: Flags = &["write", "denyoom", "fast"];
-const FAST: Flags = &["fast"];
-const LOADING: Flags = &["loading", "stale"];
-const CONNECTION: Flags = &["noscript", "loading", "stale", "fast"];
-const ADMIN: Flags = &["admin", "noscript", "loading", "stale"];
+const READ: CommandFlags = &["readonly"];
+const READ_FAST: CommandFlags = &["readonly", "fast"];
+const WRITE: CommandFlags = &["write"];
+const WRITE_FAST: CommandFlags = &["write", "fast"];
+const GROW: CommandFlags = &["write", "denyoom"];
+const GROW_FAST: CommandFlags = &["write", "denyoom", "fast"];
+const FAST: CommandFlags = &["fast"];
+const LOADING: CommandFlags = &["loading", "stale"];
+const CONNECTION: CommandFlags = &["noscript", "loading", "stale", "fast"];
+const ADMIN: CommandFlags = &["admin", "noscript", "loading", "stale"];
 
-pub(super) const NO_KEYS: Keys = (0, 0, 0);
-const ONE: Keys = (1, 1, 1);
-const ALL: Keys = (1, -1, 1);
+pub(super) const NO_KEYS: KeyPositions = (0, 0, 0);
+const ONE: KeyPositions = (1, 1, 1);
+const ALL: KeyPositions = (1, -1, 1);
 /// Each with a value behind it.
-const PAIRS: Keys = (1, -1, 2);
+const PAIRS: KeyPositions = (1, -1, 2);
 
 /// In the order of their names, subcommands behind their commands. Those that cannot be without one answer nothing themselves.
-pub(super) static COMMANDS: &[Spec] = &[
+pub(super) static COMMANDS: &[RedisCommand] = &[
     changing("append", 3, GROW_FAST, ONE, strings::append),
     plain("auth", -2, CONNECTION, connection::auth),
     plain("client", -2, CONNECTION, introspection::help),
@@ -188,12 +216,12 @@ pub(super) static COMMANDS: &[Spec] = &[
     at_once("reset", 1, NO_KEYS, connection::reset),
     store("scan", -2, READ, scan::scan),
     of_session("select", 2, CONNECTION, connection::select),
-    Spec {
+    RedisCommand {
         name: "set",
         arity: -3,
         flags: GROW,
         keys: ONE,
-        run: Run::Keys { reads: Reads::If(strings::set_reads), writes: true, apply: strings::set },
+        run: Handler::Keys { reads: Reads::If(strings::set_reads), writes: true, apply: strings::set },
     },
     writing("setex", 4, GROW, ONE, strings::setex),
     changing("setnx", 3, GROW_FAST, ONE, strings::setnx),

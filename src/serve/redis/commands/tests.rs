@@ -3,8 +3,8 @@
 use super::docs::DOCS;
 use super::table::COMMANDS;
 use super::*;
-use crate::serve::redis::engine::{Call, Facts};
-use crate::serve::redis::server::Figures;
+use crate::serve::redis::engine::{EngineStats, RedisCall};
+use crate::serve::redis::server::RespCounters;
 use crate::serve::redis::watched_keys::WatchedKeys;
 use crate::types::{Entry, KeyCounts, Stamp, Time};
 use crate::wire::resp::MAX_WORDS;
@@ -50,13 +50,13 @@ fn a_command_is_the_same_whatever_came_before_it() {
 
 #[test]
 fn a_cursor_is_read_as_by_redis() {
-    let cursor = |word: &str| match Call::new(
+    let cursor = |word: &str| match RedisCall::new(
         look_up(&words("SCAN 0"), None).unwrap(),
         vec!["scan".into(), word.to_owned().into()],
     )
     .store
     {
-        Some(StoreCall::Look(Look::Scan { cursor, .. })) => Some(cursor),
+        Some(StoreCall::Look(KeyQuery::Scan { cursor, .. })) => Some(cursor),
         _ => None,
     };
     for (word, read) in [("7", 7), ("+7", 7), ("", 0), ("-0", 0), ("-1", u64::MAX), ("18446744073709551615", u64::MAX)]
@@ -105,28 +105,28 @@ fn a_line_for_the_prompt_is_taken_whole_or_put_together() {
 }
 
 /// Commands on a view that begins empty, one after the other, all their keys known.
-struct Table(View);
+struct Table(WorkingSet);
 
 impl Table {
     fn new() -> Table {
-        let mut view = View::new(MAX_VALUE);
+        let mut view = WorkingSet::new(MAX_VALUE);
         view.begin(NOW, NOW);
         Table(view)
     }
 
-    fn run(&mut self, line: &str) -> Result<Reply, String> {
+    fn run(&mut self, line: &str) -> Result<Resp, String> {
         let words = words(line);
         let spec = look_up(&words, None)?;
         for key in spec.keys(&words).filter_map(|word| Key::new(word).ok()) {
             self.0.expect(&key);
         }
         match spec.run {
-            Run::Keys { apply, .. } => apply(&words, &mut self.0),
+            Handler::Keys { apply, .. } => apply(&words, &mut self.0),
             _ => panic!("{line}"),
         }
     }
 
-    fn is(&mut self, line: &str, reply: Reply) {
+    fn is(&mut self, line: &str, reply: Resp) {
         assert_eq!(self.run(line), Ok(reply), "{line}");
     }
 
@@ -136,30 +136,30 @@ impl Table {
     }
 }
 
-fn value(text: &str) -> Reply {
-    Reply::Value(text.as_bytes().into())
+fn value(text: &str) -> Resp {
+    Resp::Value(text.as_bytes().into())
 }
 
 const NOW: Time = Time(1_700_000_000_000_000);
 const MAX_VALUE: usize = 100;
-const OK: Reply = Reply::Simple("OK");
+const OK: Resp = Resp::Simple("OK");
 
 #[test]
 fn set_looks_at_what_is_there_only_when_asked_to() {
     assert!(!strings::set_reads(&words("set k v")));
     assert!(strings::set_reads(&words("set k v nx")));
     let mut table = Table::new();
-    table.is("set k 1 xx", Reply::Nil);
+    table.is("set k 1 xx", Resp::Nil);
     table.is("set k 1 nx", OK);
-    table.is("set k 2 nx", Reply::Nil);
+    table.is("set k 2 nx", Resp::Nil);
     table.is("set k 2 xx get", value("1"));
     table.is("set k 3 nx get", value("2"));
     table.is("get k", value("2"));
     table.is("set k 4 ex 100", OK);
     table.is("set k 5 keepttl", OK);
-    table.is("ttl k", Reply::Integer(100));
+    table.is("ttl k", Resp::Integer(100));
     table.is("set k 6", OK);
-    table.is("ttl k", Reply::Integer(-1));
+    table.is("ttl k", Resp::Integer(-1));
     for line in ["set k 1 nx xx", "set k 1 ex 1 px 1", "set k 1 ex", "set k 1 keepttl ex 1", "set k 1 persist"] {
         table.says(line, "ERR syntax error");
     }
@@ -173,38 +173,38 @@ fn a_time_that_is_over_deletes() {
     let mut table = Table::new();
     for line in ["expire k -1", "expire k 0", "expireat k 1", "pexpire k -1", "pexpireat k 1000"] {
         table.is("set k v", OK);
-        table.is(line, Reply::Integer(1));
-        table.is("exists k", Reply::Integer(0));
-        table.is(line, Reply::Integer(0));
+        table.is(line, Resp::Integer(1));
+        table.is("exists k", Resp::Integer(0));
+        table.is(line, Resp::Integer(0));
     }
     table.is("set k v exat 1", OK);
-    table.is("get k", Reply::Nil);
+    table.is("get k", Resp::Nil);
     table.is("set k v", OK);
     table.is("getex k pxat 1", value("v"));
-    table.is("get k", Reply::Nil);
+    table.is("get k", Resp::Nil);
     assert!(table.0.writes().iter().all(|write| write.expires.is_none()), "no value is written that nobody sees");
 }
 
 #[test]
 fn times_are_told_as_they_were_given() {
     let mut table = Table::new();
-    table.is("ttl k", Reply::Integer(-2));
+    table.is("ttl k", Resp::Integer(-2));
     table.is("set k v px 1499", OK);
-    table.is("ttl k", Reply::Integer(1));
-    table.is("pttl k", Reply::Integer(1_499));
-    table.is("pexpireat k 1700000100500", Reply::Integer(1));
-    table.is("pexpiretime k", Reply::Integer(1_700_000_100_500));
-    table.is("expiretime k", Reply::Integer(1_700_000_101));
-    table.is("ttl k", Reply::Integer(101));
-    table.is("persist k", Reply::Integer(1));
-    table.is("persist k", Reply::Integer(0));
-    table.is("pexpiretime k", Reply::Integer(-1));
-    table.is("expire k 100 gt", Reply::Integer(0));
-    table.is("expire k 100 xx", Reply::Integer(0));
-    table.is("expire k 100 lt", Reply::Integer(1));
-    table.is("expire k 200 nx", Reply::Integer(0));
-    table.is("expire k 200 gt", Reply::Integer(1));
-    table.is("expire k 100 gt xx", Reply::Integer(0));
+    table.is("ttl k", Resp::Integer(1));
+    table.is("pttl k", Resp::Integer(1_499));
+    table.is("pexpireat k 1700000100500", Resp::Integer(1));
+    table.is("pexpiretime k", Resp::Integer(1_700_000_100_500));
+    table.is("expiretime k", Resp::Integer(1_700_000_101));
+    table.is("ttl k", Resp::Integer(101));
+    table.is("persist k", Resp::Integer(1));
+    table.is("persist k", Resp::Integer(0));
+    table.is("pexpiretime k", Resp::Integer(-1));
+    table.is("expire k 100 gt", Resp::Integer(0));
+    table.is("expire k 100 xx", Resp::Integer(0));
+    table.is("expire k 100 lt", Resp::Integer(1));
+    table.is("expire k 200 nx", Resp::Integer(0));
+    table.is("expire k 200 gt", Resp::Integer(1));
+    table.is("expire k 100 gt xx", Resp::Integer(0));
     table.says("expire k 1 gt lt", "ERR GT and LT options at the same time are not compatible");
     table.says("expire k 1 nx lt", "ERR NX and XX, GT or LT options at the same time are not compatible");
     table.says("expire k 1 foo", "ERR Unsupported option foo");
@@ -215,10 +215,10 @@ fn times_are_told_as_they_were_given() {
 #[test]
 fn numbers_stay_within_their_64_bits() {
     let mut table = Table::new();
-    table.is("incr n", Reply::Integer(1));
-    table.is("pexpire n 5000", Reply::Integer(1));
-    table.is("incrby n 9223372036854775806", Reply::Integer(i64::MAX));
-    table.is("pttl n", Reply::Integer(5_000));
+    table.is("incr n", Resp::Integer(1));
+    table.is("pexpire n 5000", Resp::Integer(1));
+    table.is("incrby n 9223372036854775806", Resp::Integer(i64::MAX));
+    table.is("pttl n", Resp::Integer(5_000));
     table.says("incr n", "ERR increment or decrement would overflow");
     table.is("get n", value("9223372036854775807"));
     table.says("decrby n -9223372036854775808", "ERR decrement would overflow");
@@ -236,7 +236,7 @@ fn what_is_too_large_is_refused_and_nothing_is_done() {
     table.says(&format!("del a {key}"), "ERR KV-E130");
     table.is(&format!("set k {}", "v".repeat(MAX_VALUE)), OK);
     table.says("append k v", "ERR KV-E131");
-    table.is("exists a k", Reply::Integer(1));
+    table.is("exists a k", Resp::Integer(1));
     assert_eq!(table.0.writes().len(), 1);
 }
 
@@ -244,17 +244,17 @@ fn what_is_too_large_is_refused_and_nothing_is_done() {
 fn several_keys_are_done_in_order() {
     let mut table = Table::new();
     table.is("mset a 1 b 2 a 3", OK);
-    table.is("mget a b c", Reply::Array(vec![value("3"), value("2"), Reply::Nil]));
-    table.is("msetnx c 1 a 1", Reply::Integer(0));
-    table.is("msetnx c 1 d 1", Reply::Integer(1));
-    table.is("del a a b e", Reply::Integer(2));
-    table.is("exists c c d a", Reply::Integer(3));
+    table.is("mget a b c", Resp::Array(vec![value("3"), value("2"), Resp::Nil]));
+    table.is("msetnx c 1 a 1", Resp::Integer(0));
+    table.is("msetnx c 1 d 1", Resp::Integer(1));
+    table.is("del a a b e", Resp::Integer(2));
+    table.is("exists c c d a", Resp::Integer(3));
     table.says("mset a 1 b", "ERR wrong number of arguments for 'mset' command");
 }
 
 /// A server without keys.
-fn server() -> Server {
-    let facts = Facts {
+fn server() -> ServerInfo {
+    let facts = EngineStats {
         mode: "fast",
         nodes: 5,
         nodes_up: 5,
@@ -264,14 +264,14 @@ fn server() -> Server {
         is_on_disk: false,
         behind: Time(0),
     };
-    Server {
+    ServerInfo {
         address: (std::net::Ipv4Addr::LOCALHOST, 1).into(),
         max_clients: 1,
         max_value: MAX_VALUE,
         now: Time(0),
         clients: 1,
-        figures: Figures::default(),
-        facts,
+        counters: RespCounters::default(),
+        engine: facts,
     }
 }
 
@@ -279,16 +279,16 @@ fn server() -> Server {
 fn whether_there_are_files_is_told() {
     let mut server = server();
     for (is_on_disk, told) in [(false, "no"), (true, "yes")] {
-        server.facts.is_on_disk = is_on_disk;
-        let pair = (Reply::bulk("appendonly"), Reply::bulk(told));
-        assert_eq!(server::config_get(&words("config get appendonly"), &server), Reply::Map(vec![pair]));
+        server.engine.is_on_disk = is_on_disk;
+        let pair = (Resp::bulk("appendonly"), Resp::bulk(told));
+        assert_eq!(server::config_get(&words("config get appendonly"), &server), Resp::Map(vec![pair]));
     }
 }
 
 #[test]
 fn what_a_client_may_have_kept_or_matched_is_bounded() {
     let call = |line: String| match look_up(&words(&line), None).unwrap().run {
-        Run::Store(read) => read(&words(&line)).err().unwrap_or_default(),
+        Handler::Store(read) => read(&words(&line)).err().unwrap_or_default(),
         _ => panic!("{line}"),
     };
     assert_eq!(call(format!("keys {}", "*".repeat(4_096))), "");
@@ -296,12 +296,12 @@ fn what_a_client_may_have_kept_or_matched_is_bounded() {
         assert_eq!(call(format!("{line} {}", "*".repeat(4_097))), "ERR the pattern is too long");
     }
     let server = server();
-    let mut session = Session::new(1, server.address, server.now);
+    let mut session = RespSession::new(1, server.address, server.now);
     let (watched_keys, key) = (WatchedKeys::default(), Key::new("k").unwrap());
     session.watched = (2..MAX_WORDS).map(|_| watched_keys.watch(&key, None)).collect();
-    assert!(matches!(transactions::watch(&words("watch a"), &mut session, &server), Effect::Watch(_)));
+    assert!(matches!(transactions::watch(&words("watch a"), &mut session, &server), SessionEffect::Watch(_)));
     let refused = transactions::watch(&words("watch a b"), &mut session, &server);
-    assert!(matches!(refused, Effect::Reply(Reply::Error(_))));
+    assert!(matches!(refused, SessionEffect::Reply(Resp::Error(_))));
 }
 
 /// What was read of a key before, and has gone by the time of this turn, is not there.
@@ -312,7 +312,7 @@ fn what_has_expired_is_not_there() {
     table.0.expect(&key);
     let entry = Entry { value: Some("v".as_bytes().into()), stamp: Stamp::ZERO, expires: Some(NOW) };
     table.0.note(&key, Ok(Some(entry)));
-    table.is("get k", Reply::Nil);
-    table.is("append k w", Reply::Integer(1));
-    table.is("ttl k", Reply::Integer(-1));
+    table.is("get k", Resp::Nil);
+    table.is("append k w", Resp::Integer(1));
+    table.is("ttl k", Resp::Integer(-1));
 }

@@ -3,54 +3,54 @@
 //! In a line `WORDS` are typed as they are, `names` stand for something; `A b` is one argument with its word in front;
 //! `[..]` may be left out, `(..)` belongs together, `a | b` is one of both, and `...` may be said again.
 
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// One argument, or several that belong together.
 #[derive(Debug, Default)]
-struct Argument<'a> {
+struct ArgumentDoc<'a> {
     name: &'a str,
     kind: &'static str,
     token: Option<&'a str>,
     is_optional: bool,
     is_multiple: bool,
-    inner: Vec<Argument<'a>>,
+    inner: Vec<ArgumentDoc<'a>>,
 }
 
 /// The arguments of a line.
-pub(super) fn arguments(line: &'static str) -> Reply {
-    shown(&sequence(&mut Parts { rest: line }))
+pub(super) fn arguments(line: &'static str) -> Resp {
+    shown(&sequence(&mut UsageLexer { rest: line }))
 }
 
-fn shown(arguments: &[Argument<'_>]) -> Reply {
-    Reply::Array(arguments.iter().map(Argument::shown).collect())
+fn shown(arguments: &[ArgumentDoc<'_>]) -> Resp {
+    Resp::Array(arguments.iter().map(ArgumentDoc::shown).collect())
 }
 
-impl Argument<'_> {
-    fn shown(&self) -> Reply {
-        let text = |text: &str| Reply::bulk(text.to_owned());
+impl ArgumentDoc<'_> {
+    fn shown(&self) -> Resp {
+        let text = |text: &str| Resp::bulk(text.to_owned());
         let mut fields = vec![("name", text(self.name)), ("type", text(self.kind))];
         if self.inner.is_empty() && self.kind != TOKEN {
             fields.push(("display_text", text(self.name)));
         }
         fields.extend(self.token.map(|token| ("token", text(token))));
         let flags = [(self.is_optional, "optional"), (self.is_multiple, "multiple")];
-        let flags: Vec<_> = flags.iter().filter(|(is, _)| *is).map(|(_, name)| Reply::Simple(name)).collect();
+        let flags: Vec<_> = flags.iter().filter(|(is, _)| *is).map(|(_, name)| Resp::Simple(name)).collect();
         if !flags.is_empty() {
-            fields.push(("flags", Reply::Array(flags)));
+            fields.push(("flags", Resp::Array(flags)));
         }
         if !self.inner.is_empty() {
             fields.push(("arguments", shown(&self.inner)));
         }
-        Reply::Map(fields.into_iter().map(|(name, value)| (Reply::bulk(name), value)).collect())
+        Resp::Map(fields.into_iter().map(|(name, value)| (Resp::bulk(name), value)).collect())
     }
 }
 
 /// Brackets, bars, dots and words of a line.
-struct Parts<'a> {
+struct UsageLexer<'a> {
     rest: &'a str,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> UsageLexer<'a> {
     fn peek(&mut self) -> Option<&'a str> {
         self.rest = self.rest.trim_start();
         let sign = self.rest.chars().next()?;
@@ -78,7 +78,7 @@ impl<'a> Parts<'a> {
 }
 
 /// Up to a bar, a closing bracket or the end.
-fn sequence<'a>(parts: &mut Parts<'a>) -> Vec<Argument<'a>> {
+fn sequence<'a>(parts: &mut UsageLexer<'a>) -> Vec<ArgumentDoc<'a>> {
     let mut arguments = Vec::new();
     while let Some(part) = parts.peek().filter(|part| !matches!(*part, "]" | ")" | "|")) {
         parts.next();
@@ -90,16 +90,16 @@ fn sequence<'a>(parts: &mut Parts<'a>) -> Vec<Argument<'a>> {
                 }
                 parts.next();
                 let one = one_of(choices);
-                Argument { is_optional: part == "[", ..one }
+                ArgumentDoc { is_optional: part == "[", ..one }
             }
             word if is_token(word) => match parts.peek().filter(|next| is_name(next)) {
                 Some(name) => {
                     parts.next();
-                    Argument { name, kind: kind(name), token: Some(word), ..Argument::default() }
+                    ArgumentDoc { name, kind: kind(name), token: Some(word), ..ArgumentDoc::default() }
                 }
-                None => Argument { name: word, kind: TOKEN, token: Some(word), ..Argument::default() },
+                None => ArgumentDoc { name: word, kind: TOKEN, token: Some(word), ..ArgumentDoc::default() },
             },
-            name => Argument { name, kind: kind(name), ..Argument::default() },
+            name => ArgumentDoc { name, kind: kind(name), ..ArgumentDoc::default() },
         };
         argument.is_multiple = parts.take(DOTS);
         arguments.push(argument);
@@ -107,22 +107,22 @@ fn sequence<'a>(parts: &mut Parts<'a>) -> Vec<Argument<'a>> {
     arguments
 }
 
-fn together(mut arguments: Vec<Argument<'_>>) -> Argument<'_> {
+fn together(mut arguments: Vec<ArgumentDoc<'_>>) -> ArgumentDoc<'_> {
     match arguments.pop() {
         Some(only) if arguments.is_empty() => only,
         last => {
             arguments.extend(last);
-            Argument { name: "together", kind: "block", inner: arguments, ..Argument::default() }
+            ArgumentDoc { name: "together", kind: "block", inner: arguments, ..ArgumentDoc::default() }
         }
     }
 }
 
-fn one_of(mut choices: Vec<Argument<'_>>) -> Argument<'_> {
+fn one_of(mut choices: Vec<ArgumentDoc<'_>>) -> ArgumentDoc<'_> {
     match choices.pop() {
         Some(only) if choices.is_empty() => only,
         last => {
             choices.extend(last);
-            Argument { name: "option", kind: "oneof", inner: choices, ..Argument::default() }
+            ArgumentDoc { name: "option", kind: "oneof", inner: choices, ..ArgumentDoc::default() }
         }
     }
 }
@@ -154,14 +154,14 @@ mod tests {
     use super::*;
 
     fn told(line: &'static str) -> String {
-        fn tell(argument: &Argument<'_>) -> String {
+        fn tell(argument: &ArgumentDoc<'_>) -> String {
             let inner: Vec<_> = argument.inner.iter().map(tell).collect();
             let token = argument.token.map(|token| format!("{token}=")).unwrap_or_default();
             let flags = ["", "?", "*", "?*"][usize::from(argument.is_optional) + 2 * usize::from(argument.is_multiple)];
             let name = if inner.is_empty() { argument.name.to_owned() } else { format!("({})", inner.join(" ")) };
             format!("{}:{token}{name}{flags}", argument.kind)
         }
-        sequence(&mut Parts { rest: line }).iter().map(tell).collect::<Vec<_>>().join(" ")
+        sequence(&mut UsageLexer { rest: line }).iter().map(tell).collect::<Vec<_>>().join(" ")
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! What is read is read once for all of the turn's jobs, then they run one after the other on what was read and on what the
 //! ones before them wrote, then all is written: each log that is touched is committed once. Nobody else writes the keys
-//! meanwhile. Many reads are shared out among [`Readers`]. A command on the whole store divides the turn: what came before it
+//! meanwhile. Many reads are shared out among [`ReaderPool`]. A command on the whole store divides the turn: what came before it
 //! is written first. So does a `WATCH` behind writes, whose versions it has to see. A transaction with a command on the
 //! whole store is done step by step.
 //!
@@ -22,50 +22,50 @@ use std::time::Duration;
 
 use super::commands::StoreCall;
 use super::engine::{
-    Answer, Call, Engine, FORGOTTEN, Facts, Job, MOST_COUNTED, Question, Step, Ticket, Work, count_keys, has_only,
-    synced,
+    EngineStats, FORGOTTEN, HttpCall, Job, JobKind, JobReply, MOST_COUNTED, RedisCall, RedisEngine, ReplyTo, TxStep,
+    count_keys, has_only, synced,
 };
 use super::error::ServeError;
 use super::keyspace::{Keyspace, stored_keys};
 use super::prompt;
-use super::stretch::Stretch;
+use super::stretch::JobBatch;
 use super::watched_keys::WatchedKeys;
-use crate::command::Parsed;
-use crate::embedded::{KeyValueStore, TurnWrite};
+use crate::command::ParsedCommand;
+use crate::embedded::{BatchWrite, KeyValueStore};
 use crate::error::Error;
 use crate::types::{Key, Time, Token};
-use crate::wire::resp::Reply;
-use readers::Readers;
+use crate::wire::resp::Resp;
+use readers::ReaderPool;
 
 /// See the module's page.
-pub(super) struct Fast {
+pub(super) struct FastEngine {
     store: KeyValueStore,
     jobs: Vec<Job>,
-    questions: Vec<Question>,
-    stretch: Stretch,
+    questions: Vec<HttpCall>,
+    stretch: JobBatch,
     watched_keys: WatchedKeys,
-    readers: Readers,
+    readers: ReaderPool,
     /// Lines of the prompt that are being carried out.
     lines: usize,
     /// What came of them.
-    told: (Sender<Told>, Receiver<Told>),
+    told: (Sender<LineReply>, Receiver<LineReply>),
     wake: Arc<dyn Fn() + Send + Sync>,
 }
 
 /// The answer to a line of the prompt.
-type Told = (Ticket, Reply);
+type LineReply = (ReplyTo, Resp);
 
-impl Fast {
+impl FastEngine {
     /// On a store that is open. `wake` is called when there is work though nobody has asked.
-    pub(super) fn new(store: KeyValueStore, max_value: usize, wake: impl Fn() + Send + Sync + 'static) -> Fast {
+    pub(super) fn new(store: KeyValueStore, max_value: usize, wake: impl Fn() + Send + Sync + 'static) -> FastEngine {
         let watched_keys = WatchedKeys::default();
-        Fast {
+        FastEngine {
             store,
             jobs: Vec::new(),
             questions: Vec::new(),
-            stretch: Stretch::new(max_value, watched_keys.clone()),
+            stretch: JobBatch::new(max_value, watched_keys.clone()),
             watched_keys,
-            readers: Readers::new(thread::available_parallelism().map_or(1, NonZero::get).min(MOST_READERS)),
+            readers: ReaderPool::new(thread::available_parallelism().map_or(1, NonZero::get).min(MOST_READERS)),
             lines: 0,
             told: channel(),
             wake: Arc::new(wake),
@@ -73,19 +73,19 @@ impl Fast {
     }
 
     /// Jobs of which some divide the turn.
-    fn run_divided(&mut self, jobs: Vec<Job>, answer: &mut dyn FnMut(Ticket, Answer)) {
+    fn run_divided(&mut self, jobs: Vec<Job>, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
         let mut together = Vec::new();
         for job in jobs {
             if divides(&job) {
                 self.run(take(&mut together), answer);
             }
-            if let Work::One(Call { store: Some(StoreCall::Prompt { line }), .. }) = &job.work {
+            if let JobKind::One(RedisCall { store: Some(StoreCall::Prompt { line }), .. }) = &job.work {
                 if let Err(refused) = self.begin_line(job.ticket, line.to_vec()) {
-                    answer(job.ticket, Answer::Reply(Reply::Error(in_redis_words(&refused))));
+                    answer(job.ticket, JobReply::Reply(Resp::Error(in_redis_words(&refused))));
                 }
             } else if job.has_store_call() {
                 let answered = self.run_alone(job.ticket, job.work);
-                answer(job.ticket, Answer::Reply(answered));
+                answer(job.ticket, JobReply::Reply(answered));
             } else {
                 together.push(job);
             }
@@ -93,16 +93,16 @@ impl Fast {
         self.run(together, answer);
     }
 
-    fn run(&mut self, jobs: Vec<Job>, answer: &mut dyn FnMut(Ticket, Answer)) {
+    fn run(&mut self, jobs: Vec<Job>, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
         if jobs.is_empty() {
             return;
         }
         let now = self.store.now();
         let stretch = &mut self.stretch;
         let keys = stretch.begin(jobs, now, now);
-        let turn = self.store.turn();
+        let turn = self.store.batch();
         self.readers.read(&turn, keys, |key, read| stretch.note(key, read.map_err(|error| in_redis_words(&error))));
-        let writes = stretch.run().iter().map(|write| TurnWrite {
+        let writes = stretch.run().iter().map(|write| BatchWrite {
             key: write.key.clone(),
             value: write.value.clone(),
             expires: write.expires,
@@ -119,28 +119,28 @@ impl Fast {
     }
 
     /// A command on the whole store, or a transaction that has one.
-    fn run_alone(&mut self, ticket: Ticket, work: Work) -> Reply {
+    fn run_alone(&mut self, ticket: ReplyTo, work: JobKind) -> Resp {
         match work {
-            Work::One(Call { store: Some(call), database, .. }) => self.perform(ticket, &call, database),
-            Work::Transaction { watched, steps } => {
-                match self.run_one(ticket, Work::Transaction { watched, steps: Vec::new() }) {
-                    Answer::Reply(Reply::Array(_)) | Answer::Watched(_) => {}
-                    Answer::Reply(called_off) => return called_off,
+            JobKind::One(RedisCall { store: Some(call), database, .. }) => self.perform(ticket, &call, database),
+            JobKind::Transaction { watched, steps } => {
+                match self.run_one(ticket, JobKind::Transaction { watched, steps: Vec::new() }) {
+                    JobReply::Reply(Resp::Array(_)) | JobReply::Watched(_) => {}
+                    JobReply::Reply(called_off) => return called_off,
                 }
                 let replies = steps.into_iter().map(|step| match step {
-                    Step::Ready(reply) => reply,
-                    Step::Call(call) => self.run_alone(ticket, Work::One(call)),
+                    TxStep::Ready(reply) => reply,
+                    TxStep::Call(call) => self.run_alone(ticket, JobKind::One(call)),
                 });
-                Reply::Array(replies.collect())
+                Resp::Array(replies.collect())
             }
             other => match self.run_one(ticket, other) {
-                Answer::Reply(reply) => reply,
-                Answer::Watched(_) => Reply::Nil,
+                JobReply::Reply(reply) => reply,
+                JobReply::Watched(_) => Resp::Nil,
             },
         }
     }
 
-    fn begin_line(&mut self, ticket: Ticket, line: Vec<u8>) -> Result<(), Error> {
+    fn begin_line(&mut self, ticket: ReplyTo, line: Vec<u8>) -> Result<(), Error> {
         if self.lines >= MOST_LINES {
             return Err(Error::Busy { in_flight: self.lines });
         }
@@ -156,52 +156,52 @@ impl Fast {
         Ok(())
     }
 
-    fn run_one(&mut self, ticket: Ticket, work: Work) -> Answer {
-        let mut answered = Answer::Reply(Reply::Nil);
+    fn run_one(&mut self, ticket: ReplyTo, work: JobKind) -> JobReply {
+        let mut answered = JobReply::Reply(Resp::Nil);
         self.run(vec![Job { ticket, work }], &mut |_, answer| answered = answer);
         answered
     }
 
-    fn perform(&mut self, ticket: Ticket, call: &StoreCall, database: u8) -> Reply {
+    fn perform(&mut self, ticket: ReplyTo, call: &StoreCall, database: u8) -> Resp {
         match call {
             StoreCall::Look(look) => look.answer(self, database),
             // The nodes that are down are looked at too.
             StoreCall::FlushDatabase if !has_only(database, &self.store.sizes().held, 0, 0) => {
                 let keys = stored_keys(self, database);
-                self.run_alone(ticket, Work::One(Call::delete_all(&keys)))
+                self.run_alone(ticket, JobKind::One(RedisCall::delete_all(&keys)))
             }
             StoreCall::FlushAll | StoreCall::FlushDatabase => match self.store.try_clear_data() {
-                Ok(()) => Reply::Simple("OK"),
-                Err(error) => Reply::Error(in_redis_words(&error)),
+                Ok(()) => Resp::Simple("OK"),
+                Err(error) => Resp::Error(in_redis_words(&error)),
             },
             StoreCall::Prompt { line } => carry_out(&self.store, &self.watched_keys, line),
-            StoreCall::Refused(error) => Reply::Error(error.clone()),
+            StoreCall::Refused(error) => Resp::Error(error.clone()),
         }
     }
 }
 
-impl Keyspace for Fast {
+impl Keyspace for FastEngine {
     fn page(&mut self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
         self.store.page(from, limit)
     }
 }
 
-impl Engine for Fast {
+impl RedisEngine for FastEngine {
     fn begin(&mut self, job: Job) {
         self.jobs.push(job);
     }
 
-    fn ask(&mut self, question: Question) {
+    fn ask(&mut self, question: HttpCall) {
         self.questions.push(question);
     }
 
     /// Whatever was begun is brought to its end.
     fn forget(&mut self, _client: u64) {}
 
-    fn work(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
+    fn work(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
         while let Ok((ticket, reply)) = self.told.1.try_recv() {
             self.lines -= 1;
-            answer(ticket, Answer::Reply(reply));
+            answer(ticket, JobReply::Reply(reply));
         }
         self.answer_questions();
         let jobs = take(&mut self.jobs);
@@ -216,10 +216,10 @@ impl Engine for Fast {
         None
     }
 
-    fn facts(&self) -> Facts {
+    fn facts(&self) -> EngineStats {
         let sizes = self.store.sizes();
         let first = self.store.list(None, MOST_COUNTED);
-        Facts {
+        EngineStats {
             mode: "fast",
             nodes: sizes.nodes,
             nodes_up: sizes.up,
@@ -241,9 +241,9 @@ impl Engine for Fast {
 }
 
 /// Carries out a line of the prompt.
-fn carry_out(store: &KeyValueStore, watched_keys: &WatchedKeys, line: &[u8]) -> Reply {
+fn carry_out(store: &KeyValueStore, watched_keys: &WatchedKeys, line: &[u8]) -> Resp {
     let each = prompt::statements(line).into_iter().map(|statement| {
-        let Parsed { spec, command, .. } = statement?;
+        let ParsedCommand { spec, command, .. } = statement?;
         operator::perform(store, watched_keys, spec.name, command)
     });
     prompt::reply(each.collect())
@@ -251,7 +251,7 @@ fn carry_out(store: &KeyValueStore, watched_keys: &WatchedKeys, line: &[u8]) -> 
 
 /// Whether what came before has to be written before this is run.
 fn divides(job: &Job) -> bool {
-    matches!(job.work, Work::Watch(_)) || job.has_store_call()
+    matches!(job.work, JobKind::Watch(_)) || job.has_store_call()
 }
 
 /// An error of the cluster, its code first.

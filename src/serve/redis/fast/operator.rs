@@ -1,7 +1,7 @@
 //! The operator's way in, with `--fast`: commands of the prompt on the embedded store.
 //!
 //! The answers are the simulation's, as far as they can be known, in the wall clock's time. Kill, restart and partition are
-//! [switches](crate::embedded::inline::Switches). What needs time is refused (KV-E143), for nothing takes any here; and what is
+//! [switches](crate::embedded::inline::InjectedFaults). What needs time is refused (KV-E143), for nothing takes any here; and what is
 //! for terminals (KV-E147).
 //!
 //! Caveats: a command runs on the caller's thread until it is over, and may take long. A key that it writes is changed
@@ -15,14 +15,15 @@ mod switch;
 mod tests;
 
 use crate::cluster::{
-    self, ChangeUnderWay, HealScope, NodeReport, Order, Placement, RingPlan, RingReport, StatsReport, StatusReport,
+    self, AdminCommand, ChangeUnderWay, HealScope, NodeReport, Placement, RingPlan, RingReport, StatsReport,
+    StatusReport,
 };
-use crate::command::backend::{Answer, Backend, Request};
+use crate::command::backend::{Backend, BackendReply, BackendRequest};
 use crate::command::parse::FaultCommand;
 use crate::command::{Command, CommandError, Response, execute};
-use crate::drive::clock::SteadyClock;
+use crate::drive::clock::MonotonicClock;
 use crate::embedded::KeyValueStore;
-use crate::error::{Error, of_plan};
+use crate::error::{Error, reword_for_plan};
 use crate::serve::redis::watched_keys::WatchedKeys;
 use crate::sim::recording::RecordedEvent;
 use crate::types::{Key, Levels, NodeId, Time};
@@ -41,7 +42,7 @@ pub(super) fn perform(
         }
         None => {}
     }
-    let mut operator = Operator { store, watched_keys, clock: SteadyClock::start() };
+    let mut operator = StoreBackend { store, watched_keys, clock: MonotonicClock::start() };
     match execute(&mut operator, command, &mut |_| Ok(()))? {
         // What is said of these is not of the cluster.
         answer @ (Response::Help(_) | Response::ClearScreen) => Ok(answer),
@@ -50,11 +51,11 @@ pub(super) fn perform(
 }
 
 /// One command at work.
-struct Operator<'a> {
+struct StoreBackend<'a> {
     store: &'a KeyValueStore,
     watched_keys: &'a WatchedKeys,
     /// Since it began.
-    clock: SteadyClock,
+    clock: MonotonicClock,
 }
 
 /// What to do instead of a command that this cluster does not have. `Err`: it belongs to terminals.
@@ -91,7 +92,7 @@ fn instead(command: &Command) -> Option<Result<&'static str, &'static str>> {
 
 /// Returns the events that describe the present state of the store.
 pub(super) fn state_events(store: &KeyValueStore, watched_keys: &WatchedKeys) -> Vec<RecordedEvent> {
-    Operator { store, watched_keys, clock: SteadyClock::start() }.state_events()
+    StoreBackend { store, watched_keys, clock: MonotonicClock::start() }.state_events()
 }
 
 /// The command as it is refused: with the flag that is meant.
@@ -104,30 +105,30 @@ fn refused(name: &'static str, command: &Command) -> &'static str {
 }
 
 /// A request has its answer when it has been started: the store works on the caller's thread.
-impl Backend for Operator<'_> {
-    type Pending = Option<Result<Answer, Error>>;
+impl Backend for StoreBackend<'_> {
+    type Pending = Option<Result<BackendReply, Error>>;
 
-    fn start(&mut self, request: Request<'_>) -> Result<Self::Pending, Error> {
-        let read = |report| Answer::Operation(cluster::Answer::Read(report));
-        let written = |report| Answer::Operation(cluster::Answer::Written(report));
+    fn start(&mut self, request: BackendRequest<'_>) -> Result<Self::Pending, Error> {
+        let read = |report| BackendReply::Operation(cluster::OpReport::Read(report));
+        let written = |report| BackendReply::Operation(cluster::OpReport::Written(report));
         Ok(Some(match request {
-            Request::Get(key, options) => self.get(key, options).map(read),
-            Request::Put(key, value, options) => self.put(key, value, options).map(written),
-            Request::Delete(key, options) => self.delete(key, options).map(written),
-            Request::Admin(order) => {
+            BackendRequest::Get(key, options) => self.get(key, options).map(read),
+            BackendRequest::Put(key, value, options) => self.put(key, value, options).map(written),
+            BackendRequest::Delete(key, options) => self.delete(key, options).map(written),
+            BackendRequest::Admin(order) => {
                 let done = match order {
-                    Order::AddNode { label, weight, via } => self.add(label, weight, via.as_deref()),
-                    Order::RemoveNodes { labels, force } => self.remove(&labels, force),
-                    Order::Restart { label } => self.restart(label),
-                    Order::Repair => self.repair(),
-                    Order::ClearData => self.clear(),
+                    AdminCommand::AddNode { label, weight, via } => self.add(label, weight, via.as_deref()),
+                    AdminCommand::RemoveNodes { labels, force } => self.remove(&labels, force),
+                    AdminCommand::Restart { label } => self.restart(label),
+                    AdminCommand::Repair => self.repair(),
+                    AdminCommand::ClearData => self.clear(),
                 };
-                done.map(Answer::Done)
+                done.map(BackendReply::Done)
             }
         }))
     }
 
-    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<Answer, Error>> {
+    fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<BackendReply, Error>> {
         pending.take()
     }
 
@@ -165,7 +166,7 @@ impl Backend for Operator<'_> {
     }
 
     fn nodes_not_asked(&mut self) -> Vec<String> {
-        let (topology, switches) = (self.store.topology(), self.store.switches());
+        let (topology, switches) = (self.store.topology(), self.store.faults());
         let down = topology.nodes().into_iter().filter(|member| switches.is_down(member.id));
         down.map(|member| member.label.to_string()).collect()
     }
@@ -175,7 +176,7 @@ impl Backend for Operator<'_> {
     }
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
-        Ok(Operator::stats(self))
+        Ok(StoreBackend::stats(self))
     }
 
     fn status_reports(&mut self, _seen_by: Option<&str>) -> Result<Vec<StatusReport>, Error> {
@@ -190,15 +191,15 @@ impl Backend for Operator<'_> {
     }
 
     fn running_change(&mut self) -> Option<ChangeUnderWay> {
-        Operator::change_under_way(self)
+        StoreBackend::change_under_way(self)
     }
 
     fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {
-        self.plan_joining(label, weight).map_err(of_plan)
+        self.plan_joining(label, weight).map_err(reword_for_plan)
     }
 
     fn removal_plan(&mut self, labels: &[String]) -> Result<RingPlan, Error> {
-        self.plan_leaving(labels).map_err(of_plan)
+        self.plan_leaving(labels).map_err(reword_for_plan)
     }
 
     fn kill_node(&mut self, node: String, _power_loss: bool) -> Result<Response, Error> {
@@ -215,7 +216,7 @@ impl Backend for Operator<'_> {
     }
 }
 
-impl Operator<'_> {
+impl StoreBackend<'_> {
     fn clear(&self) -> Result<Response, Error> {
         let keys = self.store.len() as u64;
         self.store.try_clear_data()?;

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::thread;
 
-use super::{Fast, operator};
-use crate::command::Parsed;
-use crate::embedded::{TurnWrite, Voters};
-use crate::serve::redis::engine::Question;
-use crate::serve::service::{Read, Votes, WriteResult};
+use super::{FastEngine, operator};
+use crate::command::ParsedCommand;
+use crate::embedded::{BatchWrite, Voters};
+use crate::serve::redis::engine::HttpCall;
+use crate::serve::service::{FoundValue, QuorumInfo, WriteResult};
 use crate::types::{Entry, Key, Time};
 
-impl Fast {
+impl FastEngine {
     pub(super) fn answer_questions(&mut self) {
         if self.questions.is_empty() {
             return;
@@ -20,19 +20,19 @@ impl Fast {
         let now = self.store.now();
         for question in take(&mut self.questions) {
             match question {
-                Question::Read { key, reply } => {
+                HttpCall::Read { key, reply } => {
                     gets.0.push(key);
                     gets.1.push(reply);
                 }
-                Question::Write { key, value, ttl, reply } => {
-                    puts.0.push(TurnWrite { key, value, expires: ttl.map(|ttl| now.plus(ttl)) });
+                HttpCall::Write { key, value, ttl, reply } => {
+                    puts.0.push(BatchWrite { key, value, expires: ttl.map(|ttl| now.plus(ttl)) });
                     puts.1.push(reply);
                 }
-                Question::List { after, limit, reply } => drop(reply.send(self.store.list(after.as_ref(), limit))),
-                Question::Picture { reply } => {
+                HttpCall::List { after, limit, reply } => drop(reply.send(self.store.list(after.as_ref(), limit))),
+                HttpCall::Picture { reply } => {
                     drop(reply.send(operator::state_events(&self.store, &self.watched_keys)))
                 }
-                Question::Operate { statement: Parsed { spec, command, .. }, reply } => {
+                HttpCall::Operate { statement: ParsedCommand { spec, command, .. }, reply } => {
                     let (store, watched_keys) = (self.store.clone(), self.watched_keys.clone());
                     // It may take its time. Where no thread can be had, nobody is told, as where the server ends.
                     let carry_out =
@@ -41,32 +41,32 @@ impl Fast {
                 }
             }
         }
-        let turn = self.store.turn();
-        for (result, reply) in turn.read_with_voters(&gets.0).into_iter().zip(gets.1) {
+        let turn = self.store.batch();
+        for (result, reply) in turn.read_with_acks(&gets.0).into_iter().zip(gets.1) {
             let read = result.map(|(entry, voters)| (entry.and_then(|entry| read(entry, now)), votes(voters)));
             let _ = reply.send(read);
         }
         let deletes = puts.0.iter().filter(|write| write.value.is_none());
         let deletes: Vec<Key> = deletes.map(|write| write.key.clone()).collect();
-        let found = turn.read_with_voters(&deletes).into_iter().zip(deletes);
+        let found = turn.read_with_acks(&deletes).into_iter().zip(deletes);
         let has_value = |(entry, _): (Option<Entry>, _)| entry.is_some_and(|entry| entry.visible(now).is_some());
         let found: BTreeSet<Key> = found.filter_map(|(found, key)| found.is_ok_and(has_value).then_some(key)).collect();
         let existed: Vec<bool> = puts.0.iter().map(|write| found.contains(&write.key)).collect();
         // To delete what may not be there is no change.
         self.watched_keys.note_writes(puts.0.iter().filter(|write| write.value.is_some()).map(|write| &write.key));
         // Persist before replying: the answers wait for the commits.
-        for ((result, existed), reply) in turn.write_with_voters(puts.0).into_iter().zip(existed).zip(puts.1) {
+        for ((result, existed), reply) in turn.write_with_acks(puts.0).into_iter().zip(existed).zip(puts.1) {
             let _ = reply.send(result.map(|(version, voters)| (WriteResult { version, existed }, votes(voters))));
         }
     }
 }
 
 /// What a client sees of a version.
-fn read(entry: Entry, now: Time) -> Option<Read> {
+fn read(entry: Entry, now: Time) -> Option<FoundValue> {
     let value = entry.visible(now)?.clone();
-    Some(Read { value, version: entry.stamp, expires: entry.expires })
+    Some(FoundValue { value, version: entry.stamp, expires: entry.expires })
 }
 
-fn votes(Voters { replicas, acks, needed }: Voters) -> Votes {
-    Votes { replicas, acks, needed }
+fn votes(Voters { replicas, acks, needed }: Voters) -> QuorumInfo {
+    QuorumInfo { replicas, acks, needed }
 }

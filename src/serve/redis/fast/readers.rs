@@ -11,7 +11,7 @@ use std::cmp::Reverse;
 
 use rayon::{ThreadPool, ThreadPoolBuilder};
 
-use crate::embedded::Turn;
+use crate::embedded::ExclusiveBatch;
 use crate::error::Error;
 use crate::types::{Entry, Key};
 
@@ -19,31 +19,31 @@ use crate::types::{Entry, Key};
 mod tests;
 
 /// See the module's page.
-pub(super) struct Readers {
+pub(super) struct ReaderPool {
     /// The threads beside the caller's own, if there are any.
     others: Option<ThreadPool>,
 }
 
 /// What came of a read.
-type Read = Result<Option<Entry>, Error>;
+type KeyRead = Result<Option<Entry>, Error>;
 
 /// What one thread reads.
 #[derive(Default)]
-struct Share {
+struct ReaderShare {
     keys: Vec<Key>,
-    reads: Vec<Read>,
+    reads: Vec<KeyRead>,
 }
 
-impl Readers {
+impl ReaderPool {
     /// The caller's thread and as many others as make `threads`; fewer if the system has none to give.
-    pub(super) fn new(threads: usize) -> Readers {
+    pub(super) fn new(threads: usize) -> ReaderPool {
         let others = threads.saturating_sub(1);
         let named = ThreadPoolBuilder::new().num_threads(others).thread_name(|nth| format!("reader{nth}"));
-        Readers { others: if others > 0 { named.build().ok() } else { None } }
+        ReaderPool { others: if others > 0 { named.build().ok() } else { None } }
     }
 
     /// Reads each key, and tells `note` what came of it. In which order the keys come is not said.
-    pub(super) fn read(&self, turn: &Turn<'_>, keys: Vec<Key>, mut note: impl FnMut(&Key, Read)) {
+    pub(super) fn read(&self, turn: &ExclusiveBatch<'_>, keys: Vec<Key>, mut note: impl FnMut(&Key, KeyRead)) {
         let mut shares = self.share_out(turn, keys);
         match (&self.others, &mut shares[..]) {
             (Some(others), [own, rest @ ..]) if !rest.is_empty() => others.in_place_scope(|scope| {
@@ -52,18 +52,18 @@ impl Readers {
             }),
             (_, shares) => shares.iter_mut().for_each(|share| share.read(turn)),
         }
-        for Share { keys, reads } in shares {
+        for ReaderShare { keys, reads } in shares {
             keys.iter().zip(reads).for_each(|(key, read)| note(key, read));
         }
     }
 
-    fn share_out(&self, turn: &Turn<'_>, keys: Vec<Key>) -> Vec<Share> {
+    fn share_out(&self, turn: &ExclusiveBatch<'_>, keys: Vec<Key>) -> Vec<ReaderShare> {
         let threads = 1 + self.others.as_ref().map_or(0, ThreadPool::current_num_threads);
         let count = threads.min(keys.len() / LEAST_SHARE);
         if count <= 1 {
-            return vec![Share { keys, reads: Vec::new() }];
+            return vec![ReaderShare { keys, reads: Vec::new() }];
         }
-        let mut shares: Vec<Share> = (0..count).map(|_| Share::default()).collect();
+        let mut shares: Vec<ReaderShare> = (0..count).map(|_| ReaderShare::default()).collect();
         for key in keys {
             let node = turn.first_replica(&key).map_or(0, |node| node.0 as usize);
             shares[node % count].keys.push(key);
@@ -74,8 +74,8 @@ impl Readers {
     }
 }
 
-impl Share {
-    fn read(&mut self, turn: &Turn<'_>) {
+impl ReaderShare {
+    fn read(&mut self, turn: &ExclusiveBatch<'_>) {
         self.reads = turn.read(&self.keys);
     }
 }

@@ -6,8 +6,8 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::Poll;
 
-use super::locks::{Locks, Want};
-use crate::cluster::{Answer, Cluster, OperationId, RequestOptions};
+use super::locks::{LockRequest, LockTable};
+use crate::cluster::{Cluster, OpReport, OperationId, RequestOptions};
 use crate::error::Error;
 use crate::serve::redis::watched_keys::WatchedKeys;
 use crate::types::{Key, Time, Value};
@@ -23,15 +23,15 @@ pub(super) enum KeyOp {
 }
 
 /// The cluster, and who waits for what.
-pub(super) struct Shared {
+pub(super) struct Reactor {
     pub(super) cluster: Cluster,
     /// Microseconds since 1970.
     pub(super) unix: Time,
-    pub(super) locks: Locks,
+    pub(super) locks: LockTable,
     /// How many locks a job still waits for.
     missing: BTreeMap<u64, usize>,
-    waiting: VecDeque<(Slot, KeyOp)>,
-    begun: BTreeMap<OperationId, Slot>,
+    waiting: VecDeque<(AnswerSlot, KeyOp)>,
+    begun: BTreeMap<OperationId, AnswerSlot>,
     /// Jobs that can go on.
     pub(super) ready: VecDeque<u64>,
     /// Jobs that look at the cluster in every turn, in the order in which they came.
@@ -39,21 +39,21 @@ pub(super) struct Shared {
 }
 
 /// The answers to operations that were begun together, as far as they are there.
-type Answers = Vec<Option<Result<Answer, Error>>>;
+type Answers = Vec<Option<Result<OpReport, Error>>>;
 
 /// Where the answer to an operation goes.
-struct Slot {
+struct AnswerSlot {
     job: u64,
     nth: usize,
     answers: Rc<RefCell<Answers>>,
 }
 
-impl Shared {
-    pub(super) fn new(cluster: Cluster) -> Shared {
-        Shared {
+impl Reactor {
+    pub(super) fn new(cluster: Cluster) -> Reactor {
+        Reactor {
             cluster,
             unix: Time(0),
-            locks: Locks::default(),
+            locks: LockTable::default(),
             missing: BTreeMap::new(),
             waiting: VecDeque::new(),
             begun: BTreeMap::new(),
@@ -83,7 +83,7 @@ impl Shared {
         }
     }
 
-    fn deliver(&mut self, Slot { job, nth, answers }: Slot, answer: Result<Answer, Error>) {
+    fn deliver(&mut self, AnswerSlot { job, nth, answers }: AnswerSlot, answer: Result<OpReport, Error>) {
         let mut answers = answers.borrow_mut();
         if let Some(place) = answers.get_mut(nth) {
             *place = Some(answer);
@@ -112,22 +112,22 @@ impl KeyOp {
 }
 
 /// A job's way to the cluster. Nothing is borrowed while it waits.
-pub(super) struct Context {
+pub(super) struct TaskContext {
     pub(super) job: u64,
-    pub(super) shared: Rc<RefCell<Shared>>,
+    pub(super) shared: Rc<RefCell<Reactor>>,
     pub(super) max_value: usize,
     pub(super) watched_keys: WatchedKeys,
     /// Whether nobody hears the answer any more.
     pub(super) is_forgotten: Rc<Cell<bool>>,
 }
 
-impl Context {
-    pub(super) fn shared(&self) -> RefMut<'_, Shared> {
+impl TaskContext {
+    pub(super) fn shared(&self) -> RefMut<'_, Reactor> {
         self.shared.borrow_mut()
     }
 
     /// Waits until the job has all of these to itself, as far as it wants.
-    pub(super) async fn lock(&self, wants: Vec<Want>) -> Guard {
+    pub(super) async fn lock(&self, wants: Vec<LockRequest>) -> LockGuard {
         {
             let mut shared = self.shared();
             let missing = shared.locks.take(self.job, &wants);
@@ -136,14 +136,14 @@ impl Context {
             }
         }
         poll_fn(|_| if self.shared().missing.contains_key(&self.job) { Poll::Pending } else { Poll::Ready(()) }).await;
-        Guard { wants, shared: Rc::clone(&self.shared) }
+        LockGuard { wants, shared: Rc::clone(&self.shared) }
     }
 
     /// Has operations done at once, and waits for all answers.
-    pub(super) async fn perform(&self, operations: Vec<KeyOp>) -> Vec<Result<Answer, Error>> {
+    pub(super) async fn perform(&self, operations: Vec<KeyOp>) -> Vec<Result<OpReport, Error>> {
         let answers = Rc::new(RefCell::new(operations.iter().map(|_| None).collect::<Answers>()));
         let slots = operations.into_iter().enumerate().map(|(nth, operation)| {
-            let slot = Slot { job: self.job, nth, answers: Rc::clone(&answers) };
+            let slot = AnswerSlot { job: self.job, nth, answers: Rc::clone(&answers) };
             (slot, operation)
         });
         self.shared().waiting.extend(slots);
@@ -164,14 +164,14 @@ impl Context {
 }
 
 /// What a job has locked. Dropped, it goes to those who have waited for it.
-pub(super) struct Guard {
-    wants: Vec<Want>,
-    shared: Rc<RefCell<Shared>>,
+pub(super) struct LockGuard {
+    wants: Vec<LockRequest>,
+    shared: Rc<RefCell<Reactor>>,
 }
 
-impl Drop for Guard {
+impl Drop for LockGuard {
     fn drop(&mut self) {
-        let Shared { locks, missing, ready, .. } = &mut *self.shared.borrow_mut();
+        let Reactor { locks, missing, ready, .. } = &mut *self.shared.borrow_mut();
         locks.release(&self.wants, &mut |job| {
             let Some(left) = missing.get_mut(&job) else { return };
             *left -= 1;

@@ -10,61 +10,61 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::context::{Context, KeyOp};
-use super::locks::{Mode, Want};
-use crate::cluster::{self, Cluster, Done, Order, ReadReport, WriteReport};
-use crate::command::backend::Request;
+use super::context::{KeyOp, TaskContext};
+use super::locks::{LockMode, LockRequest};
+use crate::cluster::{self, AdminCommand, AdminResult, Cluster, ReadReport, WriteReport};
+use crate::command::backend::BackendRequest;
 use crate::command::execute::request;
-use crate::command::{Command, CommandError, Execution, Parsed, Response};
+use crate::command::{Command, CommandError, Execution, ParsedCommand, Response};
 use crate::error::Error;
 use crate::serve::redis::commands::StoreCall;
-use crate::serve::redis::engine::{self, Answer, Call, Job, Question, Step, Ticket, Work};
+use crate::serve::redis::engine::{self, HttpCall, Job, JobKind, JobReply, RedisCall, ReplyTo, TxStep};
 use crate::serve::redis::keyspace::{Keyspace, stored_keys};
 use crate::serve::redis::prompt;
-use crate::serve::redis::stretch::Stretch;
-use crate::serve::service::{Read, Votes, WriteResult};
+use crate::serve::redis::stretch::JobBatch;
+use crate::serve::service::{FoundValue, QuorumInfo, WriteResult};
 use crate::types::{Entry, Key, Token};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// A line of the prompt, cut into statements.
-type Statements = VecDeque<Result<Parsed, CommandError>>;
+type ParsedLine = VecDeque<Result<ParsedCommand, CommandError>>;
 
 /// Does a job of a client.
-pub(super) async fn run(context: Context, job: Job) -> Answer {
+pub(super) async fn run(context: TaskContext, job: Job) -> JobReply {
     let ticket = job.ticket;
-    if let Work::One(Call { store: Some(StoreCall::Prompt { line }), .. }) = &job.work {
-        return Answer::Reply(prompt::reply(run_line(&context, prompt::statements(line), false).await));
+    if let JobKind::One(RedisCall { store: Some(StoreCall::Prompt { line }), .. }) = &job.work {
+        return JobReply::Reply(prompt::reply(run_line(&context, prompt::statements(line), false).await));
     }
     let _locked = context.lock(wants(&job)).await;
     if !job.has_store_call() {
         return run_on_keys(&context, job).await;
     }
     match job.work {
-        Work::One(call) => Answer::Reply(run_call(&context, ticket, call).await),
-        Work::Transaction { watched, steps } => {
+        JobKind::One(call) => JobReply::Reply(run_call(&context, ticket, call).await),
+        JobKind::Transaction { watched, steps } => {
             if !watched.is_empty() {
-                let work = Work::Transaction { watched, steps: Vec::new() };
+                let work = JobKind::Transaction { watched, steps: Vec::new() };
                 match run_on_keys(&context, Job { ticket, work }).await {
-                    Answer::Reply(Reply::Array(_)) => {}
+                    JobReply::Reply(Resp::Array(_)) => {}
                     called_off => return called_off,
                 }
             }
             let mut replies = Vec::new();
             for step in steps {
                 replies.push(match step {
-                    Step::Ready(reply) => reply,
-                    Step::Call(call) => run_call(&context, ticket, call).await,
+                    TxStep::Ready(reply) => reply,
+                    TxStep::Call(call) => run_call(&context, ticket, call).await,
                 });
             }
-            Answer::Reply(Reply::Array(replies))
+            JobReply::Reply(Resp::Array(replies))
         }
-        Work::Watch(_) => unreachable!("who watches looks at keys alone"),
+        JobKind::Watch(_) => unreachable!("who watches looks at keys alone"),
     }
 }
 
 /// Reads, decides and writes.
-async fn run_on_keys(context: &Context, job: Job) -> Answer {
-    let mut stretch = Stretch::new(context.max_value, context.watched_keys.clone());
+async fn run_on_keys(context: &TaskContext, job: Job) -> JobReply {
+    let mut stretch = JobBatch::new(context.max_value, context.watched_keys.clone());
     let read = {
         let shared = context.shared();
         stretch.begin(vec![job], shared.cluster.now(), shared.unix)
@@ -80,45 +80,49 @@ async fn run_on_keys(context: &Context, job: Job) -> Answer {
     for (nth, written) in context.perform(writes.collect()).await.into_iter().enumerate() {
         written.err().into_iter().for_each(|error| stretch.fail(nth, &error.to_string()));
     }
-    let mut answer = Answer::Reply(Reply::Nil);
+    let mut answer = JobReply::Reply(Resp::Nil);
     stretch.end(&mut |_, given| answer = given);
     answer
 }
 
 /// One command, which may be about the whole store.
-async fn run_call(context: &Context, ticket: Ticket, mut call: Call) -> Reply {
+async fn run_call(context: &TaskContext, ticket: ReplyTo, mut call: RedisCall) -> Resp {
     let call = match call.store.take() {
         Some(StoreCall::FlushDatabase) if !has_only(&context.shared().cluster, call.database) => {
-            Call::delete_all(&stored_keys(&mut AllKeys(&context.shared().cluster), call.database))
+            RedisCall::delete_all(&stored_keys(&mut AllKeys(&context.shared().cluster), call.database))
         }
         Some(StoreCall::FlushAll | StoreCall::FlushDatabase) => {
-            let begun = context.shared().cluster.undertake(Order::ClearData);
+            let begun = context.shared().cluster.start_admin(AdminCommand::ClearData);
             let done = match begun {
-                Ok(mut undertaking) => context.until(|cluster| cluster.poll(&mut undertaking)).await,
+                Ok(mut undertaking) => context.until(|cluster| cluster.poll_admin(&mut undertaking)).await,
                 Err(error) => Err(error),
             };
             return match done {
-                Ok(Done::Cleared(_)) => Reply::Simple("OK"),
+                Ok(AdminResult::Cleared(_)) => Resp::Simple("OK"),
                 Ok(done) => unreachable!("a clearing ends with a number of keys: {done:?}"),
-                Err(error) => Reply::Error(error.to_string()),
+                Err(error) => Resp::Error(error.to_string()),
             };
         }
         Some(StoreCall::Prompt { line }) => {
             return prompt::reply(run_line(context, prompt::statements(&line), true).await);
         }
         Some(StoreCall::Look(look)) => return look.answer(&mut AllKeys(&context.shared().cluster), call.database),
-        Some(StoreCall::Refused(error)) => return Reply::Error(error),
+        Some(StoreCall::Refused(error)) => return Resp::Error(error),
         None => call,
     };
-    match run_on_keys(context, Job { ticket, work: Work::One(call) }).await {
-        Answer::Reply(reply) => reply,
+    match run_on_keys(context, Job { ticket, work: JobKind::One(call) }).await {
+        JobReply::Reply(reply) => reply,
         // Nobody watches within a transaction.
-        Answer::Watched(_) => Reply::Nil,
+        JobReply::Watched(_) => Resp::Nil,
     }
 }
 
 /// Carries out the statements of a line, each with its own locks unless it `has_store`.
-async fn run_line(context: &Context, statements: Statements, has_store: bool) -> Vec<Result<Response, CommandError>> {
+async fn run_line(
+    context: &TaskContext,
+    statements: ParsedLine,
+    has_store: bool,
+) -> Vec<Result<Response, CommandError>> {
     let mut results = Vec::new();
     for statement in statements {
         let wants = if has_store { Vec::new() } else { wants_of(&statement) };
@@ -134,8 +138,12 @@ async fn run_line(context: &Context, statements: Statements, has_store: bool) ->
     results
 }
 
-async fn run_statement(context: &Context, parsed: Parsed, has_store: bool) -> Result<Response, CommandError> {
-    let Parsed { spec, command, .. } = parsed;
+async fn run_statement(
+    context: &TaskContext,
+    parsed: ParsedCommand,
+    has_store: bool,
+) -> Result<Response, CommandError> {
+    let ParsedCommand { spec, command, .. } = parsed;
     let refused = |of, instead| Err(CommandError::NotLive { command: spec.name, of, instead });
     if let Some(instead) = instead(&command) {
         return refused("a cluster in real time", instead);
@@ -148,7 +156,7 @@ async fn run_statement(context: &Context, parsed: Parsed, has_store: bool) -> Re
         context.shared().cluster.start_clients(options)?;
         let report = context.until(|cluster| {
             if context.is_forgotten.get() {
-                cluster.dismiss_clients();
+                cluster.stop_clients();
             }
             cluster.take_clients()
         });
@@ -162,21 +170,21 @@ async fn run_statement(context: &Context, parsed: Parsed, has_store: bool) -> Re
 }
 
 /// Answers what was asked by HTTP. Who asks may be gone by then.
-pub(super) async fn answer(context: Context, question: Question) {
+pub(super) async fn answer(context: TaskContext, question: HttpCall) {
     match question {
-        Question::Read { key, reply } => {
-            let _locked = context.lock(vec![(None, Mode::Share), (Some(key.clone()), Mode::Share)]).await;
+        HttpCall::Read { key, reply } => {
+            let _locked = context.lock(vec![(None, LockMode::Share), (Some(key.clone()), LockMode::Share)]).await;
             let found = context.perform(vec![KeyOp::Read(key)]).await.pop().unwrap_or(Err(Error::NoNodes));
             drop(reply.send(found.map(|found| match found {
-                cluster::Answer::Read(ReadReport { value, version, expires, replicas, acks, needed, .. }) => {
-                    let read = value.zip(version).map(|(value, version)| Read { value, version, expires });
+                cluster::OpReport::Read(ReadReport { value, version, expires, replicas, acks, needed, .. }) => {
+                    let read = value.zip(version).map(|(value, version)| FoundValue { value, version, expires });
                     (read, votes(replicas, acks, needed))
                 }
-                cluster::Answer::Written(_) => unreachable!("a get is answered by what was read"),
+                cluster::OpReport::Written(_) => unreachable!("a get is answered by what was read"),
             })));
         }
-        Question::Write { key, value, ttl, reply } => {
-            let _locked = context.lock(vec![(None, Mode::Share), (Some(key.clone()), Mode::Alone)]).await;
+        HttpCall::Write { key, value, ttl, reply } => {
+            let _locked = context.lock(vec![(None, LockMode::Share), (Some(key.clone()), LockMode::Alone)]).await;
             // To delete what may not be there is no change.
             context.watched_keys.note_writes(value.as_ref().map(|_| &key));
             let now = context.shared().cluster.now();
@@ -186,18 +194,18 @@ pub(super) async fn answer(context: Context, question: Question) {
             };
             let written = context.perform(vec![operation]).await.pop().unwrap_or(Err(Error::NoNodes));
             drop(reply.send(written.map(|written| match written {
-                cluster::Answer::Written(WriteReport { replicas, acks, needed, version, existed, .. }) => {
+                cluster::OpReport::Written(WriteReport { replicas, acks, needed, version, existed, .. }) => {
                     (WriteResult { version, existed }, votes(replicas, acks, needed))
                 }
-                cluster::Answer::Read(_) => unreachable!("a put is answered by what was written"),
+                cluster::OpReport::Read(_) => unreachable!("a put is answered by what was written"),
             })));
         }
-        Question::List { after, limit, reply } => {
-            let _locked = context.lock(vec![(None, Mode::Look)]).await;
+        HttpCall::List { after, limit, reply } => {
+            let _locked = context.lock(vec![(None, LockMode::Look)]).await;
             drop(reply.send(context.shared().cluster.list(after.as_ref(), limit)));
         }
-        Question::Picture { reply } => drop(reply.send(context.shared().cluster.state_events())),
-        Question::Operate { statement, reply } => {
+        HttpCall::Picture { reply } => drop(reply.send(context.shared().cluster.state_events())),
+        HttpCall::Operate { statement, reply } => {
             if let Some(result) = run_line(&context, [Ok(statement)].into(), false).await.pop() {
                 drop(reply.send(result));
             }
@@ -205,55 +213,55 @@ pub(super) async fn answer(context: Context, question: Question) {
     }
 }
 
-fn votes(replicas: Vec<String>, acks: Vec<String>, needed: usize) -> Votes {
-    Votes { replicas, acks, needed: u8::try_from(needed).unwrap_or(u8::MAX) }
+fn votes(replicas: Vec<String>, acks: Vec<String>, needed: usize) -> QuorumInfo {
+    QuorumInfo { replicas, acks, needed: u8::try_from(needed).unwrap_or(u8::MAX) }
 }
 
 /// What was read.
-fn entry(answer: cluster::Answer) -> Option<Entry> {
+fn entry(answer: cluster::OpReport) -> Option<Entry> {
     match answer {
-        cluster::Answer::Read(read) => {
+        cluster::OpReport::Read(read) => {
             read.version.map(|stamp| Entry { value: read.value, stamp, expires: read.expires })
         }
-        cluster::Answer::Written(_) => None,
+        cluster::OpReport::Written(_) => None,
     }
 }
 
 /// What a job has to have before it begins.
-fn wants(job: &Job) -> Vec<Want> {
-    if let Work::One(Call { store: Some(store), .. }) = &job.work {
+fn wants(job: &Job) -> Vec<LockRequest> {
+    if let JobKind::One(RedisCall { store: Some(store), .. }) = &job.work {
         return match store {
-            StoreCall::FlushAll | StoreCall::FlushDatabase => vec![(None, Mode::Alone)],
-            StoreCall::Look(_) => vec![(None, Mode::Look)],
+            StoreCall::FlushAll | StoreCall::FlushDatabase => vec![(None, LockMode::Alone)],
+            StoreCall::Look(_) => vec![(None, LockMode::Look)],
             StoreCall::Prompt { .. } | StoreCall::Refused(_) => Vec::new(),
         };
     }
     if job.has_store_call() {
-        return vec![(None, Mode::Alone)];
+        return vec![(None, LockMode::Alone)];
     }
-    let mut keys: BTreeMap<Key, Mode> = BTreeMap::new();
+    let mut keys: BTreeMap<Key, LockMode> = BTreeMap::new();
     job.for_each_key(&mut |key, is_written| {
-        let mode = keys.entry(key).or_insert(Mode::Share);
-        *mode = (*mode).max(if is_written { Mode::Alone } else { Mode::Share });
+        let mode = keys.entry(key).or_insert(LockMode::Share);
+        *mode = (*mode).max(if is_written { LockMode::Alone } else { LockMode::Share });
     });
     with_store(keys)
 }
 
 /// What a statement has to have to itself.
-fn wants_of(statement: &Result<Parsed, CommandError>) -> Vec<Want> {
+fn wants_of(statement: &Result<ParsedCommand, CommandError>) -> Vec<LockRequest> {
     match statement {
-        Ok(Parsed { command: Command::ClearData { confirmed: true }, .. }) => vec![(None, Mode::Alone)],
-        Ok(Parsed { command, .. }) => {
-            with_store(keys(command).filter_map(|(key, _)| Some((Key::new(key).ok()?, Mode::Alone))).collect())
+        Ok(ParsedCommand { command: Command::ClearData { confirmed: true }, .. }) => vec![(None, LockMode::Alone)],
+        Ok(ParsedCommand { command, .. }) => {
+            with_store(keys(command).filter_map(|(key, _)| Some((Key::new(key).ok()?, LockMode::Alone))).collect())
         }
         Err(_) => Vec::new(),
     }
 }
 
 /// Who writes several keys keeps out who looks at all.
-fn with_store(keys: BTreeMap<Key, Mode>) -> Vec<Want> {
-    let written = keys.values().filter(|mode| **mode == Mode::Alone).count();
-    let store = if written > 1 { Mode::Several } else { Mode::Share };
+fn with_store(keys: BTreeMap<Key, LockMode>) -> Vec<LockRequest> {
+    let written = keys.values().filter(|mode| **mode == LockMode::Alone).count();
+    let store = if written > 1 { LockMode::Several } else { LockMode::Share };
     let store = (!keys.is_empty()).then_some((None, store));
     store.into_iter().chain(keys.into_iter().map(|(key, mode)| (Some(key), mode))).collect()
 }
@@ -261,14 +269,14 @@ fn with_store(keys: BTreeMap<Key, Mode>) -> Vec<Want> {
 /// The keys of a command, and whether each is put.
 fn keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
     (0..).map_while(|nth| request(command, nth)).filter_map(|request| match request {
-        Request::Get(key, _) | Request::Delete(key, _) => Some((key, false)),
-        Request::Put(key, ..) => Some((key, true)),
-        Request::Admin(_) => None,
+        BackendRequest::Get(key, _) | BackendRequest::Delete(key, _) => Some((key, false)),
+        BackendRequest::Put(key, ..) => Some((key, true)),
+        BackendRequest::Admin(_) => None,
     })
 }
 
 fn has_only(cluster: &Cluster, database: u8) -> bool {
-    let glance = cluster.glance();
+    let glance = cluster.quick_stats();
     engine::has_only(database, &glance.held, cluster.config().copies, glance.nodes - glance.nodes_up)
 }
 

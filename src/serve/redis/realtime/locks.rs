@@ -10,11 +10,11 @@ use std::collections::{HashMap, VecDeque};
 use crate::types::{ByToken, Key};
 
 /// What a job is about: a key, or, of none, the store; and how it takes it.
-pub(super) type Want = (Option<Key>, Mode);
+pub(super) type LockRequest = (Option<Key>, LockMode);
 
 /// How something is taken.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Mode {
+pub(super) enum LockMode {
     /// To read a key; of the store, to read keys or to write one.
     Share,
     /// To write several keys.
@@ -25,48 +25,50 @@ pub(super) enum Mode {
     Alone,
 }
 
-const MODES: [Mode; 4] = [Mode::Share, Mode::Several, Mode::Look, Mode::Alone];
+const MODES: [LockMode; 4] = [LockMode::Share, LockMode::Several, LockMode::Look, LockMode::Alone];
 
-impl Mode {
-    fn goes_with(self, other: Mode) -> bool {
-        let clash = |one: Mode, two: Mode| one == Mode::Alone || (one == Mode::Several && two == Mode::Look);
+impl LockMode {
+    fn goes_with(self, other: LockMode) -> bool {
+        let clash = |one: LockMode, two: LockMode| {
+            one == LockMode::Alone || (one == LockMode::Several && two == LockMode::Look)
+        };
         !clash(self, other) && !clash(other, self)
     }
 }
 
 /// See the module's page.
 #[derive(Debug, Default)]
-pub(super) struct Locks {
-    store: Line,
+pub(super) struct LockTable {
+    store: LockQueue,
     /// Of those that anybody wants.
-    keys: HashMap<Key, Line, ByToken<0>>,
+    keys: HashMap<Key, LockQueue, ByToken<0>>,
 }
 
 /// Who has something, and who waits for it.
 #[derive(Debug, Default)]
-struct Line {
-    had: Counts,
-    waited: Counts,
-    waiting: VecDeque<(u64, Mode)>,
+struct LockQueue {
+    had: ModeCounts,
+    waited: ModeCounts,
+    waiting: VecDeque<(u64, LockMode)>,
 }
 
 /// How many, by mode.
 #[derive(Clone, Copy, Debug, Default)]
-struct Counts([usize; MODES.len()]);
+struct ModeCounts([usize; MODES.len()]);
 
-impl Counts {
-    fn of(&mut self, mode: Mode) -> &mut usize {
+impl ModeCounts {
+    fn of(&mut self, mode: LockMode) -> &mut usize {
         &mut self.0[mode as usize]
     }
 
-    fn go_with(&self, mode: Mode) -> bool {
+    fn go_with(&self, mode: LockMode) -> bool {
         self.0.iter().zip(MODES).all(|(count, other)| *count == 0 || mode.goes_with(other))
     }
 }
 
-impl Locks {
+impl LockTable {
     /// A job comes and wants this, each once. How much of it it has to wait for.
-    pub(super) fn take(&mut self, job: u64, wants: &[Want]) -> usize {
+    pub(super) fn take(&mut self, job: u64, wants: &[LockRequest]) -> usize {
         let mut missing = 0;
         for (key, mode) in wants {
             let line = match key {
@@ -79,7 +81,7 @@ impl Locks {
     }
 
     /// A job that had all it wanted is over. For each thing that another had to wait for and has now, `told` hears of it.
-    pub(super) fn release(&mut self, wants: &[Want], told: &mut dyn FnMut(u64)) {
+    pub(super) fn release(&mut self, wants: &[LockRequest], told: &mut dyn FnMut(u64)) {
         for (key, mode) in wants {
             match key {
                 None => self.store.release(*mode, told),
@@ -101,8 +103,8 @@ impl Locks {
     }
 }
 
-impl Line {
-    fn take(&mut self, job: u64, mode: Mode) -> bool {
+impl LockQueue {
+    fn take(&mut self, job: u64, mode: LockMode) -> bool {
         let is_free = self.had.go_with(mode) && self.waited.go_with(mode);
         if is_free {
             *self.had.of(mode) += 1;
@@ -113,16 +115,16 @@ impl Line {
         is_free
     }
 
-    fn release(&mut self, mode: Mode, told: &mut dyn FnMut(u64)) {
+    fn release(&mut self, mode: LockMode, told: &mut dyn FnMut(u64)) {
         *self.had.of(mode) -= 1;
-        let (mut at, mut passed) = (0, Counts::default());
+        let (mut at, mut passed) = (0, ModeCounts::default());
         while let Some((job, mode)) = self.waiting.get(at).copied() {
             if self.had.go_with(mode) && passed.go_with(mode) {
                 self.waiting.remove(at);
                 *self.waited.of(mode) -= 1;
                 *self.had.of(mode) += 1;
                 told(job);
-            } else if mode == Mode::Alone {
+            } else if mode == LockMode::Alone {
                 return;
             } else {
                 *passed.of(mode) += 1;

@@ -3,7 +3,7 @@
 //! # Promise
 //! Virtual time is that of the wall clock since the start, counted on from where a data directory was left. What falls due is
 //! played when it does; where this machine cannot keep up, virtual time lags behind, is never moved over anything, and by how
-//! much is told ([`Facts::behind`]). What clients want waits then: they cannot make it lag by much. Logs are synced as the
+//! much is told ([`EngineStats::behind`]). What clients want waits then: they cannot make it lag by much. Logs are synced as the
 //! policy says, by the wall clock.
 //!
 //! Jobs of all clients are under way at once, each an [async function](jobs), and have their effects [one after the
@@ -24,17 +24,19 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use self::context::{Context, Shared};
-use super::engine::{Answer, Engine, FORGOTTEN, Facts, Job, MOST_COUNTED, Question, Ticket, count_keys, synced};
+use self::context::{Reactor, TaskContext};
+use super::engine::{
+    EngineStats, FORGOTTEN, HttpCall, Job, JobReply, MOST_COUNTED, RedisEngine, ReplyTo, count_keys, synced,
+};
 use super::error::ServeError;
 use super::watched_keys::WatchedKeys;
 use crate::cluster::Cluster;
-use crate::drive::clock::{ProcessClock, SteadyClock};
+use crate::drive::clock::{MonotonicClock, ProcessClock};
 use crate::storage::log::SyncPolicy;
 use crate::types::Time;
 
 /// Where the engine has the time from.
-pub(super) trait Pace {
+pub(super) trait TimeSource {
     /// Since the start.
     fn elapsed(&self) -> Time;
 
@@ -43,16 +45,16 @@ pub(super) trait Pace {
 }
 
 /// The clocks of this machine.
-pub(super) struct WallClock(SteadyClock);
+pub(super) struct WallClock(MonotonicClock);
 
 impl WallClock {
     /// From now on.
     pub(super) fn start() -> WallClock {
-        WallClock(SteadyClock::start())
+        WallClock(MonotonicClock::start())
     }
 }
 
-impl Pace for WallClock {
+impl TimeSource for WallClock {
     fn elapsed(&self) -> Time {
         self.0.now()
     }
@@ -63,44 +65,44 @@ impl Pace for WallClock {
 }
 
 /// See the module's page.
-pub(super) struct Realtime<P> {
-    shared: Rc<RefCell<Shared>>,
+pub(super) struct RealtimeEngine<P> {
+    shared: Rc<RefCell<Reactor>>,
     pace: P,
     /// Virtual time at the start.
     started: Time,
     max_value: usize,
     new: Vec<Job>,
-    questions: Vec<Question>,
-    tasks: BTreeMap<u64, Task>,
+    questions: Vec<HttpCall>,
+    tasks: BTreeMap<u64, LocalTask>,
     next_task: u64,
     watched_keys: WatchedKeys,
-    synced: Synced,
+    synced: LastSync,
 }
 
 /// When the host's files were synced last, and what had been done with them by then.
 #[derive(Debug)]
-struct Synced {
+struct LastSync {
     at: Time,
     work: u64,
 }
 
 /// The answer to a client, and which one; nothing where a question has answered by itself.
-type Answered = Option<(Ticket, Answer)>;
+type TaskOutput = Option<(ReplyTo, JobReply)>;
 
 /// A job that was not answered yet, or a question.
-struct Task {
+struct LocalTask {
     client: Option<u64>,
     is_forgotten: Rc<Cell<bool>>,
-    future: Pin<Box<dyn Future<Output = Answered>>>,
+    future: Pin<Box<dyn Future<Output = TaskOutput>>>,
 }
 
-impl<P: Pace> Realtime<P> {
+impl<P: TimeSource> RealtimeEngine<P> {
     /// On a cluster that is open.
-    pub(super) fn new(mut cluster: Cluster, pace: P, max_value: usize) -> Realtime<P> {
-        cluster.be_the_only_entrance();
-        Realtime {
+    pub(super) fn new(mut cluster: Cluster, pace: P, max_value: usize) -> RealtimeEngine<P> {
+        cluster.serve_exclusively();
+        RealtimeEngine {
             started: Time(cluster.now().0.saturating_sub(pace.elapsed().0)),
-            shared: Rc::new(RefCell::new(Shared::new(cluster))),
+            shared: Rc::new(RefCell::new(Reactor::new(cluster))),
             pace,
             max_value,
             new: Vec::new(),
@@ -108,11 +110,11 @@ impl<P: Pace> Realtime<P> {
             tasks: BTreeMap::new(),
             next_task: 0,
             watched_keys: WatchedKeys::default(),
-            synced: Synced { at: Time(0), work: 0 },
+            synced: LastSync { at: Time(0), work: 0 },
         }
     }
 
-    fn shared(&self) -> RefMut<'_, Shared> {
+    fn shared(&self) -> RefMut<'_, Reactor> {
         self.shared.borrow_mut()
     }
 
@@ -122,7 +124,7 @@ impl<P: Pace> Realtime<P> {
     }
 
     /// Plays what falls due until now, or as much as there is time for in a turn.
-    fn play(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
+    fn play(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
         let (until, began) = (self.due(), self.pace.elapsed());
         for played in 1_u64.. {
             if !self.shared().cluster.play_next(until) {
@@ -137,28 +139,28 @@ impl<P: Pace> Realtime<P> {
     }
 
     /// Begins a task, which goes on until it has to wait.
-    fn spawn<F: Future<Output = Answered> + 'static>(
+    fn spawn<F: Future<Output = TaskOutput> + 'static>(
         &mut self,
         client: Option<u64>,
-        task: impl FnOnce(Context) -> F,
-        answer: &mut dyn FnMut(Ticket, Answer),
+        task: impl FnOnce(TaskContext) -> F,
+        answer: &mut dyn FnMut(ReplyTo, JobReply),
     ) {
         let (id, is_forgotten) = (self.next_task, Rc::new(Cell::new(false)));
         self.next_task += 1;
-        let context = Context {
+        let context = TaskContext {
             job: id,
             shared: Rc::clone(&self.shared),
             max_value: self.max_value,
             watched_keys: self.watched_keys.clone(),
             is_forgotten: Rc::clone(&is_forgotten),
         };
-        self.tasks.insert(id, Task { client, is_forgotten, future: Box::pin(task(context)) });
+        self.tasks.insert(id, LocalTask { client, is_forgotten, future: Box::pin(task(context)) });
         self.shared().ready.push_back(id);
         self.go_on(answer);
     }
 
     /// Has tasks go on until all of them wait.
-    fn go_on(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
+    fn go_on(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
         loop {
             let (due, unix) = (self.due(), self.pace.unix());
             let next = {
@@ -174,7 +176,7 @@ impl<P: Pace> Realtime<P> {
         }
     }
 
-    fn poll(&mut self, id: u64, answer: &mut dyn FnMut(Ticket, Answer)) {
+    fn poll(&mut self, id: u64, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
         let Some(task) = self.tasks.get_mut(&id) else { return };
         let polled = task.future.as_mut().poll(&mut std::task::Context::from_waker(Waker::noop()));
         if let Poll::Ready(answered) = polled {
@@ -188,19 +190,19 @@ impl<P: Pace> Realtime<P> {
         let (now, work) = (self.pace.elapsed(), self.shared().cluster.disk_work());
         let is_due = now.since(self.synced.at) >= SYNCED_EVERY && work != self.synced.work;
         if is_due && self.shared().cluster.config().sync == SyncPolicy::Interval {
-            self.synced = Synced { at: now, work };
+            self.synced = LastSync { at: now, work };
             // Its clients are told so.
             let _ = self.shared().cluster.sync_host();
         }
     }
 }
 
-impl<P: Pace> Engine for Realtime<P> {
+impl<P: TimeSource> RedisEngine for RealtimeEngine<P> {
     fn begin(&mut self, job: Job) {
         self.new.push(job);
     }
 
-    fn ask(&mut self, question: Question) {
+    fn ask(&mut self, question: HttpCall) {
         self.questions.push(question);
     }
 
@@ -209,7 +211,7 @@ impl<P: Pace> Engine for Realtime<P> {
         its.for_each(|task| task.is_forgotten.set(true));
     }
 
-    fn work(&mut self, answer: &mut dyn FnMut(Ticket, Answer)) {
+    fn work(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
         self.play(answer);
         for question in std::mem::take(&mut self.questions) {
             let task = async |context| {
@@ -235,11 +237,11 @@ impl<P: Pace> Engine for Realtime<P> {
         Some(Duration::from_micros(next.since(self.due()).0))
     }
 
-    fn facts(&self) -> Facts {
+    fn facts(&self) -> EngineStats {
         let cluster = &self.shared().cluster;
-        let (glance, copies) = (cluster.glance(), cluster.config().copies);
+        let (glance, copies) = (cluster.quick_stats(), cluster.config().copies);
         let first = cluster.list(None, MOST_COUNTED);
-        Facts {
+        EngineStats {
             mode: "realtime",
             nodes: glance.nodes,
             nodes_up: glance.nodes_up,
@@ -253,10 +255,10 @@ impl<P: Pace> Engine for Realtime<P> {
 
     fn end(mut self: Box<Self>) -> Result<String, ServeError> {
         self.tasks.clear();
-        let Some(Shared { cluster, .. }) = Rc::into_inner(self.shared).map(RefCell::into_inner) else {
+        let Some(Reactor { cluster, .. }) = Rc::into_inner(self.shared).map(RefCell::into_inner) else {
             unreachable!("only tasks share the cluster");
         };
-        if !cluster.glance().is_on_disk {
+        if !cluster.quick_stats().is_on_disk {
             return Ok(FORGOTTEN.to_owned());
         }
         Ok(synced(cluster.close()?))

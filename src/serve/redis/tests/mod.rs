@@ -13,10 +13,10 @@ use std::thread;
 use std::time::Duration;
 
 use super::descriptors;
-use super::endpoint::{Bell, Place};
-use super::engine::Engine;
-use super::fast::Fast;
-use super::realtime::{Realtime, WallClock};
+use super::endpoint::{LoopHandle, RespListener};
+use super::engine::RedisEngine;
+use super::fast::FastEngine;
+use super::realtime::{RealtimeEngine, WallClock};
 use super::size;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::embedded::KeyValueStore;
@@ -25,7 +25,7 @@ use crate::storage::directory::LockedDir;
 /// A cluster behind an endpoint, in this process. It ends with the test.
 struct Served {
     address: SocketAddr,
-    bell: Bell,
+    bell: LoopHandle,
     ended: Receiver<String>,
 }
 
@@ -37,7 +37,7 @@ impl Served {
             for number in 1..=3 {
                 store.add_server(&format!("node{number}")).unwrap();
             }
-            Box::new(Fast::new(store, MAX_VALUE, move || bell.ring()))
+            Box::new(FastEngine::new(store, MAX_VALUE, move || bell.ring()))
         })
     }
 
@@ -46,12 +46,12 @@ impl Served {
         Served::with(10, |_| {
             let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
             let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-            Box::new(Realtime::new(cluster, WallClock::start(), MAX_VALUE))
+            Box::new(RealtimeEngine::new(cluster, WallClock::start(), MAX_VALUE))
         })
     }
 
-    fn with(max_clients: usize, engine: fn(Bell) -> Box<dyn Engine>) -> Served {
-        let place = Place::listen((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    fn with(max_clients: usize, engine: fn(LoopHandle) -> Box<dyn RedisEngine>) -> Served {
+        let place = RespListener::listen((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let (address, bell) = (place.address().unwrap(), place.bell());
         let (tell, ended) = mpsc::channel();
         thread::spawn(move || {
@@ -374,7 +374,7 @@ fn keys_that_expire_are_counted() {
 }
 
 /// A cluster of either kind with a node, which has these files.
-fn engines(directory: Option<&Path>) -> [Box<dyn Engine>; 2] {
+fn engines(directory: Option<&Path>) -> [Box<dyn RedisEngine>; 2] {
     let builder = KeyValueStore::builder().tokens(1);
     let builder = directory.iter().fold(builder, |builder, path| builder.directory(path.join("fast")));
     let store = builder.build().unwrap();
@@ -386,7 +386,7 @@ fn engines(directory: Option<&Path>) -> [Box<dyn Engine>; 2] {
     });
     let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
     let (cluster, _) = Cluster::open(config, backing).unwrap();
-    [Box::new(Fast::new(store, 1, || {})), Box::new(Realtime::new(cluster, WallClock::start(), 1))]
+    [Box::new(FastEngine::new(store, 1, || {})), Box::new(RealtimeEngine::new(cluster, WallClock::start(), 1))]
 }
 
 #[test]

@@ -6,8 +6,8 @@ const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const C: NodeId = NodeId(3);
 
-fn promised(term: u64, vote: Option<NodeId>) -> Promised {
-    Promised { term, vote, accepted: None }
+fn promised(term: u64, vote: Option<NodeId>) -> VoterPromises {
+    VoterPromises { term, vote, accepted: None }
 }
 
 fn invariants(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> {
@@ -16,7 +16,7 @@ fn invariants(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> 
 
 #[test]
 fn a_vote_is_one_a_term_and_on_the_disk() {
-    let mut judge = Elections::default();
+    let mut judge = ElectionChecker::default();
     assert!(judge.on_vote(A, B, 4, promised(4, Some(B))).is_empty());
     assert!(judge.on_vote(A, B, 4, promised(4, Some(B))).is_empty(), "told twice is told once");
     assert_eq!(invariants(judge.on_vote(A, C, 4, promised(4, Some(C)))), ["ELECT-1"], "two votes");
@@ -27,8 +27,8 @@ fn a_vote_is_one_a_term_and_on_the_disk() {
 
 #[test]
 fn what_was_accepted_is_on_the_disk() {
-    let mut judge = Elections::default();
-    let on_disk = Promised { accepted: Some((3, Epoch(7))), ..promised(3, None) };
+    let mut judge = ElectionChecker::default();
+    let on_disk = VoterPromises { accepted: Some((3, Epoch(7))), ..promised(3, None) };
     assert_eq!(judge.on_acceptance(A, (3, Epoch(7)), on_disk), None);
     assert_eq!(judge.on_acceptance(A, (2, Epoch(9)), on_disk), None, "an older one");
     assert_eq!(judge.on_acceptance(A, (0, Epoch(1)), promised(0, None)), None, "what nobody proposed");
@@ -37,7 +37,7 @@ fn what_was_accepted_is_on_the_disk() {
 
 #[test]
 fn a_leader_has_a_majority_and_its_term_for_itself() {
-    let mut judge = Elections::default();
+    let mut judge = ElectionChecker::default();
     judge.on_vote(B, A, 5, promised(5, Some(A)));
     assert!(judge.on_elected(A, 5, &[A, B, C]).is_empty());
     assert!(judge.on_leader(A, 5).is_none());
@@ -53,8 +53,9 @@ fn a_leader_has_a_majority_and_its_term_for_itself() {
 
 #[test]
 fn an_older_term_changes_nothing_and_no_term_falls() {
-    let mut judge = Elections::default();
-    let held = |term, leader| Held { promised: promised(term, None), leader: (leader, false), committed: Epoch(1) };
+    let mut judge = ElectionChecker::default();
+    let held =
+        |term, leader| VoterState { promised: promised(term, None), leader: (leader, false), committed: Epoch(1) };
     assert_eq!(judge.on_message(A, 4, &held(5, None), &held(5, None)), None);
     assert_eq!(judge.on_message(A, 6, &held(5, None), &held(6, Some(B))), None, "a newer one may");
     assert_eq!(invariants(judge.on_message(A, 4, &held(5, None), &held(5, Some(B)))), ["ELECT-2"]);
@@ -64,13 +65,13 @@ fn an_older_term_changes_nothing_and_no_term_falls() {
 
 #[test]
 fn the_present_is_judged_by_the_disks() {
-    let disks = |held: &[(NodeId, Promised)]| held.iter().copied().collect::<BTreeMap<_, _>>();
+    let disks = |held: &[(NodeId, VoterPromises)]| held.iter().copied().collect::<BTreeMap<_, _>>();
     let sound = disks(&[(A, promised(5, Some(A))), (B, promised(5, Some(A))), (C, promised(4, Some(C)))]);
     assert_eq!(standing(&[(A, 5)], 3, &sound), (4, Vec::new()));
     assert_eq!(invariants(standing(&[(A, 5), (B, 5)], 3, &sound).1), ["ELECT-1", "ELECT-1"]);
     let minority = disks(&[(A, promised(5, Some(A))), (B, promised(4, None)), (C, promised(5, Some(C)))]);
     assert_eq!(invariants(standing(&[(A, 5)], 3, &minority).1), ["ELECT-1"]);
-    let joined = Promised { accepted: Some((5, Epoch(2))), ..promised(5, Some(C)) };
+    let joined = VoterPromises { accepted: Some((5, Epoch(2))), ..promised(5, Some(C)) };
     let grown = disks(&[(A, promised(5, Some(A))), (B, promised(4, None)), (C, joined)]);
     assert_eq!(standing(&[(A, 5)], 3, &grown), (4, Vec::new()), "C had stood itself, and then accepted");
     let both = |machine, disk| BTreeMap::from([(A, (machine, disk))]);
@@ -88,7 +89,7 @@ fn who_can_elect_a_leader_has_one() {
 /// A flipped bit in the last record of a log looks like a write that a crash has cut off.
 #[test]
 fn who_lost_its_vote_without_knowing_it_is_not_blamed() {
-    let mut judge = Elections::default();
+    let mut judge = ElectionChecker::default();
     let (voter, first, second) = (NodeId(3), NodeId(1), NodeId(2));
     assert_eq!(invariants(judge.on_vote(voter, first, 1, promised(1, Some(first)))), [""; 0]);
     judge.on_lost(voter);
@@ -98,12 +99,12 @@ fn who_lost_its_vote_without_knowing_it_is_not_blamed() {
 
 #[test]
 fn only_a_lost_vote_that_is_cast_again_excuses_a_second_leader() {
-    let (mut elections, voter) = (Elections::default(), NodeId(3));
+    let (mut elections, voter) = (ElectionChecker::default(), NodeId(3));
     elections.on_lost(voter);
     for candidate in [NodeId(1), NodeId(2)] {
         assert!(
             elections
-                .on_vote(voter, candidate, 1, Promised { term: 1, vote: Some(candidate), accepted: None })
+                .on_vote(voter, candidate, 1, VoterPromises { term: 1, vote: Some(candidate), accepted: None })
                 .is_empty()
         );
         assert!(elections.on_leader(candidate, 1).is_none());

@@ -2,11 +2,11 @@ use super::*;
 use crate::types::rng::Rng;
 
 fn write(value: u64, start: u64, finish: u64) -> Observation<u8> {
-    Observation { key: 0, start, finish: Some(finish), action: Action::Write(value) }
+    Observation { key: 0, start, finish: Some(finish), action: HistoryAction::Write(value) }
 }
 
 fn read(value: impl Into<Option<u64>>, start: u64, finish: u64) -> Observation<u8> {
-    Observation { key: 0, start, finish: Some(finish), action: Action::Read(value.into()) }
+    Observation { key: 0, start, finish: Some(finish), action: HistoryAction::Read(value.into()) }
 }
 
 #[test]
@@ -23,14 +23,14 @@ fn legal_histories_pass() {
 
 #[test]
 fn each_kind_of_violation_is_found() {
-    assert_eq!(check(&[read(7, 1, 2)]), [Violation::Unwritten { key: 0, value: 7 }]);
-    assert_eq!(check(&[write(7, 1, 2), write(7, 3, 4)]), [Violation::WrittenTwice { key: 0, value: 7 }]);
-    assert_eq!(check(&[read(7, 1, 2), write(7, 3, 4)]), [Violation::FromTheFuture { key: 0, value: 7 }]);
+    assert_eq!(check(&[read(7, 1, 2)]), [Anomaly::Unwritten { key: 0, value: 7 }]);
+    assert_eq!(check(&[write(7, 1, 2), write(7, 3, 4)]), [Anomaly::WrittenTwice { key: 0, value: 7 }]);
+    assert_eq!(check(&[read(7, 1, 2), write(7, 3, 4)]), [Anomaly::FromTheFuture { key: 0, value: 7 }]);
     // A lost write.
     let lost = [write(1, 1, 2), write(2, 3, 4), read(1, 5, 6)];
-    assert_eq!(check(&lost), [Violation::Contradiction { key: 0, one: Some(1), other: Some(2) }]);
+    assert_eq!(check(&lost), [Anomaly::Contradiction { key: 0, one: Some(1), other: Some(2) }]);
     let gone = [write(1, 1, 2), read(None, 3, 4)];
-    assert_eq!(check(&gone), [Violation::Contradiction { key: 0, one: None, other: Some(1) }]);
+    assert_eq!(check(&gone), [Anomaly::Contradiction { key: 0, one: None, other: Some(1) }]);
     // A value that comes, goes and comes again.
     let flicker = [write(1, 1, 2), write(2, 3, 20), read(2, 5, 6), read(1, 7, 8)];
     assert_eq!(check(&flicker).len(), 1);
@@ -52,8 +52,8 @@ fn is_linearizable(history: &[Observation<u8>], done: u32, held: Option<u64>) ->
         }
         let done = done | (1 << index);
         match next.action {
-            Action::Write(value) => is_linearizable(history, done, Some(value)),
-            Action::Read(value) => value == held && is_linearizable(history, done, held),
+            HistoryAction::Write(value) => is_linearizable(history, done, Some(value)),
+            HistoryAction::Read(value) => value == held && is_linearizable(history, done, held),
         }
     })
 }
@@ -74,9 +74,9 @@ fn small(rng: &mut Rng) -> Small {
         play(rng, &mut history);
     }
     let reads: Vec<usize> =
-        (0..history.len()).filter(|index| matches!(history[*index].action, Action::Read(_))).collect();
+        (0..history.len()).filter(|index| matches!(history[*index].action, HistoryAction::Read(_))).collect();
     if source == 1 && !reads.is_empty() {
-        history[reads[rng.below(reads.len() as u64) as usize]].action = Action::Read(anything(rng, written));
+        history[reads[rng.below(reads.len() as u64) as usize]].action = HistoryAction::Read(anything(rng, written));
     }
     Small { history, is_played: source == 0 }
 }
@@ -86,11 +86,16 @@ fn operation(rng: &mut Rng, written: &mut u64) -> Observation<u8> {
     let finish = start + 1 + rng.below(8);
     if rng.below(5) < 3 {
         // One value more than there are is one that nobody wrote.
-        return Observation { key: 0, start, finish: Some(finish), action: Action::Read(anything(rng, *written + 1)) };
+        return Observation {
+            key: 0,
+            start,
+            finish: Some(finish),
+            action: HistoryAction::Read(anything(rng, *written + 1)),
+        };
     }
     *written += 1;
     let is_answered = rng.below(4) > 0;
-    Observation { key: 0, start, finish: is_answered.then_some(finish), action: Action::Write(*written - 1) }
+    Observation { key: 0, start, finish: is_answered.then_some(finish), action: HistoryAction::Write(*written - 1) }
 }
 
 fn anything(rng: &mut Rng, written: u64) -> Option<u64> {
@@ -113,8 +118,8 @@ fn play(rng: &mut Rng, history: &mut [Observation<u8>]) {
     let mut held = None;
     for (_, index) in moments {
         match &mut history[index].action {
-            Action::Write(value) => held = Some(*value),
-            Action::Read(value) => *value = held,
+            HistoryAction::Write(value) => held = Some(*value),
+            HistoryAction::Read(value) => *value = held,
         }
     }
 }
@@ -132,8 +137,8 @@ fn agrees_with_trying_every_order() {
         assert_eq!(check(&history).is_empty(), is_legal, "{history:#?}");
         assert!(is_legal || !is_played, "the oracle is wrong: {history:#?}");
         // A write without an answer that was read is what makes judging hard.
-        let is_unsure = |value| history.iter().any(|w| w.action == Action::Write(value) && w.finish.is_none());
-        let reads_unsure = history.iter().any(|r| matches!(r.action, Action::Read(Some(v)) if is_unsure(v)));
+        let is_unsure = |value| history.iter().any(|w| w.action == HistoryAction::Write(value) && w.finish.is_none());
+        let reads_unsure = history.iter().any(|r| matches!(r.action, HistoryAction::Read(Some(v)) if is_unsure(v)));
         *judged.entry((is_legal, reads_unsure)).or_insert(0) += 1;
     }
     println!("by (legal, reads a write without an answer): {judged:?}");

@@ -9,8 +9,8 @@ fn invariants(findings: Vec<Finding>) -> Vec<&'static str> {
     findings.into_iter().map(|finding| finding.invariant).collect()
 }
 
-fn believed(incarnation: u64, is_dead: bool) -> [Believed; 1] {
-    [Believed { node: B, incarnation, is_dead, is_up: !is_dead }]
+fn believed(incarnation: u64, is_dead: bool) -> [MemberBelief; 1] {
+    [MemberBelief { node: B, incarnation, is_dead, is_up: !is_dead }]
 }
 
 fn nothing(_: NodeId) -> bool {
@@ -24,14 +24,14 @@ fn b_is(node: NodeId) -> bool {
 type Is = fn(NodeId) -> bool;
 
 /// B is removed, well, gone.
-fn facts(is: [bool; 3]) -> Facts<Is, Is, Is> {
+fn facts(is: [bool; 3]) -> GroundTruth<Is, Is, Is> {
     let [is_removed, is_well, is_gone] = is.map(|is| if is { b_is } else { nothing as Is });
-    Facts { is_removed, is_well, is_gone }
+    GroundTruth { is_removed, is_well, is_gone }
 }
 
 #[test]
 fn an_incarnation_is_its_owners() {
-    let mut judge = Memberships::default();
+    let mut judge = MembershipChecker::default();
     judge.on_disk(B, 3);
     judge.on_disk(B, 2);
     assert_eq!(judge.unproven(&believed(3, false)).count(), 0);
@@ -42,7 +42,7 @@ fn an_incarnation_is_its_owners() {
 
 #[test]
 fn the_removed_stay_away_and_the_well_are_not_dead() {
-    let mut judge = Memberships::default();
+    let mut judge = MembershipChecker::default();
     judge.on_disk(B, 3);
     assert_eq!(invariants(judge.on_view(A, &believed(3, false), &facts([true, false, false]))), ["MEM-4"]);
     assert!(judge.on_view(A, &believed(3, true), &facts([false; 3])).is_empty(), "it was out of reach");
@@ -54,7 +54,7 @@ fn the_removed_stay_away_and_the_well_are_not_dead() {
 
 #[test]
 fn damaged_gossip_is_counted_and_not_believed() {
-    let mut judge = Memberships::default();
+    let mut judge = MembershipChecker::default();
     assert!(judge.on_damaged(A, (&1, 7), (&1, 8)).is_empty());
     assert_eq!(invariants(judge.on_damaged(A, (&1, 7), (&2, 8))), ["MEM-5"], "believed");
     assert_eq!(invariants(judge.on_damaged(A, (&1, 7), (&1, 7))), ["MEM-5"], "not counted");
@@ -62,7 +62,7 @@ fn damaged_gossip_is_counted_and_not_believed() {
 
 #[test]
 fn views_agree_when_all_is_calm() {
-    let mut judge = Memberships::default();
+    let mut judge = MembershipChecker::default();
     let view = |is_dead| believed(3, is_dead).to_vec();
     assert!(judge.on_calm(&[]).is_empty());
     assert!(judge.on_calm(&[(A, view(true)), (B, view(true))]).is_empty());
@@ -71,8 +71,8 @@ fn views_agree_when_all_is_calm() {
 
 #[test]
 fn a_new_life_tells_a_higher_incarnation() {
-    let mut judge = Memberships::default();
-    let tell = |judge: &mut Memberships, began, incarnation| {
+    let mut judge = MembershipChecker::default();
+    let tell = |judge: &mut MembershipChecker, began, incarnation| {
         judge.on_told(A, Time(began), incarnation).map(|finding| finding.invariant)
     };
     for (began, incarnation) in [(1, 1), (1, 1), (1, 3), (9, 4)] {

@@ -47,7 +47,7 @@ fn a_change_goes_through_its_stages_and_leaves_one_ring_or_the_other() {
 
 #[test]
 fn topologies_form_one_chain() {
-    let mut judge = Moves::default();
+    let mut judge = RebalanceChecker::default();
     judge.begin(&record(4, &[1, 2], None));
     let next = record(5, &[1, 2], Some((Stage::Fencing, &[1, 2, 3])));
     assert_eq!(judge.on_agreed(NodeId(1), &next), None);
@@ -62,14 +62,14 @@ fn topologies_form_one_chain() {
 
 #[test]
 fn a_write_is_on_enough_of_both_sets() {
-    let mut judge = Moves::default();
+    let mut judge = RebalanceChecker::default();
     judge.begin(&record(4, &[1, 2], Some((Stage::Copying, &[3, 4]))));
     let write =
-        Acknowledged { coordinator: NodeId(1), epoch: Epoch(4), token: Token(7), level: Level::Quorum, stamp: STAMP };
+        MovingWrite { coordinator: NodeId(1), epoch: Epoch(4), token: Token(7), level: Level::Quorum, stamp: STAMP };
     assert!(judge.on_acknowledged(&write, |_| true).is_empty());
     assert_eq!(invariants(judge.on_acknowledged(&write, |node| node.0 <= 2)), ["MOVE-1"], "the new ones lack it");
     assert_eq!(invariants(judge.on_acknowledged(&write, |node| node.0 != 1)), ["MOVE-1"], "one old one does");
-    let one = Acknowledged { level: Level::One, ..write };
+    let one = MovingWrite { level: Level::One, ..write };
     assert!(judge.on_acknowledged(&one, |node| node.0 % 2 == 0).is_empty());
     assert_eq!(judge.writes, 4);
     judge.begin(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));
@@ -78,12 +78,12 @@ fn a_write_is_on_enough_of_both_sets() {
 
 #[test]
 fn a_copy_goes_when_the_receivers_have_it() {
-    let mut judge = Moves::default();
-    let copy = Dropped { donor: NodeId(1), epoch: Epoch(4), token: Token(7), stamp: STAMP };
+    let mut judge = RebalanceChecker::default();
+    let copy = DroppedCopy { donor: NodeId(1), epoch: Epoch(4), token: Token(7), stamp: STAMP };
     judge.begin(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));
     assert_eq!(judge.on_dropped(&copy, Level::Quorum, |_| true), None);
     assert_eq!(invariants(judge.on_dropped(&copy, Level::Quorum, |node| node.0 == 3)), ["MOVE-3"], "not durable");
-    let early = Dropped { epoch: Epoch(5), ..copy };
+    let early = DroppedCopy { epoch: Epoch(5), ..copy };
     assert_eq!(invariants(judge.on_dropped(&early, Level::Quorum, |_| true)), ["MOVE-3"], "not agreed on");
     judge.begin(&record(4, &[1, 2], Some((Stage::ReadBoth, &[3, 4]))));
     assert_eq!(invariants(judge.on_dropped(&copy, Level::Quorum, |_| true)), ["MOVE-3"], "it is still read");
@@ -92,7 +92,7 @@ fn a_copy_goes_when_the_receivers_have_it() {
 
 #[test]
 fn what_a_quorum_had_a_quorum_of_the_new_owners_has() {
-    let mut judge = Moves::default();
+    let mut judge = RebalanceChecker::default();
     judge.begin(&record(4, &[1, 2], Some((Stage::ReadBoth, &[3, 4]))));
     let old = |node: NodeId| node.0 <= 2;
     assert!(judge.is_to_be_copied(Epoch(4), Token(7), old));
@@ -105,8 +105,8 @@ fn what_a_quorum_had_a_quorum_of_the_new_owners_has() {
 
 #[test]
 fn a_version_is_taken_by_owners_and_those_to_be() {
-    let mut judge = Moves::default();
-    let takers = |judge: &Moves| -> Vec<u32> {
+    let mut judge = RebalanceChecker::default();
+    let takers = |judge: &RebalanceChecker| -> Vec<u32> {
         (1..=5).filter(|node| judge.on_taken(NodeId(*node), Epoch(4), Token(7)).is_none()).collect()
     };
     judge.begin(&record(4, &[1, 2], None));

@@ -17,19 +17,19 @@ fn owners() -> Replicas {
     (1..=3).map(NodeId).collect()
 }
 
-fn stored(judge: &mut Values, time: u64, level: Level, holders: u32) -> Option<&'static str> {
+fn stored(judge: &mut ValueChecker, time: u64, level: Level, holders: u32) -> Option<&'static str> {
     let key = key();
-    let write = Stored { coordinator: A, key: &key, stamp: at(time), level };
+    let write = ReportedVersion { coordinator: A, key: &key, stamp: at(time), level };
     judge.on_stored(&write, Some(&owners()), |node| node.0 <= holders).map(|finding| finding.invariant)
 }
 
-fn found(judge: &mut Values, operation: u64, time: u64) -> Option<&'static str> {
+fn found(judge: &mut ValueChecker, operation: u64, time: u64) -> Option<&'static str> {
     judge.on_found(operation, &key(), A, Some(at(time)), |_| false).map(|finding| finding.invariant)
 }
 
 #[test]
 fn what_is_acknowledged_is_on_as_many_owners_as_its_level_says() {
-    let mut judge = Values::default();
+    let mut judge = ValueChecker::default();
     assert_eq!(stored(&mut judge, 1, Level::Quorum, 2), None);
     assert_eq!(stored(&mut judge, 2, Level::Quorum, 1), Some("KV-2"));
     assert_eq!(stored(&mut judge, 3, Level::One, 1), None);
@@ -41,8 +41,8 @@ fn what_is_acknowledged_is_on_as_many_owners_as_its_level_says() {
 fn what_a_majority_was_asked_for_a_majority_has() {
     let returned = |level, holders| {
         let key = key();
-        let read = Stored { coordinator: A, key: &key, stamp: at(1), level };
-        Values::on_returned(&read, &owners(), |node| node.0 <= holders).map(|finding| finding.invariant)
+        let read = ReportedVersion { coordinator: A, key: &key, stamp: at(1), level };
+        ValueChecker::on_returned(&read, &owners(), |node| node.0 <= holders).map(|finding| finding.invariant)
     };
     assert_eq!(returned(Level::Quorum, 2), None);
     assert_eq!(returned(Level::Quorum, 1), Some("KV-5"));
@@ -52,7 +52,7 @@ fn what_a_majority_was_asked_for_a_majority_has() {
 
 #[test]
 fn a_majority_finds_what_a_majority_has() {
-    let mut judge = Values::default();
+    let mut judge = ValueChecker::default();
     stored(&mut judge, 5, Level::Quorum, 3);
     stored(&mut judge, 9, Level::One, 1);
     for operation in 1..=3 {
@@ -72,7 +72,7 @@ fn a_majority_finds_what_a_majority_has() {
 
 #[test]
 fn a_read_owes_nothing_to_what_was_acknowledged_after_it_began() {
-    let mut judge = Values::default();
+    let mut judge = ValueChecker::default();
     judge.on_asked(1, &key(), Level::Quorum, Some(at(9)));
     stored(&mut judge, 5, Level::Quorum, 3);
     assert_eq!(found(&mut judge, 1, 0), None);
@@ -80,7 +80,7 @@ fn a_read_owes_nothing_to_what_was_acknowledged_after_it_began() {
 
 #[test]
 fn what_failed_is_nowhere_and_versions_never_fall() {
-    let mut judge = Values::default();
+    let mut judge = ValueChecker::default();
     assert_eq!(judge.on_failed(A, at(5), &[]), None);
     assert_eq!(judge.on_failed(A, at(6), &[B]).unwrap().invariant, "KV-6");
     assert_eq!(judge.on_merged(B, None, Some(at(4))), None);
@@ -91,14 +91,14 @@ fn what_failed_is_nowhere_and_versions_never_fall() {
 
 #[test]
 fn an_answer_comes_in_time() {
-    let mut judge = Values::default();
+    let mut judge = ValueChecker::default();
     assert_eq!(judge.on_answered(1, A, Time(10), Time(10)), None);
     assert_eq!(judge.on_answered(2, A, Time(11), Time(10)).unwrap().invariant, "KV-11");
 }
 
 #[test]
 fn a_stamp_is_above_what_its_coordinator_holds() {
-    let mut judge = Values::default();
+    let mut judge = ValueChecker::default();
     assert_eq!(judge.on_stamped(A, at(5), None), None);
     assert_eq!(judge.on_stamped(A, at(5), Some(at(4))), None);
     assert_eq!(judge.on_stamped(A, at(5), Some(at(5))).map(|finding| finding.invariant), Some("KV-10"));

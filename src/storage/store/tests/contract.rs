@@ -7,24 +7,24 @@ use super::*;
 #[test]
 fn a_put_is_staged_until_its_commit_and_found_at_once() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
-    let Applied::Yes { position, known: false } = put(&store, 1, &entry(10)) else { panic!("not applied") };
+    let PutResult::Applied { position, known: false } = put(&store, 1, &entry(10)) else { panic!("not applied") };
     let version = store.version(Epoch(0), &key(1)).unwrap();
     assert_eq!((version.found, version.staged), (Some(stamp(10)), Some(position)));
     let found = store.get(Epoch(0), &key(1)).unwrap();
     assert_eq!((found.found, found.staged), (Some(entry(10)), Some(position)));
     assert_eq!(store.version(Epoch(0), &key(1)).unwrap().staged, None, "what is read is written first");
-    assert_eq!(put(&store, 1, &entry(10)), Applied::No { held: stamp(10), staged: None });
-    let Applied::Yes { position, .. } = put(&store, 2, &tombstone(10)) else { panic!("not applied") };
-    assert_eq!(put(&store, 2, &tombstone(10)), Applied::No { held: stamp(10), staged: Some(position) });
+    assert_eq!(put(&store, 1, &entry(10)), PutResult::Superseded { held: stamp(10), staged: None });
+    let PutResult::Applied { position, .. } = put(&store, 2, &tombstone(10)) else { panic!("not applied") };
+    assert_eq!(put(&store, 2, &tombstone(10)), PutResult::Superseded { held: stamp(10), staged: Some(position) });
 
     store.commit(position).unwrap();
     assert_eq!(store.get(Epoch(0), &key(1)).unwrap().staged, None);
-    assert_eq!(put(&store, 1, &entry(9)), Applied::No { held: stamp(10), staged: None });
-    assert!(matches!(put(&store, 1, &tombstone(11)), Applied::Yes { known: true, .. }));
+    assert_eq!(put(&store, 1, &entry(9)), PutResult::Superseded { held: stamp(10), staged: None });
+    assert!(matches!(put(&store, 1, &tombstone(11)), PutResult::Applied { known: true, .. }));
     let deleted = store.get(Epoch(0), &key(1)).unwrap();
     assert_eq!(deleted.found, Some(tombstone(11)));
     assert!(deleted.staged.is_some());
-    assert!(matches!(put(&store, 1, &entry(12)), Applied::Yes { known: true, .. }), "a tombstone is known too");
+    assert!(matches!(put(&store, 1, &entry(12)), PutResult::Applied { known: true, .. }), "a tombstone is known too");
     assert_sound(&store);
 }
 
@@ -74,7 +74,7 @@ fn raising_the_epoch_discards_clears_and_is_remembered() {
     assert_eq!(contents(&store), expected);
     let refused = store.put(Epoch(3), &key(0), &entry(30));
     assert!(matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == stamp(30)), "cleared is cleared");
-    assert!(matches!(put(&store, 0, &entry(31)), Applied::Yes { known: false, .. }));
+    assert!(matches!(put(&store, 0, &entry(31)), PutResult::Applied { known: false, .. }));
 }
 
 #[test]
@@ -87,9 +87,9 @@ fn below_the_floor_a_put_is_refused_and_what_a_replica_brings_only_for_a_key_not
     let position = store.raise_floor(store.epoch(), &[all], stamp(20)).unwrap();
     assert_eq!(store.raise_floor(store.epoch(), &[narrow], stamp(15)).unwrap(), position, "a lower one is ignored");
     assert!(matches!(store.put(Epoch(0), &key(1), &entry(11)), Err(StoreRefusal::BelowFloor(_))));
-    assert!(matches!(put(&store, 1, &entry(10)), Applied::No { .. }), "it changes nothing");
+    assert!(matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }), "it changes nothing");
     let absorbed = store.absorb(Epoch(0), &key(1), &entry(11)).unwrap();
-    assert!(matches!(absorbed, Applied::Yes { known: true, .. }));
+    assert!(matches!(absorbed, PutResult::Applied { known: true, .. }));
     assert!(matches!(store.absorb(Epoch(0), &key(2), &entry(20)), Err(StoreRefusal::BelowFloor(_))));
     for (time, refused) in [(19, true), (20, true), (21, false)] {
         let put = store.put(Epoch(0), &key(2), &entry(time));
@@ -108,7 +108,7 @@ fn a_discarded_range_takes_back_what_its_next_owners_hold() {
     store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(20)).unwrap();
     store.raise_epoch(Epoch(1), b"", &[], stamp(5)).unwrap();
     store.discard(Epoch(1), &[TokenRange::ALL]).unwrap();
-    assert!(matches!(put(&store, 1, &entry(10)), Applied::Yes { .. }), "the floor went with the range");
+    assert!(matches!(put(&store, 1, &entry(10)), PutResult::Applied { .. }), "the floor went with the range");
     assert!(matches!(store.put(Epoch(1), &key(2), &entry(5)), Err(StoreRefusal::BelowFloor(_))), "cleared stays");
     assert_sound(&store);
 }
@@ -128,9 +128,9 @@ fn a_promise_refuses_what_is_new_and_takes_what_replicas_hold() {
             let refused = store.put(Epoch(0), &key(number), &entry(time));
             assert!(matches!(refused, Err(StoreRefusal::BelowFloor(upto)) if upto == stamp(20)), "{refused:?}");
         }
-        assert!(matches!(put(&store, 1, &entry(10)), Applied::No { .. }), "it changes nothing");
-        assert!(matches!(store.absorb(Epoch(0), &key(2), &entry(12)), Ok(Applied::Yes { .. })));
-        assert!(matches!(put(&store, 3, &entry(21)), Applied::Yes { .. }));
+        assert!(matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }), "it changes nothing");
+        assert!(matches!(store.absorb(Epoch(0), &key(2), &entry(12)), Ok(PutResult::Applied { .. })));
+        assert!(matches!(put(&store, 3, &entry(21)), PutResult::Applied { .. }));
         assert_sound(&store);
     }
 }
@@ -178,7 +178,7 @@ fn a_value_that_others_know_to_be_deleted_goes_and_does_not_come_back() {
             matches!(bound, Err(StoreRefusal::BelowFloor(upto)) if upto == stamp(30)),
             "its promise stays: {bound:?}"
         );
-        assert!(matches!(put(&store, 1, &entry(31)), Applied::Yes { .. }));
+        assert!(matches!(put(&store, 1, &entry(31)), PutResult::Applied { .. }));
         assert_sound(&store);
     }
 }
@@ -244,8 +244,8 @@ fn notes_are_restored() {
     let disk = MemoryDisk::new();
     let (store, restored) = open(&disk, 4_096);
     assert_eq!((restored.clock, restored.recovering, restored.newest), (Time(0), false, None));
-    store.note_clock(Time(70)).unwrap();
-    store.note_clock(Time(60)).unwrap();
+    store.log_clock(Time(70)).unwrap();
+    store.log_clock(Time(60)).unwrap();
     store.set_recovering(true).unwrap();
     put(&store, 1, &entry(40));
     put(&store, 1, &entry(41));
@@ -342,7 +342,7 @@ fn a_failed_log_refuses_puts_and_tells_why() {
     let (store, _) = open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(4_096)).unwrap();
     commit(&store, put(&store, 1, &entry(10)));
     faulty.set_room(Some(5));
-    let Applied::Yes { position, .. } = put(&store, 2, &entry(11)) else { panic!("not applied") };
+    let PutResult::Applied { position, .. } = put(&store, 2, &entry(11)) else { panic!("not applied") };
     assert_eq!(store.commit(position).unwrap_err().code(), "KV-E120");
     assert_eq!(store.failure().unwrap().code(), "KV-E120");
     assert!(matches!(store.put(Epoch(0), &key(3), &entry(12)), Err(StoreRefusal::Log(_))));
@@ -377,7 +377,7 @@ fn verify_names_what_is_wrong() {
             store.cache.put(&key(2), stamp(10), value(2, 2));
         }),
         ("that the table does not lead to", |store| {
-            store.table.lock(key(1).token()).set_cached(&key(1), Place::NONE);
+            store.table.lock(key(1).token()).set_cached(&key(1), CacheIndex::NONE);
         }),
         ("reads, but", |store| store.cache.count_miss(&key(1))),
         ("epoch, topology", |store| store.epoch.store(9, Ordering::Release)),
@@ -430,7 +430,7 @@ proptest! {
         for (number, entry) in &versions {
             let applied = put(&one, *number, entry);
             let newer = best.get(&key(*number)).is_none_or(|held| entry.supersedes(held));
-            let is_applied = matches!(applied, Applied::Yes { .. });
+            let is_applied = matches!(applied, PutResult::Applied { .. });
             prop_assert_eq!(is_applied, newer);
             if newer {
                 best.insert(key(*number), entry.clone());

@@ -198,10 +198,10 @@ fn of_control_records_only_what_counts_is_kept() {
         put(&store, epoch, &entry(epoch));
         store.raise_epoch(Epoch(epoch), format!("topology {epoch}").as_bytes(), &[], stamp(epoch / 2)).unwrap();
         store.discard(Epoch(epoch), &[TokenRange::ALL]).unwrap();
-        store.note_clock(Time(epoch)).unwrap();
+        store.log_clock(Time(epoch)).unwrap();
         store.set_recovering(epoch % 2 == 1).unwrap();
-        store.note_ballot(format!("ballot {epoch}").as_bytes()).unwrap();
-        store.note_incarnation(epoch).unwrap();
+        store.log_ballot(format!("ballot {epoch}").as_bytes()).unwrap();
+        store.log_incarnation(epoch).unwrap();
     }
     // Topology, cleared, discards, floors, notes.
     waste(&store, 1_000, 1_000);
@@ -217,7 +217,7 @@ fn of_control_records_only_what_counts_is_kept() {
     assert_eq!(controls(&store), [1, 1, 0, 5, 4]);
     assert_eq!(merge_all(&store), 1);
     assert_eq!(controls(&store), [1, 1, 0, 1, 4]);
-    assert_eq!(store.noted_ballot().unwrap().as_deref(), Some(b"ballot 5".as_slice()), "moved, and still found");
+    assert_eq!(store.ballot().unwrap().as_deref(), Some(b"ballot 5".as_slice()), "moved, and still found");
     assert_sound(&store);
     let (store, restored) = open(&disk.after_kill(), 4 * SEGMENT);
     assert_eq!(store.epoch(), Epoch(5));
@@ -261,7 +261,7 @@ fn a_kept_floor_does_not_reach_into_what_was_discarded_behind_it() {
     assert_sound(&store);
     let store = reopened(&disk);
     let number = (0..).find(|number| upper_half().contains(key(*number).token())).unwrap();
-    assert!(matches!(put(&store, number, &entry(7)), Applied::Yes { .. }), "the floor went with the range");
+    assert!(matches!(put(&store, number, &entry(7)), PutResult::Applied { .. }), "the floor went with the range");
     assert_sound(&store);
 }
 

@@ -225,7 +225,7 @@ impl Machine {
             }
             Action::DropDeleted(number, floor) => self.drop_deleted(&key(number), stamp(floor)),
             Action::Notes(time, recovering) => {
-                self.store.note_clock(Time(time)).unwrap();
+                self.store.log_clock(Time(time)).unwrap();
                 self.record(|state| state.clock = state.clock.max(Time(time)));
                 let position = self.store.set_recovering(recovering).unwrap();
                 self.wait_for(position);
@@ -264,13 +264,16 @@ impl Machine {
         };
         match held {
             Some(held) if !entry.supersedes(held) => {
-                assert!(matches!(applied, Ok(Applied::No { held: told, .. }) if told == held.stamp), "{applied:?}");
+                assert!(
+                    matches!(applied, Ok(PutResult::Superseded { held: told, .. }) if told == held.stamp),
+                    "{applied:?}"
+                );
             }
             _ if entry.stamp <= bound => {
                 assert!(matches!(applied, Err(StoreRefusal::BelowFloor(told)) if told == bound), "{applied:?}");
             }
             _ => {
-                let Ok(Applied::Yes { position, known }) = applied else { panic!("{applied:?} by {entry:?}") };
+                let Ok(PutResult::Applied { position, known }) = applied else { panic!("{applied:?} by {entry:?}") };
                 assert_eq!(known, held.is_some());
                 self.wait_for(position);
                 if self.cached.iter().any(|(cached, _)| cached == key) {

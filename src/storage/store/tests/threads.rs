@@ -27,8 +27,8 @@ fn write(store: &Store, thread: u32, random: &mut Random, step: u64) -> Option<(
     let value = (random.below(6) > 0).then(|| value(u64::from(thread) * STEPS + step, 20));
     let put = store.put(store.epoch(), &key(number), &Entry { value, stamp, expires: None });
     let staged = match put {
-        Ok(Applied::Yes { position, .. }) => Some(position),
-        Ok(Applied::No { staged, .. }) => staged,
+        Ok(PutResult::Applied { position, .. }) => Some(position),
+        Ok(PutResult::Superseded { staged, .. }) => staged,
         Err(StoreRefusal::Epoch(_) | StoreRefusal::BelowFloor(_)) => return None,
         Err(StoreRefusal::Log(error)) => panic!("{error}"),
     };

@@ -37,7 +37,7 @@ fn slot() -> impl Strategy<Value = Slot> {
         expires: expires.map(Time),
         tombstone,
         at,
-        cached: Place::at(cached),
+        cached: CacheIndex::at(cached),
     })
 }
 
@@ -82,8 +82,8 @@ proptest! {
                 }
                 Action::Remove(k) => prop_assert_eq!(slots.remove(&keys[k]), naive.remove(&keys[k])),
                 Action::SetCached(k, place) => {
-                    slots.set_cached(&keys[k], Place::at(place));
-                    naive.entry(keys[k].clone()).and_modify(|slot| slot.cached = Place::at(place));
+                    slots.set_cached(&keys[k], CacheIndex::at(place));
+                    naive.entry(keys[k].clone()).and_modify(|slot| slot.cached = CacheIndex::at(place));
                 }
                 Action::Sort => {
                     slots.sort();
@@ -106,7 +106,7 @@ fn the_hint_is_where_the_key_is() {
     let hints: Arc<[_]> = (0..3).map(|_| Hint::new()).collect();
     let mut slots = Slots::new(Hinted { hints: Arc::clone(&hints), shard: 1 });
     let (stamp, at) = (Stamp::ZERO, Location { segment: 0, offset: 0, length: 1 });
-    let slot = Slot { stamp, expires: None, tombstone: false, at, cached: Place::NONE };
+    let slot = Slot { stamp, expires: None, tombstone: false, at, cached: CacheIndex::NONE };
     for number in 0..100_u64 {
         let key = Key::new(number.to_string()).unwrap();
         slots.insert(&key, slot);
@@ -124,7 +124,7 @@ fn buckets_go_with_their_keys() {
     let mut slots = Slots::new(Hinted { hints: Arc::from([]), shard: 0 });
     let key = |number: u32| Key::new(format!("key{number}")).unwrap();
     let at = Location { segment: 1, offset: 0, length: 30 };
-    let slot = Slot { stamp: Stamp::ZERO, expires: Some(Time(1)), tombstone: false, at, cached: Place::NONE };
+    let slot = Slot { stamp: Stamp::ZERO, expires: Some(Time(1)), tombstone: false, at, cached: CacheIndex::NONE };
     for number in 0..3_000 {
         slots.insert(&key(number), slot);
     }

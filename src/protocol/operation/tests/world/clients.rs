@@ -68,7 +68,7 @@ impl World {
                     let body = Body::Request(request.clone());
                     self.send(index, to, body);
                 }
-                Step::Teach { to } => {
+                Step::SendTopology { to } => {
                     let body = Body::Fence(self.published);
                     self.send(index, to, body);
                 }
@@ -76,7 +76,7 @@ impl World {
                     let epoch = topology.epoch().0;
                     self.replan(index, epoch);
                 }
-                Step::Restamp { above } => {
+                Step::NewVersion { above } => {
                     self.restamp(index, above);
                 }
                 Step::Hint { target } => {
@@ -123,7 +123,7 @@ impl World {
         self.forbid(index, old);
         self.running[index].round += 1;
         let time = self.now.max(above.time).plus(Time(1));
-        self.running[index].machine.restamp(Stamp { time, coordinator: NodeId(index as u32), counter: 1 });
+        self.running[index].machine.set_version(Stamp { time, coordinator: NodeId(index as u32), counter: 1 });
     }
 
     pub(super) fn forbid(&mut self, index: usize, stamp: Stamp) {

@@ -1,22 +1,22 @@
 //! Commands on keys.
 
-use super::Operator;
+use super::StoreBackend;
 use crate::cluster::{ReadReport, RequestOptions, WriteReport};
-use crate::embedded::{Asking, ToldRead, ToldWrite};
+use crate::embedded::{TraceOptions, TracedRead, TracedWrite};
 use crate::error::Error;
 use crate::types::{Key, Time};
 
-impl Operator<'_> {
+impl StoreBackend<'_> {
     pub(super) fn put(&self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
         let started = self.clock.now();
-        let told = self.store.told_set(key, value, options.ttl, asking(options))?;
+        let told = self.store.traced_set(key, value, options.ttl, asking(options))?;
         self.watched_keys.note_writes(&Key::new(key));
         Ok(self.write_report(key, false, told, started))
     }
 
     pub(super) fn get(&self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
         let started = self.clock.now();
-        let ToldRead { asked, entry, is_visible, repaired } = self.store.told_get(key, asking(options))?;
+        let TracedRead { quorum: asked, entry, is_visible, repaired } = self.store.traced_get(key, asking(options))?;
         Ok(ReadReport {
             key: key.to_vec(),
             version: entry.as_ref().map(|entry| entry.stamp),
@@ -34,23 +34,23 @@ impl Operator<'_> {
 
     pub(super) fn delete(&self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
         let started = self.clock.now();
-        let (existed, told) = self.store.told_remove(key, asking(options))?;
+        let (existed, told) = self.store.traced_remove(key, asking(options))?;
         Ok(self.write_report(key, existed, told, started))
     }
 
     pub(super) fn list_keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         let Some(label) = node else {
-            let mut keys: Vec<Vec<u8>> = self.store.held().map(|(key, _)| key.bytes().to_vec()).collect();
+            let mut keys: Vec<Vec<u8>> = self.store.key_holders().map(|(key, _)| key.bytes().to_vec()).collect();
             keys.sort_unstable();
             return Ok(keys);
         };
         let keys = self.store.keys_for_server(label)?;
-        let is_down = self.store.topology().find(label).is_some_and(|member| self.store.switches().is_down(member.id));
+        let is_down = self.store.topology().find(label).is_some_and(|member| self.store.faults().is_down(member.id));
         if is_down { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(keys) }
     }
 
-    fn write_report(&self, key: &[u8], existed: bool, told: ToldWrite, started: Time) -> WriteReport {
-        let (topology, switches) = (self.store.topology(), self.store.switches());
+    fn write_report(&self, key: &[u8], existed: bool, told: TracedWrite, started: Time) -> WriteReport {
+        let (topology, switches) = (self.store.topology(), self.store.faults());
         let unreachable = |label: &String| match topology.find(label)?.id {
             node if switches.is_down(node) => Some((label.clone(), "down".into())),
             node if switches.are_parted(told.coordinator, node) => {
@@ -59,11 +59,11 @@ impl Operator<'_> {
             _ => None,
         };
         WriteReport {
-            unreachable: told.asked.replicas.iter().filter_map(unreachable).collect(),
+            unreachable: told.quorum.replicas.iter().filter_map(unreachable).collect(),
             key: key.to_vec(),
-            replicas: told.asked.replicas,
-            acks: told.asked.acks,
-            needed: told.asked.needed,
+            replicas: told.quorum.replicas,
+            acks: told.quorum.acks,
+            needed: told.quorum.needed,
             version: told.version,
             newer: told.newer,
             existed,
@@ -73,6 +73,6 @@ impl Operator<'_> {
     }
 }
 
-fn asking(options: &RequestOptions) -> Asking<'_> {
-    Asking { level: options.level, via: options.via.as_deref() }
+fn asking(options: &RequestOptions) -> TraceOptions<'_> {
+    TraceOptions { level: options.level, via: options.via.as_deref() }
 }

@@ -1,17 +1,17 @@
 //! Looking at the store: nodes, figures, places.
 
-use super::Operator;
-use crate::cluster::{ChangeUnderWay, Holdings, NodeReport, OperationCounts, StatsReport, network_event, stage_name};
+use super::StoreBackend;
+use crate::cluster::{ChangeUnderWay, NodeReport, OperationCounts, StatsReport, StoredKeys, network_event, stage_name};
 use crate::ring::Member;
 use crate::sim::recording::RecordedEvent;
 use crate::storage::StorageError;
 use crate::types::NodeId;
 
-impl Operator<'_> {
+impl StoreBackend<'_> {
     /// What the nodes that are up hold. O(keys).
-    pub(super) fn holdings(&self) -> Holdings {
-        let mut holdings = Holdings::default();
-        for (key, holders) in self.store.held() {
+    pub(super) fn holdings(&self) -> StoredKeys {
+        let mut holdings = StoredKeys::default();
+        for (key, holders) in self.store.key_holders() {
             holdings.keys.push(key);
             holders.into_iter().for_each(|holder| *holdings.copies.entry(holder).or_default() += 1);
         }
@@ -30,7 +30,7 @@ impl Operator<'_> {
 
     pub(super) fn state_events(&self) -> Vec<RecordedEvent> {
         let topology = self.store.topology();
-        let faults: Vec<_> = self.store.switches().partitions().iter().map(|partition| self.shown(partition)).collect();
+        let faults: Vec<_> = self.store.faults().partitions().iter().map(|partition| self.shown(partition)).collect();
         let mut events = vec![RecordedEvent::ring(&topology), network_event(&faults)];
         for Member { id, label: node, .. } in topology.nodes() {
             events.push(RecordedEvent::Node { node: node.clone(), state: self.state(id), faults: Vec::new() });
@@ -43,7 +43,7 @@ impl Operator<'_> {
 
     /// A node's state in a word, the worst news first.
     fn state(&self, node: NodeId) -> &'static str {
-        let (switches, topology) = (self.store.switches(), self.store.topology());
+        let (switches, topology) = (self.store.faults(), self.store.topology());
         let failure = self.store.replica(node).and_then(|replica| replica.store().failure());
         let record = topology.record();
         let next = record.change.as_ref().map_or(&record.members, |(_, members)| members);
@@ -60,7 +60,7 @@ impl Operator<'_> {
     }
 
     pub(super) fn is_down(&self, node: NodeId) -> bool {
-        self.store.switches().is_down(node)
+        self.store.faults().is_down(node)
     }
 
     pub(super) fn change_under_way(&self) -> Option<ChangeUnderWay> {

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::Operator;
-use crate::cluster::{PairReport, RepairReport, RingAccount, RingChangeReport, RingPlan};
+use super::StoreBackend;
+use crate::cluster::{MoveTracker, PairReport, RepairReport, RingChangeReport, RingPlan};
 use crate::command::Response;
 use crate::error::{Error, outcome};
 use crate::node::{Replica, admission};
-use crate::protocol::ring_change::{Change, Moved};
+use crate::protocol::ring_change::{Change, TransferStats};
 use crate::ring::Member;
 use crate::topology::Topology;
 use crate::types::{Key, NodeId, TokenRange, check_label};
 
-impl Operator<'_> {
+impl StoreBackend<'_> {
     pub(super) fn add(&self, label: String, weight: f64, via: Option<&str>) -> Result<Response, Error> {
         let topology = self.store.topology();
         via.map_or(Ok(()), |via| self.check_up(&topology, via))?;
@@ -79,18 +79,24 @@ impl Operator<'_> {
         let nodes = labels.iter().map(|label| self.find(topology, label)).collect::<Result<BTreeSet<_>, _>>()?;
         match nodes.iter().find(|node| !self.is_down(**node)) {
             Some(up) if nodes.len() == 1 => Ok(Change::Remove(*up)),
-            Some(up) => Err(Error::LeaverUp { label: self.label(*up) }),
+            Some(up) => Err(Error::LeavingNodeUp { label: self.label(*up) }),
             None => Ok(Change::ForceRemove(nodes)),
         }
     }
 
-    fn account(&self, topology: &Topology, change: &Change) -> RingAccount {
-        let account = RingAccount::open(topology, change, &self.holdings());
+    fn account(&self, topology: &Topology, change: &Change) -> MoveTracker {
+        let account = MoveTracker::open(topology, change, &self.holdings());
         account.unwrap_or_else(|| unreachable!("a node that joins or leaves has an account"))
     }
 
     /// A node that has left had its name in the topology `before`.
-    fn report(&self, before: &Topology, account: &RingAccount, moved: &Moved, lost: &[Key]) -> RingChangeReport {
+    fn report(
+        &self,
+        before: &Topology,
+        account: &MoveTracker,
+        moved: &TransferStats,
+        lost: &[Key],
+    ) -> RingChangeReport {
         let label = |node| before.label(node).map_or_else(|| self.label(node), |label| label.to_string());
         account.report(&self.store.topology(), PairReport::all(moved, label), lost, &self.holdings(), self.clock.now())
     }

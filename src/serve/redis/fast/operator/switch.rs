@@ -1,12 +1,12 @@
 //! Nodes killed, restarted and parted.
 
-use super::Operator;
+use super::StoreBackend;
 use crate::cluster::{Fault, FaultReport, HealReport, HealScope, RestartReport};
 use crate::command::Response;
 use crate::error::Error;
 use crate::types::Partition;
 
-impl Operator<'_> {
+impl StoreBackend<'_> {
     pub(super) fn restart(&self, node: String) -> Result<Response, Error> {
         let caught_up = self.store.restart(&node)?;
         let id = self.store.topology().find(&node).map(|member| member.id);
@@ -17,7 +17,7 @@ impl Operator<'_> {
             }
             Err(error) => (0, vec![error.to_string()]),
         };
-        if id.is_some_and(|id| self.store.switches().is_returning(id)) {
+        if id.is_some_and(|id| self.store.faults().is_returning(id)) {
             notes.push(format!("{node} answers no reads until it has what it missed: repair gives it that, or heal"));
         }
         Ok(Response::Restarted(RestartReport { node, records, notes }))

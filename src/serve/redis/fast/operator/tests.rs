@@ -1,9 +1,9 @@
 //! What the operator is told, command by command.
 
 use super::*;
-use crate::command::Parsed;
+use crate::command::ParsedCommand;
 use crate::command::grammar::SPECS;
-use crate::command::render::{Look, text};
+use crate::command::render::{TextStyle, text};
 use crate::serve::redis::prompt;
 
 /// `node1` to `node5`, three copies, and forty keys.
@@ -18,9 +18,9 @@ fn store() -> KeyValueStore {
 
 /// What a line of the prompt comes to, as text; an error as its text.
 fn say(store: &KeyValueStore, line: &str) -> String {
-    let perform = |parsed: Parsed| perform(store, &WatchedKeys::default(), parsed.spec.name, parsed.command);
+    let perform = |parsed: ParsedCommand| perform(store, &WatchedKeys::default(), parsed.spec.name, parsed.command);
     let said = prompt::statements(line.as_bytes()).into_iter().map(|statement| match statement.and_then(perform) {
-        Ok(answer) => String::from_utf8(text::render(&answer, Look::default())).unwrap(),
+        Ok(answer) => String::from_utf8(text::render(&answer, TextStyle::default())).unwrap(),
         Err(error) => error.to_string(),
     });
     // Times differ from run to run.
@@ -235,7 +235,7 @@ fn every_command_is_performed_or_refused() {
     ] {
         let store = store();
         assert!(say(&store, line).starts_with(&format!("KV-E143 {name} is not for")), "{line}");
-        assert!(!store.switches().is_down(NodeId(2)), "{line}: nothing was changed");
+        assert!(!store.faults().is_down(NodeId(2)), "{line}: nothing was changed");
     }
 }
 

@@ -23,7 +23,7 @@ fn store() -> (KeyValueStore, Vec<Key>) {
 /// What came of each key; of an error its text.
 fn read(store: &KeyValueStore, threads: usize, keys: &[Key]) -> BTreeMap<Key, Result<Option<Entry>, String>> {
     let mut reads = BTreeMap::new();
-    Readers::new(threads).read(&store.turn(), keys.to_vec(), |key, read| {
+    ReaderPool::new(threads).read(&store.batch(), keys.to_vec(), |key, read| {
         let read = read.map_err(|error| error.to_string());
         assert!(reads.insert(key.clone(), read).is_none(), "{key:?} was read twice");
     });
@@ -54,9 +54,9 @@ fn each_key_is_answered_for_however_many_threads_read() {
 #[test]
 fn keys_of_one_first_replica_are_read_by_one_thread() {
     let (store, keys) = store();
-    let (turn, readers) = (store.turn(), Readers::new(3));
+    let (turn, readers) = (store.batch(), ReaderPool::new(3));
     let shares = readers.share_out(&turn, keys);
-    let nodes = |share: &Share| -> Vec<NodeId> {
+    let nodes = |share: &ReaderShare| -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = share.keys.iter().filter_map(|key| turn.first_replica(key)).collect();
         nodes.sort_unstable();
         nodes.dedup();
@@ -73,7 +73,7 @@ fn keys_of_one_first_replica_are_read_by_one_thread() {
 #[test]
 fn few_keys_are_not_worth_a_thread() {
     let (store, keys) = store();
-    let (turn, readers) = (store.turn(), Readers::new(8));
+    let (turn, readers) = (store.batch(), ReaderPool::new(8));
     let count = |many: usize| readers.share_out(&turn, keys[..many].to_vec()).len();
     assert_eq!(count(2 * LEAST_SHARE - 1), 1);
     assert_eq!(count(2 * LEAST_SHARE), 2);

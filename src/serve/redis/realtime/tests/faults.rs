@@ -3,34 +3,34 @@
 use std::collections::BTreeMap;
 
 use super::world::*;
-use crate::serve::redis::engine::Answer;
-use crate::sim::checkers::history::{self, Action, Observation};
+use crate::serve::redis::engine::JobReply;
+use crate::sim::checkers::history::{self, HistoryAction, Observation};
 use crate::types::Time;
-use crate::types::rng::{Rng, Streams};
-use crate::wire::resp::Reply;
+use crate::types::rng::{Rng, RngStreams};
+use crate::wire::resp::Resp;
 
 #[test]
 fn one_node_dead_is_not_noticed_and_two_are_an_error() {
     let mut world = World::new(1);
     for nth in 0..20 {
-        assert_eq!(world.set_key(&format!("key{nth}"), "x"), Reply::Simple("OK"));
+        assert_eq!(world.set_key(&format!("key{nth}"), "x"), Resp::Simple("OK"));
     }
     world.tell("kill node2");
     for nth in 0..20 {
-        assert_eq!(world.set_key(&format!("key{nth}"), "y"), Reply::Simple("OK"));
+        assert_eq!(world.set_key(&format!("key{nth}"), "y"), Resp::Simple("OK"));
         assert_eq!(world.get(&format!("key{nth}")), bulk("y"));
     }
     world.tell("kill node3; kill node4");
     // Until they are given up it takes as long as an operation has; then it is told at once.
     world.pass(Time(20 * Time::SECOND.0));
-    let replies: Vec<Reply> = (0..20).map(|nth| world.set_key(&format!("key{nth}"), "z")).collect();
-    let failed = replies.iter().filter(|reply| matches!(reply, Reply::Error(text) if text.starts_with("KV-E201 ")));
+    let replies: Vec<Resp> = (0..20).map(|nth| world.set_key(&format!("key{nth}"), "z")).collect();
+    let failed = replies.iter().filter(|reply| matches!(reply, Resp::Error(text) if text.starts_with("KV-E201 ")));
     assert!(failed.count() > 5, "{replies:?}");
     world.tell("restart node2; restart node3; restart node4");
     // Until all have heard of it.
     world.pass(Time(3 * Time::SECOND.0));
     for nth in 0..20 {
-        assert_eq!(world.set_key(&format!("key{nth}"), "back"), Reply::Simple("OK"));
+        assert_eq!(world.set_key(&format!("key{nth}"), "back"), Resp::Simple("OK"));
     }
 }
 
@@ -53,10 +53,10 @@ fn a_node_joins_under_load_and_no_request_fails() {
     assert!(requests.len() > 10, "it takes a while");
     for request in requests {
         let reply = world.reply(request);
-        assert!(matches!(reply, Reply::Integer(_)), "{reply:?}");
+        assert!(matches!(reply, Resp::Integer(_)), "{reply:?}");
     }
     let reply = world.reply(join);
-    assert!(matches!(&reply, Reply::Text(text) if text.contains("node6")), "{reply:?}");
+    assert!(matches!(&reply, Resp::Text(text) if text.contains("node6")), "{reply:?}");
     assert!(world.tell("check").lines().all(|line| !line.contains("violation") || line.contains('0')));
     assert!(world.engine.shared().cluster.check().violations.is_empty());
 }
@@ -67,7 +67,7 @@ fn keys_stay_linearizable_whatever_breaks() {
     let mut acknowledged = 0;
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
-        let mut dice = Streams::new(seed).stream("test");
+        let mut dice = RngStreams::new(seed).stream("test");
         let mut history = History::default();
         world.tell("skew node1 +400ms");
         for round in 0..ROUNDS {
@@ -96,7 +96,7 @@ fn keys_stay_linearizable_whatever_breaks() {
 fn no_increment_is_lost_whatever_breaks() {
     for seed in 0..SEEDS {
         let mut world = World::new(100 + seed);
-        let mut dice = Streams::new(seed).stream("test");
+        let mut dice = RngStreams::new(seed).stream("test");
         let mut asked: BTreeMap<u64, i64> = BTreeMap::new();
         let (mut highest, mut acknowledged) = (0, 0);
         for round in 0..ROUNDS {
@@ -113,7 +113,7 @@ fn no_increment_is_lost_whatever_breaks() {
             world.pass(Time(dice.below(30_000)));
             for answered in std::mem::take(&mut world.answered) {
                 let Some(before) = asked.remove(&answered.client) else { continue };
-                if let Answer::Reply(Reply::Integer(count)) = answered.answer {
+                if let JobReply::Reply(Resp::Integer(count)) = answered.answer {
                     assert!(count > before, "seed {seed}: {count} after {before}");
                     acknowledged += 1;
                     highest = highest.max(count);
@@ -177,15 +177,17 @@ impl History {
             assert_eq!(request, answered.request);
             self.asked.remove(&answered.client);
             let (start, at) = (start.0, Some(answered.at.0));
-            let Answer::Reply(reply) = answered.answer else { panic!("{:?}", answered.answer) };
+            let JobReply::Reply(reply) = answered.answer else { panic!("{:?}", answered.answer) };
             let (finish, action) = match (write, reply) {
-                (Some(value), Reply::Simple(_)) => (at, Action::Write(value)),
+                (Some(value), Resp::Simple(_)) => (at, HistoryAction::Write(value)),
                 // It is nowhere: a read that found it would find what nobody wrote.
-                (Some(_), Reply::Error(error)) if error.starts_with("KV-E201") => continue,
-                (Some(value), Reply::Error(_)) => (None, Action::Write(value)),
-                (None, Reply::Nil) => (at, Action::Read(None)),
-                (None, Reply::Value(value)) => (at, Action::Read(std::str::from_utf8(&value).unwrap().parse().ok())),
-                (None, Reply::Error(_)) => continue,
+                (Some(_), Resp::Error(error)) if error.starts_with("KV-E201") => continue,
+                (Some(value), Resp::Error(_)) => (None, HistoryAction::Write(value)),
+                (None, Resp::Nil) => (at, HistoryAction::Read(None)),
+                (None, Resp::Value(value)) => {
+                    (at, HistoryAction::Read(std::str::from_utf8(&value).unwrap().parse().ok()))
+                }
+                (None, Resp::Error(_)) => continue,
                 other => panic!("{other:?}"),
             };
             self.acknowledged += u64::from(finish.is_some());
@@ -196,7 +198,7 @@ impl History {
     /// With the writes that were never answered.
     fn observations(&self) -> Vec<Observation<u64>> {
         let open = self.asked.values().filter_map(|(_, key, start, write)| {
-            Some(Observation { key: *key, start: start.0, finish: None, action: Action::Write((*write)?) })
+            Some(Observation { key: *key, start: start.0, finish: None, action: HistoryAction::Write((*write)?) })
         });
         self.seen.iter().copied().chain(open).collect()
     }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use super::world::*;
 use crate::cluster::ClusterConfig;
-use crate::serve::redis::engine::{Answer, Engine, Work};
-use crate::serve::redis::keyspace::Look;
+use crate::serve::redis::engine::{JobKind, JobReply, RedisEngine};
+use crate::serve::redis::keyspace::KeyQuery;
 use crate::serve::redis::realtime::context::MOST_AT_ONCE;
 use crate::sim::latency::Latency;
 use crate::types::{KeyCount, Time, Token};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 #[test]
 fn virtual_time_is_that_of_the_clock() {
@@ -41,7 +41,7 @@ fn clients_cannot_make_time_lag_by_much() {
         most = most.max(world.engine.facts().behind);
         assert!(world.elapsed() < until);
     }
-    assert!(world.answered.iter().all(|answered| matches!(answered.answer, Answer::Reply(Reply::Simple("OK")))));
+    assert!(world.answered.iter().all(|answered| matches!(answered.answer, JobReply::Reply(Resp::Simple("OK")))));
     // What is at the cluster at once takes some two seconds, all of it twenty.
     assert!(most < Time(5 * Time::SECOND.0), "{most:?}");
 }
@@ -50,7 +50,7 @@ fn clients_cannot_make_time_lag_by_much() {
 fn keys_and_those_that_expire_are_known() {
     let mut world = World::new(14);
     for request in [world.call(1, &SET, &["a", "x"]), world.call(1, &SET, &["b", "x", "60000"])] {
-        assert_eq!(world.reply(request), Reply::Simple("OK"));
+        assert_eq!(world.reply(request), Resp::Simple("OK"));
     }
     world.pass(Time::SECOND);
     let facts = world.engine.facts();
@@ -64,16 +64,16 @@ fn who_looks_at_all_keys_sees_no_half_of_what_is_written_to_several() {
     for round in 0..20 {
         let keys = [format!("a{round}"), format!("b{round}")];
         world.call(1, &MSET, &[&keys[0], "x", &keys[1], "y"]);
-        looks.push(world.ask(2, Work::One(look(Look::Count))));
-        let steps = vec![call(&SET, &["c", "x"]), look(Look::Count), call(&DEL, &["c"]), look(Look::Count)];
+        looks.push(world.ask(2, JobKind::One(look(KeyQuery::Count))));
+        let steps = vec![call(&SET, &["c", "x"]), look(KeyQuery::Count), call(&DEL, &["c"]), look(KeyQuery::Count)];
         looks.push(world.exec(3, Vec::new(), steps));
         world.pass(Time(round * 100));
     }
     for (round, each) in looks.chunks(2).enumerate() {
         let keys = 2 * (round as i64 + 1);
-        assert_eq!(world.reply(each[0]), Reply::Integer(keys));
-        let seen = [Reply::Simple("OK"), Reply::Integer(keys + 1), Reply::Integer(1), Reply::Integer(keys)];
-        assert_eq!(world.reply(each[1]), Reply::Array(seen.to_vec()));
+        assert_eq!(world.reply(each[0]), Resp::Integer(keys));
+        let seen = [Resp::Simple("OK"), Resp::Integer(keys + 1), Resp::Integer(1), Resp::Integer(keys)];
+        assert_eq!(world.reply(each[1]), Resp::Array(seen.to_vec()));
     }
 }
 
@@ -83,7 +83,7 @@ fn latency_delays_answers() {
     let mut world = World::of(ClusterConfig { nodes: 5, latency, ..ClusterConfig::default() });
     let began = world.now();
     let request = world.call(1, &SET, &["apple", "red"]);
-    assert_eq!(world.reply(request), Reply::Simple("OK"));
+    assert_eq!(world.reply(request), Resp::Simple("OK"));
     // A message there and one back.
     let took = world.now().since(began);
     assert!((Time(40_000)..Time(50_000)).contains(&took), "{took:?}");
@@ -94,9 +94,9 @@ fn latency_delays_answers() {
 fn increments_of_two_clients_are_all_counted() {
     let mut world = World::new(2);
     let requests: Vec<u64> = (0..100).map(|nth| world.call(nth % 2, &INCR, &["count"])).collect();
-    let counted: Vec<Reply> = requests.into_iter().map(|request| world.reply(request)).collect();
+    let counted: Vec<Resp> = requests.into_iter().map(|request| world.reply(request)).collect();
     // In the order in which they came.
-    assert_eq!(counted, (1..=100).map(Reply::Integer).collect::<Vec<_>>());
+    assert_eq!(counted, (1..=100).map(Resp::Integer).collect::<Vec<_>>());
     assert_eq!(world.get("count"), bulk("100"));
     assert_eq!(world.engine.shared().locks.len(), 0);
 }
@@ -119,7 +119,7 @@ fn a_client_reads_what_it_wrote_before_in_the_same_pipeline() {
 fn answers_that_wait_for_their_clients_share_a_value() {
     let mut world = World::new(15);
     world.set_key("a", "x");
-    let (Reply::Value(one), Reply::Value(other)) = (world.get("a"), world.get("a")) else { panic!() };
+    let (Resp::Value(one), Resp::Value(other)) = (world.get("a"), world.get("a")) else { panic!() };
     assert!(Arc::ptr_eq(&one, &other));
 }
 
@@ -129,7 +129,7 @@ fn jobs_on_different_keys_do_not_wait_for_each_other() {
     let began = world.now();
     let requests: Vec<u64> = (0..500).map(|nth| world.call(1, &SET, &[&format!("key{nth}"), "x"])).collect();
     for request in requests {
-        assert_eq!(world.reply(request), Reply::Simple("OK"));
+        assert_eq!(world.reply(request), Resp::Simple("OK"));
     }
     assert!(world.now().since(began) < Time(100_000), "500 one after the other take a second");
 }
@@ -143,8 +143,8 @@ fn only_so_many_operations_are_at_the_cluster_at_once() {
     world.turn();
     assert_eq!(world.engine.shared().operations(), (MOST_AT_ONCE, 2 * MOST_AT_ONCE));
     let small = world.call(2, &GET, &["another"]);
-    assert_eq!(world.reply(set), Reply::Simple("OK"));
-    assert_eq!(world.reply(small), Reply::Nil);
+    assert_eq!(world.reply(set), Resp::Simple("OK"));
+    assert_eq!(world.reply(small), Resp::Nil);
     assert_eq!(world.get("key3000"), bulk("3000"));
 }
 
@@ -163,11 +163,11 @@ fn nobody_sees_half_of_a_transaction() {
         looks.push(world.call(3, &MGET, &["a", "b"]));
         assert_eq!(
             world.reply(exec),
-            Reply::Array(vec![Reply::Simple("OK"), Reply::Integer(round as i64), Reply::Simple("OK")])
+            Resp::Array(vec![Resp::Simple("OK"), Resp::Integer(round as i64), Resp::Simple("OK")])
         );
     }
     for look in looks {
-        let Reply::Array(seen) = world.reply(look) else { panic!("MGET gives a list") };
+        let Resp::Array(seen) = world.reply(look) else { panic!("MGET gives a list") };
         assert_eq!(seen[0], seen[1]);
     }
 }
@@ -178,15 +178,15 @@ fn exec_does_nothing_once_a_watched_key_has_changed() {
     world.set_key("a", "1");
     let (watched, again) = (world.watch(1, &["a", "absent"]), world.watch(1, &["a", "absent"]));
     let exec = world.exec(1, watched, vec![call(&SET, &["a", "2"])]);
-    assert_eq!(world.reply(exec), Reply::Array(vec![Reply::Simple("OK")]));
+    assert_eq!(world.reply(exec), Resp::Array(vec![Resp::Simple("OK")]));
     let exec = world.exec(1, again, vec![call(&SET, &["a", "3"])]);
-    assert_eq!(world.reply(exec), Reply::NilArray);
+    assert_eq!(world.reply(exec), Resp::NilArray);
     assert_eq!(world.get("a"), bulk("2"));
     // One with more than keys looks too, before it does anything.
     let watched = world.watch(1, &["absent"]);
     world.set_key("absent", "no more");
     let exec = world.exec(1, watched, vec![flush()]);
-    assert_eq!(world.reply(exec), Reply::NilArray);
+    assert_eq!(world.reply(exec), Resp::NilArray);
     assert_eq!(world.get("a"), bulk("2"));
 }
 
@@ -198,17 +198,17 @@ fn values_expire_by_the_clock() {
     assert_eq!(world.get("brief"), bulk("x"));
     let at = (UNIX_START.plus(world.elapsed()).0 / 1_000) as i64 + 400;
     let request = world.call(1, &PXAT, &["dated", "y", &at.to_string()]);
-    assert_eq!(world.reply(request), Reply::Simple("OK"));
+    assert_eq!(world.reply(request), Resp::Simple("OK"));
     // Which clock a node has does not matter: that of the entrance counts.
     world.tell("skew node1 +300ms; skew node2 -300ms; skew node3 +300ms; skew node4 +300ms");
     let request = world.call(1, &EXPIRES, &["dated"]);
-    assert_eq!(world.reply(request), Reply::Integer(at));
+    assert_eq!(world.reply(request), Resp::Integer(at));
     assert_eq!(world.get("dated"), bulk("y"));
     world.pass(Time(250_000));
-    assert_eq!(world.get("brief"), Reply::Nil);
+    assert_eq!(world.get("brief"), Resp::Nil);
     assert_eq!(world.get("dated"), bulk("y"));
     world.pass(Time(250_000));
-    assert_eq!(world.get("dated"), Reply::Nil);
+    assert_eq!(world.get("dated"), Resp::Nil);
 }
 
 #[test]
@@ -216,9 +216,9 @@ fn a_delete_is_one_write_and_tells_what_was_there() {
     let mut world = World::new(9);
     world.set_key("a", "1");
     let (first, second) = (world.call(1, &DEL, &["a"]), world.call(1, &DEL, &["a"]));
-    assert_eq!(world.reply(first), Reply::Integer(1));
-    assert_eq!(world.reply(second), Reply::Integer(0));
-    assert_eq!(world.get("a"), Reply::Nil);
+    assert_eq!(world.reply(first), Resp::Integer(1));
+    assert_eq!(world.reply(second), Resp::Integer(0));
+    assert_eq!(world.get("a"), Resp::Nil);
 }
 
 #[test]
@@ -227,18 +227,18 @@ fn a_flush_has_the_store_to_itself() {
     for nth in 0..50 {
         world.call(1, &SET, &[&format!("key{nth}"), "x"]);
     }
-    let flushed = world.ask(2, Work::One(flush()));
+    let flushed = world.ask(2, JobKind::One(flush()));
     let after = world.call(3, &SET, &["after", "y"]);
-    assert_eq!(world.reply(flushed), Reply::Simple("OK"));
-    assert_eq!(world.reply(after), Reply::Simple("OK"));
-    assert_eq!(world.get("key7"), Reply::Nil);
+    assert_eq!(world.reply(flushed), Resp::Simple("OK"));
+    assert_eq!(world.reply(after), Resp::Simple("OK"));
+    assert_eq!(world.get("key7"), Resp::Nil);
     assert_eq!(world.get("after"), bulk("y"));
     // And within a transaction nobody comes between.
     let exec = world.exec(1, Vec::new(), vec![call(&SET, &["a", "1"]), flush(), call(&SET, &["b", "2"])]);
     let between = world.call(2, &MGET, &["a", "b", "after"]);
-    let Reply::Array(replies) = world.reply(exec) else { panic!("EXEC gives a list") };
-    assert_eq!(replies, vec![Reply::Simple("OK"); 3]);
-    assert_eq!(world.reply(between), Reply::Array(vec![Reply::Nil, bulk("2"), Reply::Nil]));
+    let Resp::Array(replies) = world.reply(exec) else { panic!("EXEC gives a list") };
+    assert_eq!(replies, vec![Resp::Simple("OK"); 3]);
+    assert_eq!(world.reply(between), Resp::Array(vec![Resp::Nil, bulk("2"), Resp::Nil]));
 }
 
 #[test]
@@ -273,6 +273,6 @@ fn a_client_that_is_gone_is_answered_all_the_same() {
     world.turn();
     world.answered.clear();
     let request = world.call(2, &INCR, &["n"]);
-    let Answer::Reply(reply) = world.wait(request) else { panic!() };
-    assert_eq!(reply, Reply::Integer(2));
+    let JobReply::Reply(reply) = world.wait(request) else { panic!() };
+    assert_eq!(reply, Resp::Integer(2));
 }

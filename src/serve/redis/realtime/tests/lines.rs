@@ -3,9 +3,9 @@
 use super::world::*;
 use crate::cluster::ClusterConfig;
 use crate::command::grammar::SPECS;
-use crate::serve::redis::engine::Engine;
+use crate::serve::redis::engine::RedisEngine;
 use crate::types::Time;
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 #[test]
 fn every_command_is_answered_or_refused_with_a_code() {
@@ -14,7 +14,7 @@ fn every_command_is_answered_or_refused_with_a_code() {
         let mut world = World::of(ClusterConfig { nodes: 3, ..ClusterConfig::default() });
         // The example may have several: one after the other, so that each has an answer of its own.
         for part in spec.example.split(';') {
-            if let Reply::Error(error) = world.say(part) {
+            if let Resp::Error(error) = world.say(part) {
                 assert!(error.starts_with("KV-E147 "), "{part}: {error}");
                 refused.push(part.split_whitespace().next().unwrap_or_default());
             }
@@ -58,11 +58,11 @@ fn a_line_answers_its_statements_in_order() {
     assert!(text.contains("KV-E133 "), "{text}");
     assert!(text.ends_with("1 key"), "{text}");
     // One alone is an error of the protocol.
-    let Reply::Error(error) = world.say("kill node9") else { panic!() };
+    let Resp::Error(error) = world.say("kill node9") else { panic!() };
     assert!(error.starts_with("KV-E133 "));
-    let Reply::Error(error) = world.say("put 'a") else { panic!() };
+    let Resp::Error(error) = world.say("put 'a") else { panic!() };
     assert!(error.starts_with("KV-E401 "));
-    assert_eq!(world.say(""), Reply::Text(String::new()));
+    assert_eq!(world.say(""), Resp::Text(String::new()));
 }
 
 #[test]
@@ -81,17 +81,17 @@ fn what_takes_time_keeps_nobody_waiting() {
         let request = world.line(1, line);
         world.turn();
         assert_eq!(world.elapsed(), before, "{line} does not run ahead");
-        assert_eq!(world.set_key("a", line), Reply::Simple("OK"));
+        assert_eq!(world.set_key("a", line), Resp::Simple("OK"));
         let is_over = world.answered.iter().any(|answered| answered.request == request);
         assert!(!is_over || !line.contains("clients"), "{line} takes two seconds");
         let reply = world.reply(request);
-        assert!(matches!(reply, Reply::Text(_)), "{line}: {reply:?}");
+        assert!(matches!(reply, Resp::Text(_)), "{line}: {reply:?}");
     }
     // What waits for somebody who does not come says so.
     world.tell("kill node1; kill node3; kill node4");
-    let Reply::Error(error) = world.say("addnode node7") else { panic!() };
+    let Resp::Error(error) = world.say("addnode node7") else { panic!() };
     assert!(error.starts_with("KV-E"), "{error}");
-    let Reply::Error(error) = world.say("clear --data --yes") else { panic!() };
+    let Resp::Error(error) = world.say("clear --data --yes") else { panic!() };
     assert!(error.starts_with("KV-E"), "{error}");
 }
 
@@ -103,10 +103,10 @@ fn whose_client_is_gone_begins_nothing_more() {
     world.pass(Time::SECOND);
     world.engine.forget(2);
     world.pass(Time::SECOND);
-    assert!(matches!(world.say("clients 1 --for 1ms"), Reply::Error(error) if error.starts_with("KV-E203 ")));
+    assert!(matches!(world.say("clients 1 --for 1ms"), Resp::Error(error) if error.starts_with("KV-E203 ")));
     world.engine.forget(1);
     world.pass(Time::SECOND);
-    assert!(matches!(world.say("clients 1 --for 1ms"), Reply::Text(_)));
+    assert!(matches!(world.say("clients 1 --for 1ms"), Resp::Text(_)));
     assert!(world.tell("exists a").starts_with("false"));
     // Nor does a line that still waits for its key.
     let first = world.call(2, &SET, &["a", "2"]);
@@ -115,7 +115,7 @@ fn whose_client_is_gone_begins_nothing_more() {
     world.engine.forget(1);
     world.reply(first);
     world.pass(Time::SECOND);
-    assert!(matches!(world.say("clients 1 --for 1ms"), Reply::Text(_)));
+    assert!(matches!(world.say("clients 1 --for 1ms"), Resp::Text(_)));
     assert_eq!(world.get("a"), bulk("2"));
 }
 
@@ -124,13 +124,13 @@ fn a_line_writes_keys_as_a_client_does() {
     let mut world = World::new(4);
     let line = world.line(1, "put n 5; get n");
     let incremented = world.call(2, &INCR, &["n"]);
-    assert!(matches!(world.reply(line), Reply::Text(text) if text.contains('5')));
-    assert_eq!(world.reply(incremented), Reply::Integer(6));
+    assert!(matches!(world.reply(line), Resp::Text(text) if text.contains('5')));
+    assert_eq!(world.reply(incremented), Resp::Integer(6));
     let text = world.tell("explain get n");
     assert!(text.contains("coordinator") || text.contains("node"), "{text}");
     let text = world.tell("mput a 1 b 2; mget a b; del a; exists a");
     assert!(text.contains("a = 1") && text.contains("false"), "{text}");
-    let Reply::Error(error) = world.say(&format!("mput a 1 {} 2", "k".repeat(2_000))) else { panic!() };
+    let Resp::Error(error) = world.say(&format!("mput a 1 {} 2", "k".repeat(2_000))) else { panic!() };
     assert!(error.starts_with("KV-E130 "), "{error}");
 }
 
@@ -140,15 +140,15 @@ fn a_line_may_be_a_step_of_a_transaction() {
     let calls = vec![call(&SET, &["a", "1"]), prompt("kill node5"), prompt("get -q a"), call(&INCR, &["a"])];
     let exec = world.exec(1, Vec::new(), calls);
     let between = world.call(2, &GET, &["a"]);
-    let Reply::Array(replies) = world.reply(exec) else { panic!() };
-    assert_eq!((&replies[2], &replies[3]), (&Reply::Text("1".to_owned()), &Reply::Integer(2)));
+    let Resp::Array(replies) = world.reply(exec) else { panic!() };
+    assert_eq!((&replies[2], &replies[3]), (&Resp::Text("1".to_owned()), &Resp::Integer(2)));
     assert_eq!(world.reply(between), bulk("2"));
     // All other clients wait for the transaction.
     let exec = world.exec(1, Vec::new(), vec![prompt("clients 5 --for 1h"), prompt("get -q a")]);
     assert_eq!(world.get("a"), bulk("2"));
-    let Reply::Array(replies) = world.reply(exec) else { panic!() };
-    assert!(matches!(&replies[0], Reply::Error(error) if error.starts_with("KV-E147 ")), "{replies:?}");
-    assert_eq!(replies[1], Reply::Text("2".to_owned()));
+    let Resp::Array(replies) = world.reply(exec) else { panic!() };
+    assert!(matches!(&replies[0], Resp::Error(error) if error.starts_with("KV-E147 ")), "{replies:?}");
+    assert_eq!(replies[1], Resp::Text("2".to_owned()));
 }
 
 #[test]

@@ -5,15 +5,15 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use super::super::{Pace, Realtime};
+use super::super::{RealtimeEngine, TimeSource};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
-use crate::serve::redis::commands::{Reads, Run, Spec, StoreCall};
-use crate::serve::redis::engine::{Answer, Call, Engine, Job, Step, Ticket, Work};
-use crate::serve::redis::keyspace::Look;
-use crate::serve::redis::view::View;
-use crate::serve::redis::watched_keys::Watch;
+use crate::serve::redis::commands::{Handler, Reads, RedisCommand, StoreCall};
+use crate::serve::redis::engine::{Job, JobKind, JobReply, RedisCall, RedisEngine, ReplyTo, TxStep};
+use crate::serve::redis::keyspace::KeyQuery;
+use crate::serve::redis::view::WorkingSet;
+use crate::serve::redis::watched_keys::KeyWatch;
 use crate::types::{Key, Time, Value};
-use crate::wire::resp::Reply;
+use crate::wire::resp::Resp;
 
 /// A clock that stands until it is moved, or until it is looked at.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ pub(super) struct Hand {
     look: Rc<Cell<Time>>,
 }
 
-impl Pace for Hand {
+impl TimeSource for Hand {
     fn elapsed(&self) -> Time {
         self.at.set(self.at.get().plus(self.look.get()));
         self.at.get()
@@ -41,13 +41,13 @@ pub(super) const UNIX_START: Time = Time(1_700_000_000_000_000);
 pub(super) struct Answered {
     pub(super) client: u64,
     pub(super) request: u64,
-    pub(super) answer: Answer,
+    pub(super) answer: JobReply,
     /// Virtual time.
     pub(super) at: Time,
 }
 
 pub(super) struct World {
-    pub(super) engine: Realtime<Hand>,
+    pub(super) engine: RealtimeEngine<Hand>,
     clock: Hand,
     next_request: u64,
     pub(super) answered: Vec<Answered>,
@@ -62,7 +62,7 @@ impl World {
     pub(super) fn of(config: ClusterConfig) -> World {
         let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
         let clock = Hand { at: Rc::new(Cell::new(Time(1))), look: Rc::default() };
-        let engine = Realtime::new(cluster, clock.clone(), 1 << 20);
+        let engine = RealtimeEngine::new(cluster, clock.clone(), 1 << 20);
         let mut world = World { engine, clock, next_request: 0, answered: Vec::new() };
         world.pass(Time::SECOND);
         world
@@ -73,20 +73,20 @@ impl World {
     }
 
     /// A client asks. The number of its request.
-    pub(super) fn ask(&mut self, client: u64, work: Work) -> u64 {
+    pub(super) fn ask(&mut self, client: u64, work: JobKind) -> u64 {
         let request = self.next_request;
         self.next_request += 1;
-        self.engine.begin(Job { ticket: Ticket { place: 0, client, request }, work });
+        self.engine.begin(Job { ticket: ReplyTo { place: 0, client, request }, work });
         request
     }
 
-    pub(super) fn call(&mut self, client: u64, spec: &'static Spec, words: &[&str]) -> u64 {
-        self.ask(client, Work::One(call(spec, words)))
+    pub(super) fn call(&mut self, client: u64, spec: &'static RedisCommand, words: &[&str]) -> u64 {
+        self.ask(client, JobKind::One(call(spec, words)))
     }
 
     /// A line of the prompt.
     pub(super) fn line(&mut self, client: u64, line: &str) -> u64 {
-        self.ask(client, Work::One(prompt(line)))
+        self.ask(client, JobKind::One(prompt(line)))
     }
 
     pub(super) fn turn(&mut self) {
@@ -94,7 +94,7 @@ impl World {
         let mut told = Vec::new();
         self.engine.work(&mut |ticket, answer| told.push((ticket, answer)));
         let at = self.engine.shared().cluster.now();
-        answered.extend(told.into_iter().map(|(Ticket { client, request, .. }, answer)| Answered {
+        answered.extend(told.into_iter().map(|(ReplyTo { client, request, .. }, answer)| Answered {
             client,
             request,
             answer,
@@ -132,7 +132,7 @@ impl World {
     }
 
     /// What a request is answered, within a virtual minute.
-    pub(super) fn wait(&mut self, request: u64) -> Answer {
+    pub(super) fn wait(&mut self, request: u64) -> JobReply {
         let until = self.elapsed().plus(Time(60 * Time::SECOND.0));
         self.turn();
         loop {
@@ -144,125 +144,130 @@ impl World {
         }
     }
 
-    pub(super) fn reply(&mut self, request: u64) -> Reply {
+    pub(super) fn reply(&mut self, request: u64) -> Resp {
         match self.wait(request) {
-            Answer::Reply(reply) => reply,
+            JobReply::Reply(reply) => reply,
             other => panic!("not a reply: {other:?}"),
         }
     }
 
-    pub(super) fn get(&mut self, key: &str) -> Reply {
+    pub(super) fn get(&mut self, key: &str) -> Resp {
         let request = self.call(99, &GET, &[key]);
         self.reply(request)
     }
 
-    pub(super) fn set_key(&mut self, key: &str, value: &str) -> Reply {
+    pub(super) fn set_key(&mut self, key: &str, value: &str) -> Resp {
         let request = self.call(99, &SET, &[key, value]);
         self.reply(request)
     }
 
     /// A line of the prompt, and its answer.
-    pub(super) fn say(&mut self, line: &str) -> Reply {
+    pub(super) fn say(&mut self, line: &str) -> Resp {
         let request = self.line(77, line);
         self.reply(request)
     }
 
     pub(super) fn tell(&mut self, line: &str) -> String {
         match self.say(line) {
-            Reply::Text(text) => text,
+            Resp::Text(text) => text,
             other => panic!("{line}: {other:?}"),
         }
     }
 
-    pub(super) fn watch(&mut self, client: u64, keys: &[&str]) -> Vec<Watch> {
-        let request = self.ask(client, Work::Watch(keys.iter().map(|key| Key::new(key).unwrap()).collect()));
+    pub(super) fn watch(&mut self, client: u64, keys: &[&str]) -> Vec<KeyWatch> {
+        let request = self.ask(client, JobKind::Watch(keys.iter().map(|key| Key::new(key).unwrap()).collect()));
         match self.wait(request) {
-            Answer::Watched(watched) => watched,
+            JobReply::Watched(watched) => watched,
             other => panic!("not watched: {other:?}"),
         }
     }
 
-    pub(super) fn exec(&mut self, client: u64, watched: Vec<Watch>, calls: Vec<Call>) -> u64 {
-        let steps = calls.into_iter().map(Step::Call).collect();
-        self.ask(client, Work::Transaction { watched, steps })
+    pub(super) fn exec(&mut self, client: u64, watched: Vec<KeyWatch>, calls: Vec<RedisCall>) -> u64 {
+        let steps = calls.into_iter().map(TxStep::Call).collect();
+        self.ask(client, JobKind::Transaction { watched, steps })
     }
 }
 
-pub(super) fn bulk(text: &str) -> Reply {
-    Reply::Value(Value::from(text.as_bytes()))
+pub(super) fn bulk(text: &str) -> Resp {
+    Resp::Value(Value::from(text.as_bytes()))
 }
 
-pub(super) fn call(spec: &'static Spec, words: &[&str]) -> Call {
+pub(super) fn call(spec: &'static RedisCommand, words: &[&str]) -> RedisCall {
     let words = std::iter::once(spec.name).chain(words.iter().copied());
-    Call { spec, words: words.map(|word| Bytes::copy_from_slice(word.as_bytes())).collect(), store: None, database: 0 }
+    RedisCall {
+        spec,
+        words: words.map(|word| Bytes::copy_from_slice(word.as_bytes())).collect(),
+        store: None,
+        database: 0,
+    }
 }
 
-pub(super) fn prompt(line: &str) -> Call {
+pub(super) fn prompt(line: &str) -> RedisCall {
     let line = Bytes::copy_from_slice(line.as_bytes());
-    Call { spec: &STORE, words: Vec::new(), store: Some(StoreCall::Prompt { line }), database: 0 }
+    RedisCall { spec: &STORE, words: Vec::new(), store: Some(StoreCall::Prompt { line }), database: 0 }
 }
 
-pub(super) fn look(look: Look) -> Call {
-    Call { spec: &STORE, words: Vec::new(), store: Some(StoreCall::Look(look)), database: 0 }
+pub(super) fn look(look: KeyQuery) -> RedisCall {
+    RedisCall { spec: &STORE, words: Vec::new(), store: Some(StoreCall::Look(look)), database: 0 }
 }
 
-pub(super) fn flush() -> Call {
-    Call { spec: &STORE, words: Vec::new(), store: Some(StoreCall::FlushAll), database: 0 }
+pub(super) fn flush() -> RedisCall {
+    RedisCall { spec: &STORE, words: Vec::new(), store: Some(StoreCall::FlushAll), database: 0 }
 }
 
-type Apply = fn(&[Bytes], &mut View) -> Result<Reply, String>;
+type Apply = fn(&[Bytes], &mut WorkingSet) -> Result<Resp, String>;
 
-const fn spec(name: &'static str, last: i32, step: usize, reads: Reads, writes: bool, apply: Apply) -> Spec {
-    Spec { name, arity: -1, flags: &[], keys: (1, last, step), run: Run::Keys { reads, writes, apply } }
+const fn spec(name: &'static str, last: i32, step: usize, reads: Reads, writes: bool, apply: Apply) -> RedisCommand {
+    RedisCommand { name, arity: -1, flags: &[], keys: (1, last, step), run: Handler::Keys { reads, writes, apply } }
 }
 
-static STORE: Spec =
-    Spec { name: "store", arity: -1, flags: &[], keys: (0, 0, 0), run: Run::Store(|_| Err(String::new())) };
-pub(super) static GET: Spec = spec("get", 1, 1, Reads::Always, false, |words, view| {
-    Ok(view.get(&key(words, 1))?.map_or(Reply::Nil, |held| Reply::Value(held.value)))
+static STORE: RedisCommand =
+    RedisCommand { name: "store", arity: -1, flags: &[], keys: (0, 0, 0), run: Handler::Store(|_| Err(String::new())) };
+pub(super) static GET: RedisCommand = spec("get", 1, 1, Reads::Always, false, |words, view| {
+    Ok(view.get(&key(words, 1))?.map_or(Resp::Nil, |held| Resp::Value(held.value)))
 });
 /// `SET key value [milliseconds]`
-pub(super) static SET: Spec = spec("set", 1, 1, Reads::Never, true, |words, view| {
+pub(super) static SET: RedisCommand = spec("set", 1, 1, Reads::Never, true, |words, view| {
     let expires = words.get(3).map(|span| {
         let span: u64 = std::str::from_utf8(span).unwrap().parse().unwrap();
         view.now().plus(Time(span * 1_000))
     });
     view.put(key(words, 1), Value::from(&words[2][..]), expires)?;
-    Ok(Reply::Simple("OK"))
+    Ok(Resp::Simple("OK"))
 });
 /// `PXAT key value milliseconds-since-1970`
-pub(super) static PXAT: Spec = spec("pxat", 1, 1, Reads::Never, true, |words, view| {
+pub(super) static PXAT: RedisCommand = spec("pxat", 1, 1, Reads::Never, true, |words, view| {
     let at: u64 = std::str::from_utf8(&words[3]).unwrap().parse().unwrap();
     let at = view.time_of(Time(at * 1_000));
     view.put(key(words, 1), Value::from(&words[2][..]), Some(at))?;
-    Ok(Reply::Simple("OK"))
+    Ok(Resp::Simple("OK"))
 });
 /// Milliseconds since 1970.
-pub(super) static EXPIRES: Spec = spec("expires", 1, 1, Reads::Always, false, |words, view| {
+pub(super) static EXPIRES: RedisCommand = spec("expires", 1, 1, Reads::Always, false, |words, view| {
     let expires = view.get(&key(words, 1))?.and_then(|held| held.expires);
-    Ok(expires.map_or(Reply::Nil, |at| Reply::Integer((view.unix_of(at).0 / 1_000) as i64)))
+    Ok(expires.map_or(Resp::Nil, |at| Resp::Integer((view.unix_of(at).0 / 1_000) as i64)))
 });
-pub(super) static DEL: Spec = spec("del", 1, 1, Reads::Always, true, |words, view| {
+pub(super) static DEL: RedisCommand = spec("del", 1, 1, Reads::Always, true, |words, view| {
     let existed = view.get(&key(words, 1))?.is_some();
     view.delete(key(words, 1));
-    Ok(Reply::Integer(i64::from(existed)))
+    Ok(Resp::Integer(i64::from(existed)))
 });
-pub(super) static INCR: Spec = spec("incr", 1, 1, Reads::Always, true, |words, view| {
+pub(super) static INCR: RedisCommand = spec("incr", 1, 1, Reads::Always, true, |words, view| {
     let held = view.get(&key(words, 1))?;
     let before = held.map_or(0, |held| std::str::from_utf8(&held.value).unwrap().parse::<i64>().unwrap());
     view.put(key(words, 1), Value::from((before + 1).to_string().as_bytes()), None)?;
-    Ok(Reply::Integer(before + 1))
+    Ok(Resp::Integer(before + 1))
 });
-pub(super) static MSET: Spec = spec("mset", -1, 2, Reads::Never, true, |words, view| {
+pub(super) static MSET: RedisCommand = spec("mset", -1, 2, Reads::Never, true, |words, view| {
     for at in (1..words.len()).step_by(2) {
         view.put(key(words, at), Value::from(&words[at + 1][..]), None)?;
     }
-    Ok(Reply::Simple("OK"))
+    Ok(Resp::Simple("OK"))
 });
-pub(super) static MGET: Spec = spec("mget", -1, 1, Reads::Always, false, |words, view| {
+pub(super) static MGET: RedisCommand = spec("mget", -1, 1, Reads::Always, false, |words, view| {
     let each =
-        (1..words.len()).map(|at| Ok(view.get(&key(words, at))?.map_or(Reply::Nil, |held| Reply::Value(held.value))));
-    Ok(Reply::Array(each.collect::<Result<_, String>>()?))
+        (1..words.len()).map(|at| Ok(view.get(&key(words, at))?.map_or(Resp::Nil, |held| Resp::Value(held.value))));
+    Ok(Resp::Array(each.collect::<Result<_, String>>()?))
 });
 
 fn key(words: &[Bytes], at: usize) -> Key {
