@@ -4,7 +4,7 @@ use std::hint::black_box;
 use std::sync::Arc;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kvsim::storage::lru::{Cache, CacheIndex};
+use kvsim::storage::cache::{Cache, CacheIndex};
 use kvsim::types::{Key, Stamp, Value};
 
 fn keys(from: u32, count: u32) -> Vec<Key> {

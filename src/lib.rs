@@ -44,7 +44,7 @@
 //! | proof that none of it breaks, as far as one can have it | [`campaign`] |
 //! | figures for choosing a store | [`answers`] |
 //! | the guide for users | [`guide`] |
-//! | the program | [`arguments`], [`shell`], [`page`], [`command`], [`bench`](mod@bench) |
+//! | the program | [`cli`], [`shell`], [`page`], [`command`], [`bench`](mod@bench) |
 //!
 //! # The journey of one put
 //!
@@ -72,7 +72,7 @@
 //! Imports point down only: `arguments`, then `shell`, `answers`, `serve`, `bench` and `campaign`, `command`, `cluster` and `embedded`,
 //! `error`, `sim` and `drive`, `wire`, `node`, `protocol`, `storage`, `topology`, `ring`, `types` and `sync`, `planted`;
 //! a test sees to it. No driver counts votes, picks replicas or decides what is newer: that code is in [`protocol`], once.
-//! Below [`drive`] nothing knows what time it is: time and randomness are arguments, so a run can be repeated.
+//! Below [`clock`] nothing knows what time it is: time and randomness are arguments, so a run can be repeated.
 
 #[doc(hidden)]
 #[macro_use]
@@ -81,18 +81,18 @@ pub mod planted;
 #[cfg(feature = "cli")]
 pub mod answers;
 #[cfg(feature = "cli")]
-pub mod arguments;
-#[cfg(feature = "cli")]
 pub mod bench;
 #[cfg(feature = "cli")]
 pub mod campaign;
+#[cfg(feature = "cli")]
+pub mod cli;
+pub mod clock;
 #[cfg(feature = "cli")]
 pub mod cluster;
 #[cfg(feature = "cli")]
 pub mod command;
 #[cfg(feature = "cli")]
 pub mod demo;
-pub mod drive;
 pub mod embedded;
 pub mod error;
 pub mod guide;

@@ -4,9 +4,9 @@ use std::io::{self, IsTerminal, Write};
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kvsim::arguments::{self, CliTask};
 use kvsim::bench;
 use kvsim::campaign;
+use kvsim::cli::{self, CliTask};
 use kvsim::command::escape;
 use kvsim::command::render::split_hint;
 use kvsim::guide;
@@ -23,7 +23,7 @@ const INTERRUPTED_CODE: i32 = 130;
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 fn main() -> ExitCode {
-    match arguments::read(std::env::args_os()) {
+    match cli::read(std::env::args_os()) {
         Ok(CliTask::Session(options)) => ended(shell::run(&options), options.format),
         Ok(CliTask::Demo(options)) => ended(shell::walkthrough(&options), OutputFormat::Text),
         Ok(CliTask::Benchmark(settings)) => benchmark(&settings),
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
         Ok(CliTask::Node(settings)) => node(&settings),
         Ok(CliTask::Serve(settings)) => serve(&settings),
         Ok(CliTask::Client(options)) => ended(shell::run_live(&options), options.format),
-        Ok(CliTask::Completions(shell)) => print(&arguments::completions(shell)),
+        Ok(CliTask::Completions(shell)) => print(&cli::completions(shell)),
         Ok(CliTask::Guide(Some(page))) => {
             let paragraphs = page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
             open(paragraphs.collect::<String>().as_bytes(), &["less"])
@@ -46,7 +46,7 @@ fn main() -> ExitCode {
             let line = |(name, about, _): &(&str, &str, &str)| format!("{name:<13}{about}\n");
             print(guide::PAGES.iter().map(line).collect::<String>().as_bytes())
         }
-        Ok(CliTask::Man(command)) => match arguments::man(command.as_deref()) {
+        Ok(CliTask::Man(command)) => match cli::man(command.as_deref()) {
             Ok(page) => open(&page, &["man", "-l", "-"]),
             Err(error) => fail(&error.into(), OutputFormat::Text),
         },

@@ -145,11 +145,11 @@ fn the_same_session_gives_the_same_bytes() {
 
 #[test]
 fn recording_does_not_change_a_run() {
-    use kvsim::campaign::{episode, plan::SeedPlan, profile::Profile};
+    use kvsim::campaign::{plan::SeedPlan, profile::Profile, seed_run};
     for (seed, profile) in (1..).zip(Profile::ALL) {
         let arguments = ["simulate", "--seed", &seed.to_string(), "--profile", profile.name(), "--ops", "200"];
         let events = objects(saved("a.jsonl", &arguments).0.as_bytes());
-        let unrecorded = episode::play(&SeedPlan::draw(seed, profile, None, 200));
+        let unrecorded = seed_run::play(&SeedPlan::draw(seed, profile, None, 200));
         assert_eq!(events[0]["event_hash"], format!("{:016x}", unrecorded.hash));
         assert_connected(&events);
     }

@@ -17,9 +17,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use kvsim::campaign::episode::{Outcome, play};
 use kvsim::campaign::plan::Plan;
 use kvsim::campaign::profile::Profile;
+use kvsim::campaign::seed_run::{Outcome, play};
 use kvsim::command::{Query, grammar};
 use kvsim::planted::{Bug, choose};
 

@@ -22,7 +22,7 @@ use source::{Source, words};
 /// The rooms from top to bottom. Those in one row do not know each other.
 const LAYERS: &[&[&str]] = &[
     &["main"],
-    &["arguments"],
+    &["cli"],
     // The prompt offers what the rooms below show and measure.
     &["shell"],
     &["answers"],
@@ -32,7 +32,7 @@ const LAYERS: &[&[&str]] = &[
     &["cluster", "embedded"],
     // What both can say to a client.
     &["error"],
-    &["sim", "drive"],
+    &["sim", "clock"],
     &["wire"],
     &["node"],
     &["protocol"],
@@ -53,14 +53,14 @@ const APART: &[(&str, &str, &str)] = &[
 
 /// Time and randomness are arguments in these rooms and in every room below them.
 const CLOCKLESS: &[&str] = &["sim", "cluster", "command", "page"];
-const CLOCKLESS_BELOW: &str = "drive";
+const CLOCKLESS_BELOW: &str = "clock";
 
 /// What asks a machine for its time or its dice.
 const CLOCKS: &[&str] =
     &["Instant::now", "SystemTime", "thread::sleep", "rand::", "RandomState", "thread_rng", "getrandom"];
 
 /// Rooms that many threads enter. What they synchronise by is the sync room's, so that shuttle can put its own there.
-const SCHEDULED: &[&str] = &["embedded", "drive", "node", "storage"];
+const SCHEDULED: &[&str] = &["embedded", "clock", "node", "storage"];
 
 /// What shuttle does not know of.
 const UNSCHEDULED: &[&str] = &["std::sync", "std::thread", "arc_swap"];
@@ -323,8 +323,8 @@ fn checkers_print_no_debug_output() {
     let checkers = [
         "src/campaign",
         "src/cluster/check",
-        "src/cluster/watch",
-        "src/cluster/ledger",
+        "src/cluster/observer",
+        "src/cluster/ack_history",
         "src/sim/checkers",
         "src/storage/store/verify",
     ];

@@ -4,7 +4,7 @@
 
 mod hashing;
 mod keys;
-pub(super) mod luck;
+pub(super) mod random_rings;
 
 use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, featured};
@@ -13,7 +13,7 @@ use crate::command::render::{bytes, chance, counted, grouped, percent, significa
 use crate::command::{CommandError, UsageError, units};
 use hashing::{HashScheme, KeyLocator};
 use keys::KeySource;
-use luck::{INTERVAL, RandomRings, loads, quantile, sorted, spread};
+use random_rings::{INTERVAL, RandomRings, loads, quantile, sorted, spread};
 
 pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let layouts = read_layouts(inquiry)?;

@@ -1,7 +1,7 @@
 //! `kvsim simulate`: whole clusters under random faults, seed by seed, every invariant checked.
 //!
 //! A seed is a [`Plan`](plan::Plan): the questions of clients, and what breaks, heals and changes between them. It is
-//! [played](episode) on a [`Cluster`] whose every event is judged; then all is healed, and the cluster
+//! [played](seed_run) on a [`Cluster`] whose every event is judged; then all is healed, and the cluster
 //! has to become whole: everyone answers, the replicas are equal, a node can join. What is asked at quorum without deletes is
 //! judged as a history, too (the zone check of [`history`](crate::sim::checkers::history)).
 //!
@@ -10,9 +10,9 @@
 //! Caveats: a run is as good as its judges, which see one process. Disks are in memory here. After a power loss under another
 //! policy than `always`, a clear or a wrong clock, the rest of the history is not judged; what was acknowledged is.
 
-pub mod episode;
 pub mod plan;
 pub mod profile;
+pub mod seed_run;
 pub mod shrink;
 
 mod clients;
@@ -20,7 +20,7 @@ mod draw;
 mod flags;
 mod gate;
 mod report;
-mod run;
+mod runner;
 mod story;
 
 use std::io::{self, Write};
@@ -59,13 +59,13 @@ pub fn run(
     asides: &mut dyn Write,
 ) -> io::Result<CampaignStatus> {
     let bar = progress_bar(settings);
-    let campaign = run::play_all(settings, stop, &mut |totals| advance(&bar, totals));
+    let campaign = runner::play_all(settings, stop, &mut |totals| advance(&bar, totals));
     let mut page = TextWriter::new(look);
     if let Some((_, plan, violation)) = &campaign.failed {
         bar.set_message("a seed has failed: looking for a smaller run that fails in the same way");
-        let small = shrink::shrink(plan, violation, &episode::play, &|| stop.load(Ordering::Relaxed));
+        let small = shrink::shrink(plan, violation, &seed_run::play, &|| stop.load(Ordering::Relaxed));
         bar.finish_and_clear();
-        story::tell(&mut page, look, settings, plan, &small, &episode::play_with_trace(&small));
+        story::tell(&mut page, look, settings, plan, &small, &seed_run::play_with_trace(&small));
     }
     bar.finish_and_clear();
     if settings.json {
@@ -89,7 +89,7 @@ pub fn run(
 
 /// Plays the first seed with a recorder, and returns its cluster; `None` if that does not start.
 pub fn record(settings: &CampaignConfig) -> Option<Cluster> {
-    episode::record(&settings.plan(*settings.seeds.start()))
+    seed_run::record(&settings.plan(*settings.seeds.start()))
 }
 
 fn progress_bar(settings: &CampaignConfig) -> ProgressBar {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::episode::SeedOutcome;
 use super::flags::CampaignConfig;
-use super::run::Campaign;
+use super::runner::Campaign;
+use super::seed_run::SeedOutcome;
 use crate::cluster::Probe;
 use crate::command::render::json::Object;
 use crate::command::render::{TextWriter, grouped, timespan};

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use super::episode::{SeedOutcome, Violation};
 use super::plan::{PlanStep, SeedPlan};
+use super::seed_run::{SeedOutcome, Violation};
 
-/// A smaller plan with a violation of the same invariant, as [`play`](super::episode::play) finds it. No single step of it
+/// A smaller plan with a violation of the same invariant, as [`play`](super::seed_run::play) finds it. No single step of it
 /// can be left out, unless `stop` has ended the search early.
 pub fn shrink(
     plan: &SeedPlan,

@@ -1,9 +1,9 @@
 //! A failing seed as people can read it: what was violated, the fewest steps that still do it, the messages about the key, and
 //! the command that plays it again.
 
-use super::episode::{SeedOutcome, Violation};
 use super::flags::CampaignConfig;
 use super::plan::{PlanStep, SeedPlan};
+use super::seed_run::{SeedOutcome, Violation};
 use crate::cluster::TracedMessage;
 use crate::command::render::{self, TextStyle, TextWriter, counted, timespan};
 use crate::types::Time;

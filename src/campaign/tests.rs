@@ -100,7 +100,7 @@ fn ten_seeds_have_the_hashes_they_ever_had() {
     let hashes: Vec<String> = (1..=10)
         .map(|seed| {
             let profile = PROFILES[seed as usize % PROFILES.len()];
-            format!("{:016x}", episode::play(&SeedPlan::draw(seed, profile, None, 200)).hash)
+            format!("{:016x}", seed_run::play(&SeedPlan::draw(seed, profile, None, 200)).hash)
         })
         .collect();
     assert_eq!(hashes, PINNED);
@@ -174,7 +174,7 @@ fn the_last_seed_is_played_like_any_other() {
 #[test]
 fn a_cluster_that_cannot_be_is_a_violation() {
     let plan = SeedPlan { copies: 0, ..SeedPlan::draw(1, Profile::Network, None, 10) };
-    let outcome = episode::play(&plan);
+    let outcome = seed_run::play(&plan);
     assert!(outcome.violation.is_some(), "{outcome:?}");
 }
 
@@ -191,9 +191,9 @@ fn a_ring_change_that_waits_for_ever_is_no_violation() {
                 PlanStep::Nemesis(NemesisOp::Damage { node: "node2".to_owned(), damage: DiskCorruption::Wiped }),
             ];
             let drawn = SeedPlan::draw(7, Profile::Default, Some(nodes), 1);
-            episode::play(&SeedPlan { vnodes: 8, copies: 3, recover_prefix: true, steps, ..drawn })
+            seed_run::play(&SeedPlan { vnodes: 8, copies: 3, recover_prefix: true, steps, ..drawn })
         });
-        let outcomes: Vec<episode::SeedOutcome> = played.collect();
+        let outcomes: Vec<seed_run::SeedOutcome> = played.collect();
         let found: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.violation.as_ref()).collect();
         assert!(found.is_empty(), "{found:?}");
         outcomes.iter().filter(|outcome| outcome.is_stranded).count()
@@ -218,10 +218,10 @@ fn a_failing_seed_is_told_as_a_story() {
     ];
     let small =
         SeedPlan { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, copies: 3, steps, ..plan.clone() };
-    let mut outcome = episode::play(&small);
+    let mut outcome = seed_run::play(&small);
     assert_eq!(outcome.violation, None);
     let what = "KV-1 quorum1: acknowledged version 5.1.0 is gone".to_owned();
-    outcome.violation = Some(episode::Violation { what, at: outcome.healing[3].0, steps: 4 });
+    outcome.violation = Some(seed_run::Violation { what, at: outcome.healing[3].0, steps: 4 });
     let message = TracedMessage {
         sent: Time(10),
         end: MessageEnd::Arrived(Time(900)),
@@ -262,7 +262,7 @@ fn a_failing_seed_is_told_as_a_story() {
 fn a_violation_names_its_key() {
     let keys = ["one1", "one11", "quorum1"].map(str::to_owned);
     let key = |what: &str| {
-        let violation = episode::Violation { what: what.to_owned(), at: Time(0), steps: 0 };
+        let violation = seed_run::Violation { what: what.to_owned(), at: Time(0), steps: 0 };
         story::key_of(&violation, &keys)
     };
     assert_eq!(key("KV-1 one11: acknowledged version 5.1.0 is gone"), Some("one11".to_owned()));

@@ -8,8 +8,8 @@
 
 use std::collections::BTreeMap;
 
-use super::account::MoveTracker;
 use super::host::Host;
+use super::movement::MoveTracker;
 use super::repair::versions;
 use super::report::{ChangeUnderWay, RingChangeReport};
 use super::shortfall::DOWN;

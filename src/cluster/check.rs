@@ -11,9 +11,9 @@ mod rings;
 #[cfg(test)]
 mod tests;
 
+use super::ack_history::{AckHistory, MAX_FINDINGS};
 use super::host::Host;
-use super::ledger::{AckHistory, MAX_FINDINGS};
-use super::look::down_note;
+use super::inspect::down_note;
 use super::report::CheckReport;
 use super::{Checkers, Cluster, NodeId, Simulation};
 use crate::sim::checkers::shown;

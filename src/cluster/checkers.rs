@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use super::ack_history::AckHistory;
 use super::check::CheckResults;
-use super::ledger::AckHistory;
-use super::watch::Observer;
+use super::observer::Observer;
 use crate::sim::checkers::values::ValueChecker;
 use crate::topology::Topology;
 use crate::types::{Epoch, Time};

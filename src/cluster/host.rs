@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::OperationId;
-use super::ledger::WriteStart;
+use super::ack_history::WriteStart;
 use crate::node::{Node, Replica};
 use crate::protocol::agent::Agent;
 use crate::sim::queue::EventId;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use hdrhistogram::Histogram;
 
-use super::ledger::{HiddenWrite, HiddenWrites, TimedWrite};
+use super::ack_history::{HiddenWrite, HiddenWrites, TimedWrite};
 use super::report::{LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, WriteSummary};
 use super::{Cluster, NodeId, Simulation};
 use crate::types::{Time, named_enum};

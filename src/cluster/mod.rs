@@ -13,65 +13,65 @@
 //! Caveats: clients sit beside their coordinator, so a request and its answer cost no network. A killed node is
 //! silent. All nodes of one process share its machine: no simulated copy protects from the loss of that one disk.
 
-mod account;
-mod beliefs;
+mod ack_history;
+mod admin;
 mod branch;
 mod change;
 mod check;
 mod checkers;
-mod clients;
 mod control;
 mod damage;
-mod delivery;
-mod entrance;
+mod data_dir;
+mod dry_run;
 mod event;
+mod event_kinds;
+mod explain;
 mod faults;
-mod home;
 mod host;
-mod kinds;
-mod ledger;
-mod life;
-mod look;
+mod inspect;
+mod interrupt;
+mod lifecycle;
+mod membership_view;
 mod metrics;
+mod movement;
 mod node_map;
+mod observer;
 mod operator;
 mod ownership;
-mod plan;
 mod power;
 mod probes;
 mod recorder;
 mod repair;
 mod report;
 mod requests;
+mod serving;
 mod settle;
 mod shortfall;
 mod simulation;
-mod stop;
-mod story;
 mod succession;
-mod undertaking;
-mod watch;
+mod transport;
+mod workload;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-pub use account::MoveTracker;
+pub use admin::{AdminCommand, AdminJob, AdminResult};
 pub use branch::{Branch, Fork, Mishap, MishapKind, RequestName};
 pub use change::stage_name;
-pub use clients::MAX_CLIENTS;
+pub use dry_run::transfers;
+pub use event_kinds::EVENT_KINDS;
 pub use faults::{Trap, TrapEffect};
-pub use kinds::EVENT_KINDS;
-pub use look::{StoredKeys, down_note};
-pub use plan::transfers;
+pub use inspect::{StoredKeys, down_note};
+pub use interrupt::ReplayPoint;
+pub use movement::MoveTracker;
 pub use probes::Probe;
 pub use recorder::{figures_event, network_event, view_of};
 pub use report::*;
 pub use requests::MAX_IN_FLIGHT;
 pub use simulation::Simulation;
-pub use stop::ReplayPoint;
-pub use undertaking::{AdminCommand, AdminJob, AdminResult};
+pub use workload::MAX_CLIENTS;
 
 pub use crate::protocol::envelope::OperationId;
 
@@ -91,15 +91,15 @@ use crate::types::rng::{Rng, RngStreams};
 use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Limits, NodeId, Stamp, Time};
 use change::ChangeLog;
 use checkers::Checkers;
-use clients::WorkloadState;
-use delivery::{CommitDelays, RequestDelays};
+use data_dir::ClusterDir;
 use event::SimEvent;
 use faults::Faults;
-use home::ClusterDir;
+use interrupt::InterruptState;
 use node_map::NodeMap;
 use recorder::Recorder;
 use requests::PendingClients;
-use stop::InterruptState;
+use transport::{CommitDelays, RequestDelays};
+use workload::WorkloadState;
 
 /// Who takes the stamp of what clears all data. No node has this number.
 const OPERATOR: NodeId = NodeId(u32::MAX);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::plan::{effective_shares, primary_shares};
+use super::dry_run::{effective_shares, primary_shares};
 use super::report::{NodeReport, NodeStatus, OwnerReport, RingReport, StatusReport, TokenReport};
 use super::{Cluster, NodeId, Simulation};
 use crate::ring::{Member, Ring};

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::ledger::UnsyncedLoss;
+use super::ack_history::UnsyncedLoss;
 use super::report::PowerLossReport;
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;

@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 
 pub use state::{figures_event, network_event, view_of};
 
-use super::ledger::AckHistory;
+use super::ack_history::AckHistory;
 use super::{Cluster, OpReport, OperationId, Simulation, WriteSummary};
 use crate::error::Error;
 use crate::node::Node;

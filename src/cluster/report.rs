@@ -4,7 +4,7 @@ mod beliefs;
 mod faults;
 mod metrics;
 
-pub use super::plan::primary_shares;
+pub use super::dry_run::primary_shares;
 pub use beliefs::*;
 pub use faults::*;
 pub use metrics::*;

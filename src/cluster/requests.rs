@@ -5,9 +5,9 @@ mod reports;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::ack_history::AckedWrite;
 use super::event::SimEvent;
 use super::host::HostProcess;
-use super::ledger::AckedWrite;
 use super::metrics::{Metrics, OpStatus, OperationKind};
 use super::probes::Probe;
 use super::recorder::Recorder;

@@ -4,7 +4,7 @@
 
 use super::change::LEADER_TIMEOUT;
 use super::host::Host;
-use super::watch::believed;
+use super::observer::believed;
 use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::protocol::agent::{Agent, LeaderTask};

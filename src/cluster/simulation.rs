@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ClusterConfig;
+use super::data_dir::ClusterDir;
 use super::faults::Faults;
-use super::home::ClusterDir;
 use super::node_map::NodeMap;
 use crate::error::Error;
 use crate::sim::network::{Network, RandomFaults};
@@ -33,7 +33,7 @@ pub struct Simulation {
     pub(super) faults: Faults,
     /// The newest version that was given or found.
     pub(super) newest: Stamp,
-    /// Whether one process is the only [entrance](super::entrance).
+    /// Whether one process is the only [entrance](super::serving).
     pub(super) is_served: bool,
 }
 

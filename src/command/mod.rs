@@ -21,7 +21,7 @@ pub mod parse;
 mod query;
 pub mod render;
 pub mod response;
-pub mod shape;
+pub mod script_header;
 pub mod simulated;
 pub mod split;
 pub mod suggest;

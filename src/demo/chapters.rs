@@ -6,7 +6,7 @@
 use super::ExerciseGoal;
 use crate::cluster::ClusterConfig;
 use crate::command::grammar;
-use crate::command::shape::ScriptHeader;
+use crate::command::script_header::ScriptHeader;
 use crate::sim::recording::QuizQuestion;
 
 /// A chapter of the demo, or a lesson.

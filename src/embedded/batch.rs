@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::inner::StoreInner;
 use super::lifetime::time;
-use super::shared::StoreInner;
 use super::{Error, KeyValueStore};
 use crate::error::Error as ClusterError;
 use crate::types::{Entry, Key, Time, Value};

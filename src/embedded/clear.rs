@@ -1,7 +1,7 @@
 //! Removing all keys, or everything.
 
+use super::inner::StoreInner;
 use super::ring_lock::RingGuard;
-use super::shared::StoreInner;
 use super::{Error, KeyValueStore};
 use crate::error::Error as ClusterError;
 use crate::protocol::ring_change::Change;

@@ -13,29 +13,29 @@
 //! where nothing is broken they cost a look at a pointer.
 
 mod change;
-mod flight;
+mod commit_round;
+mod faults;
 mod nodes;
-mod round;
-mod switches;
+mod running_op;
 
 use std::iter;
 
-use crate::drive::clock::ProcessClock;
+use crate::clock::time::ProcessClock;
 use crate::node::{Replica, Staged};
 use crate::protocol::message::{Refusal, Request};
 use crate::protocol::operation::Step;
-use crate::storage::lru::CacheIndex;
+use crate::storage::cache::CacheIndex;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Arc, ArcSwap, Guard};
 use crate::topology::{Need, NoPlan, Topology};
 use crate::types::{Entry, Key, Level, NodeId, Time};
 
-pub use flight::RunningOp;
-use flight::{is_cleared, stamp_above};
+use commit_round::{CommitRound, InlineDelivery, ReplyStatus};
+pub use faults::InjectedFaults;
+use faults::Passage;
 pub use nodes::NodeTable;
-use round::{CommitRound, InlineDelivery, ReplyStatus};
-pub use switches::InjectedFaults;
-use switches::Passage;
+pub use running_op::RunningOp;
+use running_op::{is_cleared, stamp_above};
 
 /// The nodes of one process under one topology. Thread-safe; see the module's page.
 #[derive(Debug)]

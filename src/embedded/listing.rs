@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use super::shared::StoreInner;
+use super::inner::StoreInner;
 use super::{Error, KeyValueStore};
 use crate::error::Error as ClusterError;
 use crate::node::Replica;

@@ -22,26 +22,26 @@ mod batch;
 mod builder;
 mod clear;
 mod error;
+#[cfg(feature = "cli")]
+mod exclusive_batch;
 mod failure;
+#[cfg(feature = "cli")]
+mod faults;
 pub mod inline;
+mod inner;
 mod iter;
 mod lifetime;
 mod listing;
+mod locks;
+mod maintenance;
 mod open;
 mod repair;
 mod ring_lock;
 mod servers;
-mod shared;
 mod stats;
-mod stripes;
 #[cfg(feature = "cli")]
-mod switches;
-#[cfg(feature = "cli")]
-mod told;
-#[cfg(feature = "cli")]
-mod turn;
+mod traced;
 mod update;
-mod upkeep;
 
 use std::fmt;
 
@@ -53,15 +53,15 @@ use crate::types::{Key, Time, Value};
 
 pub use builder::Builder;
 pub use error::{Error, ErrorKind};
+#[cfg(feature = "cli")]
+pub(crate) use exclusive_batch::{BatchWrite, ExclusiveBatch, Voters};
 pub use iter::Iter;
 pub use stats::{ServerStats, Stats};
 #[cfg(feature = "cli")]
-pub(crate) use told::{TraceOptions, TracedRead, TracedWrite};
-#[cfg(feature = "cli")]
-pub(crate) use turn::{BatchWrite, ExclusiveBatch, Voters};
+pub(crate) use traced::{TraceOptions, TracedRead, TracedWrite};
 
-use shared::StoreInner;
-use upkeep::BackgroundThread;
+use inner::StoreInner;
+use maintenance::BackgroundThread;
 
 /// A replicated key-value store inside this process. Thread-safe; clones are the same store.
 ///

@@ -8,8 +8,8 @@
 use std::path::Path;
 
 use super::builder::{Builder, StoreSettings};
-use super::shared::{StoreInner, StoreLocation};
-use crate::drive::boot;
+use super::inner::{StoreInner, StoreLocation};
+use crate::clock::boot_id;
 use crate::embedded::inline::InlineDriver;
 use crate::error::Error;
 use crate::node::Replica;
@@ -40,7 +40,7 @@ pub(super) fn on_disk(path: &Path, options: StoreSettings, asked: &Builder) -> R
         clock: ClockKind::Wall,
         copies: options.copies,
         vnodes: options.tokens,
-        cluster_uid: boot::random(),
+        cluster_uid: boot_id::random(),
     };
     let (directory, labels) = Directory::open(path, &fresh)?;
     directory.check_flags(asked.copies_asked(), asked.tokens_asked())?;
@@ -49,7 +49,7 @@ pub(super) fn on_disk(path: &Path, options: StoreSettings, asked: &Builder) -> R
         directory.finish_creation()?;
     }
     let Manifest { copies, vnodes: tokens, .. } = directory.format;
-    let boot = Some(boot::id());
+    let boot = Some(boot_id::id());
     recover(StoreLocation::Directory(directory), &labels, StoreSettings { copies, tokens, boot, ..options })
 }
 

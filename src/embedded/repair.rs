@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::shared::StoreInner;
+use super::inner::StoreInner;
 use crate::error::Error;
 use crate::node::Replica;
 use crate::protocol::ring_change::{Change, RingChange, TransferStats};

@@ -1,6 +1,6 @@
 //! The right to change the ring: one change at a time.
 
-use super::stripes::check_may_wait;
+use super::locks::check_may_wait;
 use crate::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
 /// See the module's page.

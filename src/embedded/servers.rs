@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::inner::StoreInner;
 use super::ring_lock::RingGuard;
-use super::shared::StoreInner;
 use super::{Error, KeyValueStore, listing, open};
 use crate::error::Error as ClusterError;
 use crate::node::Replica;

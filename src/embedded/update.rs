@@ -1,7 +1,7 @@
 //! Updates of one key: it is read and written, and no other write of the key comes between.
 
-use super::shared::StoreInner;
-use super::{Error, KeyValueStore, stripes};
+use super::inner::StoreInner;
+use super::{Error, KeyValueStore, locks};
 use crate::error::Error as ClusterError;
 use crate::types::{Entry, Key, parse_integer};
 
@@ -107,7 +107,7 @@ impl KeyValueStore {
     ) -> Result<Option<Vec<u8>>, Error> {
         let shared = self.try_shared()?;
         shared.update(key.as_ref(), |old| {
-            let new = stripes::without_writes(|| change(old.and_then(|old| old.value.as_deref())));
+            let new = locks::without_writes(|| change(old.and_then(|old| old.value.as_deref())));
             let next = match &new {
                 Some(value) => Some(shared.successor(old, value)?),
                 None => shared.removal(old.is_some()),

@@ -8,12 +8,12 @@
 //! (topology first, then the store), so whoever is refused as stale is always given a topology that is newer than its own.
 //! Between the raise of an epoch and the sync that makes it durable every reply waits for that sync.
 
-mod leftovers;
+mod foreign_ranges;
 mod transfer;
 
 use std::collections::BTreeSet;
 
-use self::leftovers::{dropped_ranges, has_missed};
+use self::foreign_ranges::{dropped_ranges, has_missed};
 use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::membership::DataHealth;

@@ -12,15 +12,15 @@
 //! Caveat: which nodes are members is told by the topology alone; gossip tells whether they are up. A node that gossip
 //! knows and no topology names has not joined yet, or has left for good: its number tells which.
 
-mod errands;
-mod leading;
+mod active_change;
+mod leader_tasks;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use errands::LeaderTask;
-pub use leading::{ChangeId, ChangeRequest};
+pub use active_change::{ChangeId, ChangeRequest};
+pub use leader_tasks::LeaderTask;
 
 use super::election::{self, Election, ElectionOptions, HardState, NotReady};
 use super::membership::{DataHealth, MemberView, Membership, MembershipEvent, MembershipOptions, MembershipOutbox};
@@ -177,12 +177,12 @@ pub struct Agent {
     /// When to ask again for a topology that others have.
     fetch_at: Time,
     /// What it carries out as the leader.
-    active: Option<leading::ActiveChange>,
+    active: Option<active_change::ActiveChange>,
     changes_led: u64,
     /// The newest term in which it was ready to propose.
     leads_since: Option<u64>,
     /// Errands that it does not begin again yet.
-    rests: errands::Rests,
+    rests: leader_tasks::Rests,
     /// When it begins a repair as the leader, and how long after the last.
     repair_at: Time,
     repair_every: Time,
@@ -219,7 +219,7 @@ impl Agent {
             active: None,
             changes_led: 0,
             leads_since: None,
-            rests: errands::Rests::new(),
+            rests: leader_tasks::Rests::new(),
             repair_at: now,
             repair_every: options.repair_every,
             change_timeout: options.change_timeout,

@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use super::interrupt::CtrlC;
-use super::journal::UndoLog;
 use super::script::{self, Lines};
 use super::session::{LineContext, LineOrigin, Session};
 use super::simulated::SimSession;
+use super::undo::UndoLog;
 use super::{Printer, open};
 use crate::answers;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::findings::Findings;
-use crate::command::shape::ScriptHeader;
+use crate::command::script_header::ScriptHeader;
 use crate::command::{CommandError, Query, escape};
 use crate::types::MAX_NODES;
 

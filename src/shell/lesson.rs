@@ -7,12 +7,12 @@ use std::mem;
 use std::path::Path;
 use std::rc::Rc;
 
-use super::journal::{UndoLog, is_inspection};
+use super::sandbox;
 use super::save::SessionExport;
-use super::scratch;
 use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::simulated::SimSession;
 use super::subject::Subject;
+use super::undo::{UndoLog, is_inspection};
 use crate::cluster::{Backing, Cluster};
 use crate::command::render::fold;
 use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError};
@@ -99,7 +99,7 @@ impl OpenLesson {
 /// Returns the chapters that `lesson N` or `lesson FILE` names, and the index of the built-in lesson.
 pub(super) fn find(name: &str) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Ok((scratch::read(Path::new(name))?, None));
+        return Ok((sandbox::read(Path::new(name))?, None));
     }
     let (lessons, given) = (demo::lessons(), name.parse().unwrap_or(usize::MAX));
     if !(1..=lessons.len()).contains(&given) {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::complete::free_id;
-use super::journal::UndoLog;
+use super::undo::UndoLog;
 use super::{SessionOptions, ShellError};
 use crate::cluster::{Backing, Cluster, ClusterConfig, OpenReport};
 use crate::command::escape;

@@ -27,10 +27,10 @@ use super::ShellError;
 use super::complete::{self, KnownNames};
 use super::interrupt::CtrlC;
 use super::session::{Flow, LineContext, LineOrigin, Session, Terminal};
+use crate::clock::time::MonotonicClock;
 use crate::command::grammar::ArgKind;
 use crate::command::split;
 use crate::demo::NextChapter;
-use crate::drive::clock::MonotonicClock;
 use crate::types::Time;
 
 const PROMPT: &str = "kvsim> ";

@@ -13,7 +13,7 @@ use super::subject::{SessionContext, Subject, TypedCommand};
 use super::{Printer, ShellError};
 use crate::command::render::text::error_line;
 use crate::command::render::timespan;
-use crate::command::shape::ScriptHeader;
+use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError, escape, parse};
 use crate::demo::NextChapter;

@@ -4,11 +4,11 @@ use std::io;
 use std::path::PathBuf;
 
 use super::interrupt::CtrlC;
-use super::journal::{Rewound, UndoLog};
 use super::replay_script::ReplayScript;
 use super::save::{SaveTarget, SessionExport};
 use super::subject::{SessionContext, Subject, TypedCommand};
-use super::{Printer, ShellError, open, scratch};
+use super::undo::{Rewound, UndoLog};
+use super::{Printer, ShellError, open, sandbox};
 use crate::cluster::Cluster;
 use crate::command::findings::Findings;
 use crate::command::render::{TextStyle, duration_literal, text};
@@ -181,9 +181,9 @@ impl Subject for SimSession {
         let travelled = match asked.command {
             Command::Back { count } => self.undo.back(count, interrupt, bar)?,
             Command::GoTo { time } if time < self.cluster.now() => self.undo.go_to(time, interrupt, bar)?,
-            Command::Demo { chapter } => return scratch::demo(chapter, &self.cluster, output, interrupt, terminal),
+            Command::Demo { chapter } => return sandbox::demo(chapter, &self.cluster, output, interrupt, terminal),
             Command::Benchmark { ops } => {
-                return scratch::benchmark(ops, &self.cluster, output, interrupt, terminal.is_some()).map(Some);
+                return sandbox::benchmark(ops, &self.cluster, output, interrupt, terminal.is_some()).map(Some);
             }
             Command::Query(query) => {
                 let findings = super::inevitable::answer(&query, Some(self), interrupt)?;

@@ -10,9 +10,9 @@ use super::lesson::LESSON_SEED;
 use super::script::{self, Lines};
 use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::simulated::SimSession;
-use super::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, begin, end, scratch};
+use super::{LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, begin, end, sandbox};
+use crate::clock::time::MonotonicClock;
 use crate::demo;
-use crate::drive::clock::MonotonicClock;
 use crate::page::{self, LiveState, PageData};
 use crate::serve::http::ui::{Completion, PageInput, UiServer};
 use crate::types::Time;
@@ -101,7 +101,7 @@ fn play_script(session: &mut Session, options: &SessionOptions) -> Result<(), Sh
     let LineSource::File(path) = &options.input else { return Ok(()) };
     // A pipe can be read only once.
     if path.is_file() && fs::read_to_string(path).is_ok_and(|script| demo::is_lesson(&script)) {
-        return Ok(session.open_lesson(scratch::read(path)?.into(), 0, LESSON_SEED)?);
+        return Ok(session.open_lesson(sandbox::read(path)?.into(), 0, LESSON_SEED)?);
     }
     let (lines, name) = Lines::of_file(path)?;
     Ok(script::run(session, lines, &name, LineContext::new(LineOrigin::User)).map(drop)?)

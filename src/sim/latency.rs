@@ -17,7 +17,7 @@
 //! No time is longer than [`MAX_LATENCY`], whatever the tail. Logarithms and powers are `libm`'s, whose results do not
 //! depend on the platform. Each sample takes one random number, of a mixture two.
 
-mod describe;
+mod parse;
 
 use std::fmt;
 use std::sync::Arc;
@@ -89,13 +89,13 @@ impl Latency {
 
     /// Reads a description, `file:` apart.
     pub fn parse(text: &str) -> Result<Latency, LatencyParseError> {
-        describe::parse(text)
+        parse::parse(text)
     }
 
     /// The times in `text`, in milliseconds, one a line; empty lines and what follows a `#` mean nothing. The error
     /// counts lines instead of characters.
     pub fn measured(name: &str, text: &str) -> Result<Latency, LatencyParseError> {
-        describe::measured(name, text)
+        parse::measured(name, text)
     }
 
     /// One time out of the distribution, from 1 us to [`MAX_LATENCY`].

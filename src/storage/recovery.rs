@@ -17,10 +17,10 @@
 //! Damage to the very last records is not told from a crash when nothing behind them says that they were synced.
 
 mod prefix;
-mod survey;
+mod scan;
 
-pub(super) use self::survey::read_header;
-use self::survey::{LogScan, ScanResult};
+pub(super) use self::scan::read_header;
+use self::scan::{LogScan, ScanResult};
 use super::StorageError;
 use super::disk::{Disk, DiskFile};
 use super::log::files::{self, FileName, LossMarker, Segment};

@@ -21,8 +21,8 @@ use std::collections::BTreeMap;
 use std::mem::offset_of;
 use std::ops::RangeInclusive;
 
+use super::cache::CacheIndex;
 use super::log::Location;
-use super::lru::CacheIndex;
 use super::prefetch::prefetch;
 use crate::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::types::{Entry, Key, KeyCounts, RangeFloor, Stamp, Time, Token, TokenRange, Value};

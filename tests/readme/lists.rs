@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use clap::{Arg, ArgAction};
-use kvsim::arguments;
+use kvsim::cli;
 use kvsim::cluster::EVENT_KINDS;
 use kvsim::command::grammar::{HelpGroup, SPECS};
 use kvsim::command::render::fold;
@@ -71,7 +71,7 @@ fn bounds() -> String {
 
 /// What the program itself takes, then each of its commands with what is its own.
 fn program() -> String {
-    let program = arguments::command();
+    let program = cli::command();
     let own = program.get_arguments().filter(|argument| !argument.is_global_set());
     let mut list: String =
         own.map(|argument| item(0, &format!("kvsim {}", usage(argument)), &about(argument))).collect();
@@ -90,7 +90,7 @@ fn program() -> String {
 
 /// The flags that stand before or after a command alike.
 fn shared_flags() -> String {
-    let program = arguments::command();
+    let program = cli::command();
     let shared = program.get_arguments().filter(|argument| argument.is_global_set());
     shared.map(|argument| item(0, &usage(argument), &about(argument))).collect()
 }

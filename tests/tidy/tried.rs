@@ -64,7 +64,7 @@ fn imports_down_and_at_home_pass() {
 #[test]
 fn neighbours_and_rooms_kept_apart_do_not_import_each_other() {
     for (path, text) in [
-        ("src/sim/mod.rs", "use crate::drive::inline;"),
+        ("src/sim/mod.rs", "use crate::clock::inline;"),
         ("src/embedded.rs", "use crate::cluster::Cluster;"),
         ("src/protocol/repair.rs", "use crate::storage::Store;"),
         ("src/storage/log.rs", "use crate::topology::Topology;"),
@@ -112,7 +112,7 @@ fn clocks_and_dice_are_found_below_the_drivers() {
 
 #[test]
 fn clocks_pass_in_drivers_and_tests_and_talk() {
-    assert_passes(clocks, "src/drive/inline.rs", "Instant::now()");
+    assert_passes(clocks, "src/clock/inline.rs", "Instant::now()");
     assert_passes(clocks, "src/shell/mod.rs", "Instant::now()");
     assert_passes(clocks, "src/node.rs", "// Instant::now()\nconst A: &str = \"Instant::now()\"; operand::new();");
     assert_passes(clocks, "src/node.rs", "#[cfg(test)]\nmod tests { fn f() { Instant::now(); } }");
@@ -128,7 +128,7 @@ fn what_shuttle_passes_by_is_found() {
     for text in ["\nuse std::sync::Mutex;", "\nstd::thread::spawn(f);", "\nuse arc_swap::ArcSwap;"] {
         assert_found(unscheduled, "src/storage/log/mod.rs", text, "src/storage/log/mod.rs:2:");
     }
-    assert_passes(unscheduled, "src/storage/lru.rs", "use crate::sync::{Arc, Mutex};\n// std::sync::Mutex");
+    assert_passes(unscheduled, "src/storage/cache.rs", "use crate::sync::{Arc, Mutex};\n// std::sync::Mutex");
     assert_passes(unscheduled, "src/node.rs", "#[cfg(test)]\nmod tests { use std::sync::Mutex; }");
     assert_passes(unscheduled, "src/topology.rs", "use std::sync::Arc;");
 }

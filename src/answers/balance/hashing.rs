@@ -7,7 +7,7 @@ use std::hint::black_box;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::answers::layout::{NodeLayout, normalized, width};
-use crate::drive::clock::MonotonicClock;
+use crate::clock::time::MonotonicClock;
 use crate::ring::Ring;
 use crate::types::rng::Rng;
 use crate::types::{Replicas, Time, Token};

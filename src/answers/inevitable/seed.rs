@@ -4,9 +4,9 @@ use std::panic;
 
 use super::{CauseSearch, choose, name, trials};
 use crate::answers::QueryContext;
-use crate::campaign::episode::{Violation, play_branch};
 use crate::campaign::plan::{PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;
+use crate::campaign::seed_run::{Violation, play_branch};
 use crate::campaign::{DEFAULT_OPS, MAX_OPS};
 use crate::cluster::{Branch, Cluster, MishapKind, RequestName};
 use crate::command::CommandError;

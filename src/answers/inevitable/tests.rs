@@ -1,8 +1,8 @@
 use super::*;
 use crate::answers::testing::ask;
-use crate::campaign::episode::{play, play_branch};
 use crate::campaign::plan::{PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;
+use crate::campaign::seed_run::{play, play_branch};
 use crate::types::rng::Rng;
 
 fn jumps(hits: impl Fn(u64, u64) -> u64) -> Vec<u64> {

@@ -2,7 +2,7 @@
 
 use super::{Claim, Method};
 use crate::answers::QueryContext;
-use crate::answers::balance::luck::{INTERVAL, RandomRings, quantile, spread};
+use crate::answers::balance::random_rings::{INTERVAL, RandomRings, quantile, spread};
 use crate::answers::durability::binomial;
 use crate::answers::durability::sets::{ReplicaSets, all_dead};
 use crate::answers::layout::NodeLayout;

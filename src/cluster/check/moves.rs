@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::copies::Holders;
 use super::{CheckResults, Checkers, NodeId, Simulation};
-use crate::cluster::ledger::AckedWrite;
+use crate::cluster::ack_history::AckedWrite;
 use crate::ring::Ring;
 use crate::sim::checkers::moves::needed;
 use crate::sim::checkers::shown;

@@ -1,10 +1,10 @@
 //! ELECT, MEM and MOVE, now: promises on disks against machines, views against what is so, topologies against each other.
-//! What only shows over time is judged event by event where an observer [watches](super::super::watch); what it has
+//! What only shows over time is judged event by event where an observer [watches](super::super::observer); what it has
 //! found and how much it has judged is told here too.
 
 use std::collections::BTreeMap;
 
-use super::super::watch::{believed, is_removed, promised, promises};
+use super::super::observer::{believed, is_removed, promised, promises};
 use super::{CheckResults, Checkers, Cluster, NodeId, Simulation};
 use crate::protocol::agent::Agent;
 use crate::sim::checkers::Finding;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::*;
-use crate::cluster::ledger::AckedWrite;
+use crate::cluster::ack_history::AckedWrite;
 use crate::cluster::metrics::{OpStatus, OperationKind};
 use crate::cluster::{Backing, ClusterConfig, HealScope, RequestOptions};
 use crate::protocol::election::HardState;

@@ -2,10 +2,10 @@
 //!
 //! To add a command, add a [`Spec`] to the table and a variant to [`Command`]; nothing else has to know its arguments.
 
-mod given;
+mod args;
 mod table;
 
-pub(super) use given::{ArgValue, Args};
+pub(super) use args::{ArgValue, Args};
 pub use table::SPECS;
 
 use super::error::UsageError;

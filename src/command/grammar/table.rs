@@ -3,7 +3,7 @@
 mod answers;
 mod data;
 mod faults;
-mod look;
+mod inspect;
 mod ring;
 mod session;
 
@@ -11,7 +11,8 @@ use super::{ArgKind, Args, Argument, Flag, HelpGroup, Spec, UsageError};
 
 /// Every command there is.
 pub static SPECS: &[Spec] = &{
-    const GROUPS: [&[Spec]; 6] = [data::SPECS, ring::SPECS, look::SPECS, faults::SPECS, answers::SPECS, session::SPECS];
+    const GROUPS: [&[Spec]; 6] =
+        [data::SPECS, ring::SPECS, inspect::SPECS, faults::SPECS, answers::SPECS, session::SPECS];
     // `concat` and iterators are not available in constants.
     let mut all = [plain(HelpGroup::Data); count(&GROUPS)];
     let (mut groups, mut free) = (GROUPS.as_slice(), all.as_mut_slice());

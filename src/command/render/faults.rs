@@ -1,6 +1,6 @@
 //! Faults: what is now the case, what to try, how to end it.
 
-use super::figures::{clock, counted, timespan};
+use super::numbers::{clock, counted, timespan};
 use super::{TextStyle, TextWriter, TimeBase, metrics};
 use crate::cluster::{DiskFault, Fault, FaultReport, HealReport};
 use crate::types::Time;

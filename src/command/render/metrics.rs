@@ -1,6 +1,6 @@
 //! `metrics`, and what simulated clients did: operations by kind, with latencies in virtual time.
 
-use super::figures::{bytes, clock, counted, grouped, percent, ratio, timespan};
+use super::numbers::{bytes, clock, counted, grouped, percent, ratio, timespan};
 use super::tables::table;
 use super::{TextStyle, TextWriter};
 use crate::cluster::{

@@ -1,27 +1,27 @@
 //! Bytes of data: text for people, JSON for programs. Neither knows where the bytes go.
 
 mod axis;
-mod beliefs;
+mod explain;
 mod faults;
-mod figures;
 mod findings;
 pub mod json;
+mod membership;
 mod metrics;
+mod numbers;
 mod ownership;
-mod page;
 mod plot;
 mod ring;
-mod story;
 mod tables;
 pub mod text;
+mod writer;
 
 pub use axis::{PlotLayout, bar_scale};
-pub use figures::{bytes, chance, clock, counted, grouped, percent, significant, timespan};
+pub use explain::{diagram, participants};
 pub use findings::Column;
-pub use page::{TextWriter, flow, fold, split_hint};
+pub use numbers::{bytes, chance, clock, counted, grouped, percent, significant, timespan};
 pub use plot::{clipped, widest};
-pub use story::{diagram, participants};
 pub use text::{TextStyle, duration_literal};
+pub use writer::{TextWriter, flow, fold, split_hint};
 
 use crate::types::Time;
 

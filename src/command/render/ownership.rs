@@ -1,6 +1,6 @@
 //! `status` and `ring`: who owns how much. Each ends with the one to look at next.
 
-use super::figures::{bytes, counted, grouped, percent};
+use super::numbers::{bytes, counted, grouped, percent};
 use super::tables::{nodes, table, under_way};
 use super::{TextStyle, TextWriter};
 use crate::cluster::{ChangeUnderWay, Fault, NodeStatus, RingReport, StatusReport};

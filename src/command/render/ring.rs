@@ -1,6 +1,6 @@
 //! The story of a ring change: what moved, beside what had to, and how many keys `hash mod N` would have given to others.
 
-use super::figures::{bytes, counted, grouped, percent, ratio};
+use super::numbers::{bytes, counted, grouped, percent, ratio};
 use super::tables::table;
 use super::{TextStyle, TextWriter, TimeBase};
 use crate::cluster::{NewPrimaries, PairReport, PlannedTraffic, RepairReport, RingChangeReport, RingPlan};

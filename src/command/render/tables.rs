@@ -2,7 +2,7 @@
 
 use comfy_table::{Cell, CellAlignment, Table, presets};
 
-use super::figures::{bytes, counted, grouped, percent, ratio, shares};
+use super::numbers::{bytes, counted, grouped, percent, ratio, shares};
 use super::text::notes;
 use super::{TextStyle, TextWriter, TimeBase};
 use crate::cluster::{ChangeUnderWay, Fault, NodeReport, StatsReport};

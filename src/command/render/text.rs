@@ -1,8 +1,8 @@
 //! Text for people. The first line carries the answer; what may be overlooked is dim.
 
-use super::figures::{bytes, clock, counted, grouped, percent};
-use super::page::flow;
-use super::{TextWriter, TimeBase, beliefs, faults, metrics, ownership, ring, story, tables};
+use super::numbers::{bytes, clock, counted, grouped, percent};
+use super::writer::flow;
+use super::{TextWriter, TimeBase, explain, faults, membership, metrics, ownership, ring, tables};
 use crate::cluster::{
     ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Placement, PowerLossReport, ReadReport, RestartReport,
     WriteReport,
@@ -47,7 +47,7 @@ fn fill(page: &mut TextWriter, response: &Response, look: TextStyle, by: TimeBas
         Response::Removed { nodes, pairs, took } => ring::handed_over(page, nodes, pairs, *took),
         Response::Repaired(report) => ring::repaired(page, report, by),
         Response::Explained { key, put, explanation } => {
-            story::explained(page, key, put.as_deref(), explanation, look);
+            explain::explained(page, key, put.as_deref(), explanation, look);
         }
         Response::Put(written) => put(page, written, look, by),
         Response::Get { read, quiet } => get(page, read, *quiet, look, by),
@@ -71,8 +71,8 @@ fn fill(page: &mut TextWriter, response: &Response, look: TextStyle, by: TimeBas
         Response::Status { nodes, seen_by, change } => {
             ownership::status(page, nodes, seen_by.as_deref(), change.as_ref(), look);
         }
-        Response::Members(report) => beliefs::members(page, report, look),
-        Response::Leader(report) => beliefs::leader(page, report, look),
+        Response::Members(report) => membership::members(page, report, look),
+        Response::Leader(report) => membership::leader(page, report, look),
         Response::Ring { ring, tokens } => ownership::ring(page, ring, *tokens, look),
         Response::Metrics(report) => metrics::metrics(page, report, look),
         Response::NodeCounters(nodes) => metrics::figures(page, nodes, look),

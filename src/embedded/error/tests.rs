@@ -9,7 +9,7 @@ use super::*;
 use crate::embedded::KeyValueStore;
 use crate::embedded::builder::StoreSettings;
 use crate::embedded::inline::InlineDriver;
-use crate::embedded::shared::{StoreInner, StoreLocation};
+use crate::embedded::inner::{StoreInner, StoreLocation};
 use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::log::SyncPolicy;

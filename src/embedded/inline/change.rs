@@ -4,7 +4,7 @@ use std::num::NonZero;
 use std::panic::resume_unwind;
 use std::{iter, mem};
 
-use super::round::{CommitRound, InlineDelivery, ReplyStatus};
+use super::commit_round::{CommitRound, InlineDelivery, ReplyStatus};
 use super::{InjectedFaults, InlineDriver};
 use crate::protocol::message::Request;
 use crate::protocol::ring_change::{ChangeOutcome, ChangeStep, RingChange};

@@ -2,8 +2,8 @@
 
 use std::iter;
 
-use super::flight::Outlook;
-use super::switches::InjectedFaults;
+use super::faults::InjectedFaults;
+use super::running_op::Outlook;
 use crate::node::Replica;
 use crate::protocol::operation::NodeList;
 use crate::sync::Arc;

@@ -1,7 +1,7 @@
 //! Agents among each other, with replicas that hold nothing and disks that sync at once: who carries a change out, and
 //! who goes on with it.
 
-mod errands;
+mod leader_tasks;
 
 use std::collections::{BTreeMap, VecDeque};
 

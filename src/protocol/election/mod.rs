@@ -27,11 +27,11 @@
 //! are believed. Who is no voter learns committed topologies and the leader by gossip: [`Election::learn`],
 //! [`Election::learn_leader`]. `learn` is also how an operator's `--force` gets in: what it says counts as committed.
 
-mod agreement;
-mod ballot;
 mod forgetful;
+mod hard_state;
 mod message;
 mod outbox;
+mod replication;
 mod voting;
 
 use std::collections::BTreeMap;
@@ -40,10 +40,10 @@ use std::sync::Arc;
 use super::quorum::Tally;
 use crate::topology::Topology;
 use crate::types::{NodeId, Time};
-use ballot::JointVoters;
+use hard_state::JointVoters;
 
-pub use ballot::{AcceptedTopology, HardState, TopologyOrder};
 pub use forgetful::LOST_VOTE;
+pub use hard_state::{AcceptedTopology, HardState, TopologyOrder};
 pub use message::ElectionMessage;
 pub use outbox::{ElectionEvent, ElectionOutbox};
 

@@ -23,17 +23,17 @@
 //! when it speaks of the node.
 
 mod member;
+mod member_list;
 mod options;
 mod outbox;
 mod record;
-mod roster;
 mod wire;
 
 use std::sync::Arc;
 
 use self::member::{RemoteMember, RoundInput};
+use self::member_list::{IdRange, MemberList};
 use self::record::{MemberRecord, MemberUpdate};
-use self::roster::{IdRange, MemberList};
 use self::wire::{Gossip, GossipHeader, GossipKind, MAX_LABELS};
 use crate::types::{Epoch, NodeId, Time};
 

@@ -16,9 +16,9 @@
 
 use std::collections::BTreeSet;
 
-use super::contacts::PendingReplan;
 use super::node_list::NodeList;
-use super::reading::QuorumRead;
+use super::progress::PendingReplan;
+use super::read::QuorumRead;
 use super::write::QuorumWrite;
 use super::{Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
 use crate::protocol::message::{Origin, Refusal, Reply};

@@ -27,12 +27,12 @@
 //! the replica's epoch is raised or its tombstone collected, then the other copy is refused; if the first answer is
 //! lost, and all other replicas refuse too, the put is called failed, or stamped anew, although it was applied.
 
-mod contacts;
 mod get;
 mod hopeless;
 mod node_list;
+mod progress;
 mod put;
-mod reading;
+mod read;
 #[cfg(test)]
 mod tests;
 mod wish;

@@ -1,6 +1,6 @@
 //! A put, or a delete: when to answer, and with what.
 
-use super::contacts::PendingReplan;
+use super::progress::PendingReplan;
 use super::write::QuorumWrite;
 use super::{NodeList, Outcome, RETRY_EVERY, Step};
 use crate::protocol::message::{Origin, Refusal, Reply};

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use super::contacts::{NextSend, ProgressState, ProgressTracker, ReplicaProgress, answers_stay};
 use super::node_list::NodeList;
+use super::progress::{NextSend, ProgressState, ProgressTracker, ReplicaProgress, answers_stay};
 use super::{FailureReason, MissingReplicas, Step};
 use crate::protocol::message::{Origin, Refusal, Request};
 use crate::protocol::quorum::{Tally, Verdict};

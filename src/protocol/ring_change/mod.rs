@@ -31,8 +31,8 @@
 //! up only for [`SILENCE_TIMEOUT`], unless without it no majority remains. One that is to leave and is silent before ReadBoth
 //! stays: what was acknowledged at ONE may be there alone. Later all it has is with others too.
 
-mod calls;
 mod compare;
+mod inflight;
 mod plan;
 mod silence;
 mod stages;
@@ -41,8 +41,8 @@ mod stream;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use self::calls::Inflight;
 use self::compare::Comparison;
+use self::inflight::Inflight;
 use self::stream::Stream;
 use super::message::{Refusal, Reply, Request};
 use crate::ring::Member;

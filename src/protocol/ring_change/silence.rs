@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::calls::InflightRequest;
+use super::inflight::InflightRequest;
 use super::{ChangeGoal, ChangePhase, RingChange, plan};
 use crate::protocol::message::Request;
 use crate::ring::RangeMove;

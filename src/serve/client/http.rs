@@ -16,7 +16,7 @@ use ureq::Agent;
 use ureq::http::{HeaderMap, Request};
 
 use super::NodeAddr;
-use crate::drive::clock::MonotonicClock;
+use crate::clock::time::MonotonicClock;
 use crate::error::Error;
 use crate::serve::http::Identity;
 use crate::types::Time;

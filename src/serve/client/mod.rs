@@ -17,14 +17,14 @@
 //!   every key; meanwhile others may write.
 //! - A node counts as silent after its patience, a quarter more than `--timeout`: it is told that one, and answers by then.
 
+mod admin;
 mod backend;
-mod chart;
 mod flags;
 mod http;
+mod key_scan;
 mod keys;
-mod listing;
-mod look;
-mod operator;
+mod routing_table;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -34,9 +34,9 @@ use std::sync::atomic::AtomicBool;
 
 use serde_json::Value as Json;
 
-use self::chart::RoutingTable;
 pub use self::flags::ClientFlags;
 use self::http::{HttpClient, NoResponse, NodeRequest, NodeResponse};
+use self::routing_table::RoutingTable;
 use crate::command::error::lines_are;
 use crate::command::render::counted;
 use crate::command::{Command, CommandError, ProgressFn, Response, alternative, execute};

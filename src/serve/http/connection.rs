@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::error::HttpError;
 use super::exchange::{ExchangeEnd, exchange};
 use super::hostile::HostileKind;
-use super::refusal::HttpError;
 use super::{HttpLimits, HttpServer, head};
 
 /// Serves the client at the other end of `stream`, which has to be a node if `is_for_nodes`. Once `stopping` is true, no

@@ -24,8 +24,8 @@ use tower_service::Service;
 
 use super::HttpServer;
 use super::connection::BufferedStream;
+use super::error::HttpError;
 use super::hostile::HostileKind;
-use super::refusal::HttpError;
 use super::{identity, request, routes};
 
 /// What becomes of the connection.

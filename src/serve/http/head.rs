@@ -3,7 +3,7 @@
 //! hyper parses it afterwards and refuses much by itself. Here is what it takes and we do not: lines that end in a bare
 //! line feed, a repeated `Content-Length`, one beside a `Transfer-Encoding`, no `Host` or two of them.
 
-use super::refusal::HttpError;
+use super::error::HttpError;
 use super::{MAX_HEAD_BYTES, MAX_HEADERS};
 
 /// The length of the head that `bytes` begin with, in bytes, or `None` as long as it may still become one.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::refusal::HttpError;
+use super::error::HttpError;
 use crate::types::NodeId;
 
 /// A node of a cluster, wherever it listens.

@@ -39,11 +39,11 @@
 
 mod connection;
 mod counters;
+mod error;
 mod exchange;
 mod head;
 mod hostile;
 mod identity;
-mod refusal;
 mod request;
 mod routes;
 pub mod ui;

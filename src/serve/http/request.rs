@@ -9,9 +9,9 @@ use axum::http::header::{IF_NONE_MATCH, ORIGIN};
 use axum::http::{HeaderMap, Method, Uri};
 use http_body_util::BodyExt as _;
 
+use super::error::HttpError;
 use super::head;
 use super::hostile::HostileKind;
-use super::refusal::HttpError;
 use crate::command::grammar::{self, ArgKind};
 use crate::command::{escape, units};
 use crate::serve::service::CallOptions;

@@ -11,8 +11,8 @@ use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
 
 use super::counters::HttpCounters;
+use super::error::HttpError;
 use super::identity::Identity;
-use super::refusal::HttpError;
 use super::request::{self, Parameters};
 use super::{HttpLimits, JSON, MAX_PEER_BODY, ui};
 use crate::command::escape;

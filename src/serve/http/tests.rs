@@ -291,7 +291,7 @@ fn errors_of_the_node_have_its_codes() {
         (Error::Storage(full), 507),
         (Error::Storage(failed), 500),
     ] {
-        assert_eq!(refusal::HttpError::from(error).status(), status);
+        assert_eq!(error::HttpError::from(error).status(), status);
     }
 }
 

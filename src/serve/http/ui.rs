@@ -33,9 +33,9 @@ use tokio::net::TcpListener;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, watch};
 
-use super::refusal::HttpError;
+use super::error::HttpError;
 use super::{HttpLimits, HttpServer, JSON, request};
-use crate::drive::boot::random;
+use crate::clock::boot_id::random;
 use crate::page::LiveState;
 use crate::serve::Termination;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value as Json, json};
 
 use super::super::service;
-use super::engine::{AwaitedChange, ChangePurpose, NodeLoop, Responder, RpcReply};
+use super::event_loop::{AwaitedChange, ChangePurpose, NodeLoop, Responder, RpcReply};
 use super::words::{JoinResponse, RpcRequest};
 use crate::error::{Error, outcome};
 use crate::node::{Rejection, admission};

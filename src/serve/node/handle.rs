@@ -9,11 +9,11 @@ use super::super::http::Identity;
 use super::super::service::{
     AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, Service, StatusView, WriteResult,
 };
-use super::asking::{call_node, relayed};
 use super::backlog::ByteBudget;
-use super::engine::{NodeInput, NodeLoop, Responder, RpcReply};
-use super::look;
+use super::event_loop::{NodeInput, NodeLoop, Responder, RpcReply};
 use super::operations::{KeyAction, KeyOutcome};
+use super::rpc::{call_node, relayed};
+use super::status;
 use super::words::{Rpc, RpcRequest};
 use crate::error::Error;
 use crate::sim::recording::Recording;
@@ -104,15 +104,15 @@ impl Service for NodeHandle {
     }
 
     async fn view(&self, page: StatusView) -> Result<Json, Error> {
-        self.inspect(move |engine| look::page(engine, page)).await.ok_or_else(overloaded)
+        self.inspect(move |engine| status::page(engine, page)).await.ok_or_else(overloaded)
     }
 
     async fn snapshot(&self) -> Result<Recording, Error> {
-        self.inspect(look::picture).await.ok_or_else(overloaded)
+        self.inspect(status::picture).await.ok_or_else(overloaded)
     }
 
     async fn metrics(&self) -> String {
-        self.inspect(look::metrics).await.unwrap_or_default()
+        self.inspect(status::metrics).await.unwrap_or_default()
     }
 
     async fn is_ready(&self) -> bool {

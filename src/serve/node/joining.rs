@@ -5,12 +5,12 @@ use std::thread;
 use std::time::Duration;
 
 use super::NodeSettings;
-use super::asking::{RpcError, post};
-use super::book::AddressBook;
+use super::address_book::AddressBook;
+use super::data_dir::NodeDir;
 use super::error::NodeError;
-use super::home::NodeDir;
+use super::rpc::{RpcError, post};
 use super::words::{JoinResponse, Rpc, RpcRequest};
-use crate::drive::clock::MonotonicClock;
+use crate::clock::time::MonotonicClock;
 use crate::error::Error;
 use crate::error::unchanged;
 use crate::serve::http::Identity;

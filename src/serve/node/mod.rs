@@ -14,20 +14,20 @@
 //! - Loopback only, without encryption or names of users: whoever may use this machine's loopback may use the cluster.
 //! - All clocks are this machine's. A node whose log was lost to `--recover prefix` while it was alone votes no more.
 
-mod asking;
+mod address_book;
 mod backlog;
-mod book;
 mod changes;
-mod courier;
-mod engine;
+mod data_dir;
 mod error;
+mod event_loop;
 mod flags;
 mod handle;
-mod home;
 mod joining;
-mod look;
 mod operations;
+mod peer_connection;
 mod peers;
+mod rpc;
+mod status;
 mod words;
 
 use std::net::{Ipv4Addr, TcpListener};
@@ -40,15 +40,15 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-use self::engine::{NodeExit, NodeLoop};
+use self::data_dir::NodeDir;
 pub use self::error::NodeError;
+use self::event_loop::{NodeExit, NodeLoop};
 pub use self::flags::NodeFlags;
 use self::handle::{INPUTS, NodeHandle};
-use self::home::NodeDir;
 use self::joining::find_home;
 use super::Termination;
 use super::http::{self, Identity};
-use crate::drive::clock::{MonotonicClock, ProcessClock};
+use crate::clock::time::{MonotonicClock, ProcessClock};
 use crate::error::Error;
 use crate::storage::log::SyncPolicy;
 use crate::sync::Arc;

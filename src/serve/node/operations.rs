@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::super::service::{CallOptions, FoundValue, QuorumInfo, WriteResult};
-use super::engine::{NodeLoop, Responder};
+use super::event_loop::{NodeLoop, Responder};
 use crate::error::Error;
 use crate::error::outcome::{self, NodeFacts, ReadOrWrite};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::backlog::{ByteBudget, BytePermit};
-use super::courier::{PeerConnection, TAKEN};
+use super::peer_connection::{PeerConnection, TAKEN};
 use crate::serve::http::Identity;
 use crate::types::NodeId;
 use crate::wire::PeerAddr;

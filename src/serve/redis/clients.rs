@@ -3,9 +3,9 @@
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-use super::client::Connection;
-use super::endpoint::RespLoop;
+use super::connection::Connection;
 use super::engine::ReplyTo;
+use super::event_loop::RespLoop;
 use super::server::ServerInfo;
 use crate::types::Time;
 use crate::wire::resp::{Protocol, Resp};

@@ -4,8 +4,8 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 
 use tokio::sync::oneshot::{self, Sender};
 
-use super::endpoint::{LoopHandle, RespLoop};
 use super::engine::HttpCall;
+use super::event_loop::{LoopHandle, RespLoop};
 use super::server::ServerInfo;
 use crate::error::Error;
 

@@ -18,37 +18,37 @@
 //! - The keys of databases 1 to 15 have a [prefix](crate::types::stored_key) at the prompt and by HTTP: `@db1:apple`.
 //! - A transaction is isolated, and not atomic across a crash: some of its writes may be there, others not.
 
-mod client;
+mod batch;
 mod clients;
 mod commands;
+mod connection;
 mod descriptors;
-mod endpoint;
+mod dispatch;
 mod engine;
 mod error;
+mod event_loop;
 mod fast;
 mod flags;
 mod glob;
 mod http;
-mod intake;
 mod keyspace;
 mod mailbox;
 mod prompt;
 mod realtime;
 mod server;
 mod session;
-mod stretch;
 #[cfg(test)]
 mod tests;
-mod view;
 mod watched_keys;
+mod working_set;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::thread;
 
-use self::endpoint::{LoopHandle, RespListener};
 use self::engine::RedisEngine;
 pub use self::error::ServeError;
+use self::event_loop::{LoopHandle, RespListener};
 use self::fast::FastEngine;
 pub use self::flags::ServeFlags;
 use self::realtime::{RealtimeEngine, WallClock};

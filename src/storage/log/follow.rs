@@ -5,7 +5,7 @@
 
 use super::LogIdentity;
 use super::files::{FileName, Segment};
-use super::scan::{ScanItem, SegmentReader};
+use super::reader::{ScanItem, SegmentReader};
 use crate::storage::disk::Disk;
 use crate::storage::record::Record;
 use crate::storage::recovery::read_header;

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::files::{self, FileName, Segment};
-use super::scan::{ScanItem, SegmentReader};
+use super::reader::{ScanItem, SegmentReader};
 use super::{Location, Log, SegmentInfo};
 use crate::storage::StorageError;
 use crate::storage::record::Record;

@@ -11,7 +11,7 @@ use super::super::disk::Disk;
 use super::super::log::Location;
 use super::super::log::files::{self, LossMarker};
 use super::super::record::{Body, Record};
-use super::survey::LogDamage;
+use super::scan::LogDamage;
 use super::{LogFiles, RecoveredLog};
 
 /// Sets everything from `damage` on aside. Returns the name of the damaged file's copy. What follows in every recovery

@@ -25,9 +25,9 @@
 //! is ahead of the disk; the log then acknowledges nothing more, and a restart goes back to what the disk has.
 
 use super::StorageError;
+use super::cache::{Cache, CacheIndex};
 use super::disk::Disk;
 use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery};
-use super::lru::{Cache, CacheIndex};
 use super::record::{Body, Record};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use crate::sync::atomic::{AtomicU64, Ordering};

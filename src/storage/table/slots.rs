@@ -18,8 +18,8 @@ use std::mem;
 
 use super::hint::Hinted;
 use super::{LINE, Slot};
+use crate::storage::cache::CacheIndex;
 use crate::storage::log::Location;
-use crate::storage::lru::CacheIndex;
 use crate::storage::record::MAX_RECORD_BYTES;
 use crate::types::{ByToken, Key, Stamp, Time, Token, TokenRange};
 

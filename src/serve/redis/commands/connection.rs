@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::super::server::ServerInfo;
 use super::super::session::{ReplyMode, RespSession, SessionEffect};
-use super::super::view::WorkingSet;
+use super::super::working_set::WorkingSet;
 use super::numbers::{integer, integer_or};
 use super::{SYNTAX, clients, is, shown, word, wrong_number};
 use crate::types::{DATABASES, Time};

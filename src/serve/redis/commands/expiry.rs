@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::super::view::{LiveValue, WorkingSet};
+use super::super::working_set::{LiveValue, WorkingSet};
 use super::numbers::integer;
 use super::{SYNTAX, is, key, shown, word};
 use crate::types::Time;

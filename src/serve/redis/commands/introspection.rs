@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::super::glob;
-use super::super::view::WorkingSet;
+use super::super::working_set::WorkingSet;
 use super::docs::DOCS;
 use super::table::{COMMANDS, find, named, subcommands};
 use super::{Handler, RedisCommand, SYNTAX, is, usage};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::super::view::WorkingSet;
+use super::super::working_set::WorkingSet;
 use super::{all_keys, key};
 use crate::types::Key;
 use crate::wire::resp::Resp;

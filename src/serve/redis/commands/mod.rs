@@ -33,7 +33,7 @@ pub(super) use self::scan::DELETE_ALL;
 use super::keyspace::KeyQuery;
 use super::server::ServerInfo;
 use super::session::{RespSession, SessionEffect};
-use super::view::WorkingSet;
+use super::working_set::WorkingSet;
 use crate::types::{Key, LimitError, database_of};
 use crate::wire::resp::Resp;
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::super::view::WorkingSet;
+use super::super::working_set::WorkingSet;
 use super::{NO_INTEGER, key, word};
 use crate::types::{Value, parse_integer};
 use crate::wire::resp::{DIGITS, Resp, decimal};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::super::keyspace::KeyQuery;
-use super::super::view::WorkingSet;
+use super::super::working_set::WorkingSet;
 use super::numbers::integer;
 use super::{Handler, Reads, RedisCommand, SYNTAX, StoreCall, all_keys, is, word};
 use crate::types::Key;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::super::glob;
 use super::super::server::ServerInfo;
 use super::super::session::{RespSession, SessionEffect};
-use super::super::view::WorkingSet;
+use super::super::working_set::WorkingSet;
 use super::{SYNTAX, is, shown};
 use crate::types::{DATABASES, KeyCount, Time};
 use crate::wire::resp::Resp;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::super::view::WorkingSet;
+use super::super::working_set::WorkingSet;
 use super::expiry::ExpiryArg;
 use super::{SYNTAX, all_keys, is, key, stored, word, wrong_number};
 use crate::types::{Key, Time, Value};

@@ -9,7 +9,7 @@
 //! A line of the prompt is carried out on a thread of its own, for a node takes its time to come or go; in a transaction it is
 //! one of the steps, and everybody waits.
 
-mod operator;
+mod admin;
 mod questions;
 mod readers;
 
@@ -20,6 +20,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
+use super::batch::JobBatch;
 use super::commands::StoreCall;
 use super::engine::{
     EngineStats, FORGOTTEN, HttpCall, Job, JobKind, JobReply, MOST_COUNTED, RedisCall, RedisEngine, ReplyTo, TxStep,
@@ -28,7 +29,6 @@ use super::engine::{
 use super::error::ServeError;
 use super::keyspace::{Keyspace, stored_keys};
 use super::prompt;
-use super::stretch::JobBatch;
 use super::watched_keys::WatchedKeys;
 use crate::command::ParsedCommand;
 use crate::embedded::{BatchWrite, KeyValueStore};
@@ -244,7 +244,7 @@ impl RedisEngine for FastEngine {
 fn carry_out(store: &KeyValueStore, watched_keys: &WatchedKeys, line: &[u8]) -> Resp {
     let each = prompt::statements(line).into_iter().map(|statement| {
         let ParsedCommand { spec, command, .. } = statement?;
-        operator::perform(store, watched_keys, spec.name, command)
+        admin::perform(store, watched_keys, spec.name, command)
     });
     prompt::reply(each.collect())
 }

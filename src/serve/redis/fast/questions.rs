@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::mem::take;
 use std::thread;
 
-use super::{FastEngine, operator};
+use super::{FastEngine, admin};
 use crate::command::ParsedCommand;
 use crate::embedded::{BatchWrite, Voters};
 use crate::serve::redis::engine::HttpCall;
@@ -29,14 +29,11 @@ impl FastEngine {
                     puts.1.push(reply);
                 }
                 HttpCall::List { after, limit, reply } => drop(reply.send(self.store.list(after.as_ref(), limit))),
-                HttpCall::Picture { reply } => {
-                    drop(reply.send(operator::state_events(&self.store, &self.watched_keys)))
-                }
+                HttpCall::Picture { reply } => drop(reply.send(admin::state_events(&self.store, &self.watched_keys))),
                 HttpCall::Operate { statement: ParsedCommand { spec, command, .. }, reply } => {
                     let (store, watched_keys) = (self.store.clone(), self.watched_keys.clone());
                     // It may take its time. Where no thread can be had, nobody is told, as where the server ends.
-                    let carry_out =
-                        move || drop(reply.send(operator::perform(&store, &watched_keys, spec.name, command)));
+                    let carry_out = move || drop(reply.send(admin::perform(&store, &watched_keys, spec.name, command)));
                     let _ = thread::Builder::new().spawn(carry_out);
                 }
             }

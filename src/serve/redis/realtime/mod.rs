@@ -30,8 +30,8 @@ use super::engine::{
 };
 use super::error::ServeError;
 use super::watched_keys::WatchedKeys;
+use crate::clock::time::{MonotonicClock, ProcessClock};
 use crate::cluster::Cluster;
-use crate::drive::clock::{MonotonicClock, ProcessClock};
 use crate::storage::log::SyncPolicy;
 use crate::types::Time;
 

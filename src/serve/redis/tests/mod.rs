@@ -13,8 +13,8 @@ use std::thread;
 use std::time::Duration;
 
 use super::descriptors;
-use super::endpoint::{LoopHandle, RespListener};
 use super::engine::RedisEngine;
+use super::event_loop::{LoopHandle, RespListener};
 use super::fast::FastEngine;
 use super::realtime::{RealtimeEngine, WallClock};
 use super::size;

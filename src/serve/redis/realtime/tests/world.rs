@@ -10,8 +10,8 @@ use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::serve::redis::commands::{Handler, Reads, RedisCommand, StoreCall};
 use crate::serve::redis::engine::{Job, JobKind, JobReply, RedisCall, RedisEngine, ReplyTo, TxStep};
 use crate::serve::redis::keyspace::KeyQuery;
-use crate::serve::redis::view::WorkingSet;
 use crate::serve::redis::watched_keys::KeyWatch;
+use crate::serve::redis::working_set::WorkingSet;
 use crate::types::{Key, Time, Value};
 use crate::wire::resp::Resp;
 

@@ -1,4 +1,0 @@
-//! The machine's clocks and its boot id, for the runtimes: the embedded store, node processes and servers.
-
-pub mod boot;
-pub mod clock;
