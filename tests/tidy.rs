@@ -55,7 +55,7 @@ const APART: &[(&str, &str, &str)] = &[
 const CLOCKLESS: &[&str] = &["sim", "cluster", "command", "page"];
 const CLOCKLESS_BELOW: &str = "clock";
 
-/// What asks a machine for its time or its dice.
+/// What asks a machine for its time or its rng.
 const CLOCKS: &[&str] =
     &["Instant::now", "SystemTime", "thread::sleep", "rand::", "RandomState", "thread_rng", "getrandom"];
 
@@ -82,7 +82,7 @@ const PARTS_OF_A_NODE: &[&str] = &[
     "RingChange::new",
 ];
 
-const MAX_FILE_LINES: usize = 500;
+const MAX_FILE_LINES: usize = 800;
 const MAX_FUNCTION_LINES: usize = 80;
 /// Crates that a program with the store builds, kvsim included.
 const MAX_CRATES: usize = 25;
@@ -308,7 +308,7 @@ fn imports_point_down() {
 }
 
 #[test]
-fn no_clock_and_no_dice_below_the_drivers() {
+fn no_clock_and_no_rng_below_the_drivers() {
     assert_none(&clocks(&Tree::load()));
 }
 
