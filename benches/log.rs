@@ -9,12 +9,12 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use kvsim::storage::disk::{Disk, MemoryDisk, RealDisk};
 use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions, SyncPolicy};
 use kvsim::storage::record::{self, Body};
-use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time};
+use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Version};
 
 fn version(number: u64) -> Body {
-    let stamp = Stamp { time: Time(number), coordinator: NodeId(1), counter: 0 };
+    let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };
     let key = Key::new(format!("key{number:09}").into_bytes()).expect("a short key");
-    Body::Version { key, entry: Entry { value: Some(vec![7; 100].into()), stamp, expires: None } }
+    Body::Version { key, entry: Entry { value: Some(vec![7; 100].into()), version, expires: None } }
 }
 
 fn open(disk: Arc<dyn Disk>, sync: SyncPolicy) -> (Log, Vec<Location>) {

@@ -9,7 +9,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use kvsim::protocol::message::{Refusal, Reply, Request};
 use kvsim::protocol::operation::{NodeList, Operation, Outcome, Step};
 use kvsim::topology::{Need, ReadPlan, WritePlan};
-use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time, Token};
+use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, Version};
 
 const NOW: Time = Time(0);
 const DEADLINE: Time = Time::SECOND;
@@ -27,8 +27,8 @@ fn read_plan(next: Option<Need>) -> ReadPlan {
 }
 
 fn entry(time: u64) -> Entry {
-    let stamp = Stamp { time: Time(time), coordinator: NodeId(1), counter: 0 };
-    Entry { value: Some([0u8; 100].as_slice().into()), stamp, expires: None }
+    let version = Version { time: Time(time), coordinator: NodeId(1), counter: 0 };
+    Entry { value: Some([0u8; 100].as_slice().into()), version, expires: None }
 }
 
 /// Plays `operation` to its end; `answer` is what a replica says.
@@ -69,8 +69,8 @@ fn operations(criterion: &mut Criterion) {
             let held = if node == NodeId(stale) { &old } else { &new };
             let token = token(request);
             Ok(match request {
-                Request::Get { .. } => Reply::Value { token, entry: Some(held.clone()), floor: Stamp::ZERO },
-                Request::Version { .. } => Reply::Version { token, stamp: Some(held.stamp), floor: Stamp::ZERO },
+                Request::Get { .. } => Reply::Value { token, entry: Some(held.clone()), floor: Version::ZERO },
+                Request::Version { .. } => Reply::Version { token, version: Some(held.version), floor: Version::ZERO },
                 _ => Reply::Stored { token, newer: None },
             })
         }

@@ -9,7 +9,7 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use kvsim::storage::disk::MemoryDisk;
 use kvsim::storage::log::{LogIdentity, LogOptions};
 use kvsim::storage::store::{PutResult, Store, StoreOptions};
-use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
+use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 const KEYS: u64 = 100_000;
 
@@ -24,8 +24,8 @@ fn key(number: u64) -> Key {
 }
 
 fn entry(time: u64) -> Entry {
-    let stamp = Stamp { time: Time(time), coordinator: NodeId(1), counter: 0 };
-    Entry { value: Some(Arc::from([7; 100].as_slice())), stamp, expires: None }
+    let version = Version { time: Time(time), coordinator: NodeId(1), counter: 0 };
+    Entry { value: Some(Arc::from([7; 100].as_slice())), version, expires: None }
 }
 
 fn put(store: &Store, key: &Key, entry: &Entry) -> PutResult {

@@ -52,7 +52,7 @@
 //! 2. [`command::execute()`] calls [`Cluster::put`](cluster::Cluster::put). The coordinator is the first of the key's
 //!    replicas that is up: its [`Node::request`](node::Node::request) plans with its own [`Topology`](topology::Topology), who has to
 //!    have it and how many must answer ([`write_plan`](topology::Topology::write_plan)). Its [hybrid clock](protocol::hlc)
-//!    gives the stamp.
+//!    gives the version.
 //! 3. [`Operation::put`](protocol::operation::Operation::put) makes a machine of the plan. The node polls it, and what it wants
 //!    sent leaves as [`Output::Send`](node::Output::Send).
 //! 4. Each replica takes it in two steps. [`Replica::stage`](node::Replica::stage) checks the epoch, changes the table

@@ -6,7 +6,7 @@
 //!
 //! Names are those of the list of bugs that others had; `L` is for local ones. Some are not as their names have it:
 //! - B06 breaks KV-5, of which KV-3 is the part that is judged at the read itself, so that one speaks first.
-//! - B12 has no counter to begin again, for stamps are times. What a clock can forget at a restart is how far it had come.
+//! - B12 has no counter to begin again, for versions are times. What a clock can forget at a restart is how far it had come.
 //! - B15 breaks WAL-3 as well: the record of the tombstone is still in the log, and stronger than the hint's.
 //! - B26, a node that serves while it replays its log, cannot be: there is no store before the whole log was replayed.
 //!

@@ -33,7 +33,7 @@ use crate::ring::{Member, RangeMove, Ring};
 pub use voters::{MAX_VOTERS, founding_voters};
 
 use crate::types::{
-    Epoch, Level, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId, Replicas, Stamp, Token, TokenRange, check_label,
+    Epoch, Level, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId, Replicas, Token, TokenRange, Version, check_label,
     named_enum,
 };
 
@@ -111,7 +111,7 @@ pub struct TopologyRecord {
     /// The next node number to give: numbers are never reused, and above those of all members.
     pub next_node: NodeId,
     /// Versions at or below this are gone (`clear --data`).
-    pub cleared_before: Stamp,
+    pub cleared_before: Version,
     /// The nodes that elect the leader and accept topologies, by number: at most [`MAX_VOTERS`]. None in a cluster
     /// without elections.
     pub voters: Vec<NodeId>,
@@ -185,15 +185,15 @@ struct RingTransition {
 }
 
 impl Topology {
-    /// The topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so that every stamp given is
-    /// above [`Stamp::ZERO`].
+    /// The topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so that every version given is
+    /// above [`Version::ZERO`].
     pub fn empty(copies: u8, vnodes: u16) -> Topology {
         Topology::new(TopologyRecord {
             epoch: Epoch(0),
             copies,
             vnodes,
             next_node: NodeId(1),
-            cleared_before: Stamp::ZERO,
+            cleared_before: Version::ZERO,
             voters: Vec::new(),
             members: Vec::new(),
             change: None,

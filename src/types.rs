@@ -1,5 +1,5 @@
 //! The words every other module is written in: who (`NodeId`), where (`Token`), what (`Key`, `Entry`), when
-//! (`Time`, `Stamp`), and under which ring (`Epoch`).
+//! (`Time`, `Version`), and under which ring (`Epoch`).
 //!
 //! Nothing here does I/O, reads a clock or holds a lock. All types are cheap to copy or to clone: a `Value` and a long
 //! `Key` are reference-counted, so the three copies of a value inside one process share its bytes.
@@ -64,7 +64,7 @@ pub struct RangeDigest {
     /// Those with a tombstone, or with a value that has expired, which is as good as one: they stay until the floor is
     /// raised to them.
     pub tombstones: u64,
-    /// The sum of a hash of each version's key and stamp.
+    /// The sum of a hash of each version's key and version.
     pub sum: u64,
     /// The floor's time, summed up over all tokens: of two replicas, who missed the raising of a floor has less.
     pub floors: u128,
@@ -91,9 +91,9 @@ pub struct RangeFloor {
     /// The range.
     pub range: TokenRange,
     /// Versions at or below this of keys that are not held are refused.
-    pub floor: Stamp,
+    pub floor: Version,
     /// Puts and hints at or below this that would change anything are refused; at least the floor.
-    pub promised: Stamp,
+    pub promised: Version,
 }
 
 /// The number of a topology. Each stage of a ring change has its own; a replica refuses requests of an older one.
@@ -135,27 +135,27 @@ impl Time {
 
 /// A version: (hybrid logical clock, coordinator, counter), compared in that order. The last writer wins by it.
 ///
-/// `time` is the coordinator's clock, but never behind a stamp it has seen (Kulkarni et al., "Logical Physical
-/// Clocks", 2014); `counter` tells apart the stamps one coordinator gives within one microsecond.
+/// `time` is the coordinator's clock, but never behind a version it has seen (Kulkarni et al., "Logical Physical
+/// Clocks", 2014); `counter` tells apart the versions one coordinator gives within one microsecond.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct Version {
     /// Hybrid time in microseconds.
     pub time: Time,
-    /// Who gave the stamp.
+    /// Who gave the version.
     pub coordinator: NodeId,
-    /// Distinguishes stamps of one coordinator at one time.
+    /// Distinguishes versions of one coordinator at one time.
     pub counter: u32,
 }
 
-impl Stamp {
-    /// Below every stamp that is ever given.
-    pub const ZERO: Stamp = Stamp { time: Time(0), coordinator: NodeId(0), counter: 0 };
-    /// Above every stamp that is ever given.
-    pub const MAX: Stamp = Stamp { time: Time(u64::MAX), coordinator: NodeId(u32::MAX), counter: u32::MAX };
+impl Version {
+    /// Below every version that is ever given.
+    pub const ZERO: Version = Version { time: Time(0), coordinator: NodeId(0), counter: 0 };
+    /// Above every version that is ever given.
+    pub const MAX: Version = Version { time: Time(u64::MAX), coordinator: NodeId(u32::MAX), counter: u32::MAX };
 }
 
 /// Printed as `time.coordinator.counter`, the `version` of the JSON output.
-impl fmt::Display for Stamp {
+impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}.{}", self.time.0, self.coordinator.0, self.counter)
     }
@@ -171,21 +171,21 @@ pub struct Entry {
     #[serde(with = "whole")]
     pub value: Option<Value>,
     /// The version.
-    pub stamp: Stamp,
+    pub version: Version,
     /// When the value stops being visible. Judged by the coordinator; afterwards the entry is a tombstone with its
-    /// own stamp.
+    /// own version.
     pub expires: Option<Time>,
 }
 
 impl Entry {
-    /// Whether this version replaces `other`: newer stamp first; at equal stamps a tombstone beats a value, then the
+    /// Whether this version replaces `other`: newer version first; at equal versions a tombstone beats a value, then the
     /// larger bytes, then the later expiry. The rule is total, so merging in any order gives the same result.
     pub fn supersedes(&self, other: &Entry) -> bool {
-        self.rank() > other.rank() || planted!(B18) && self.stamp == other.stamp
+        self.rank() > other.rank() || planted!(B18) && self.version == other.version
     }
 
-    fn rank(&self) -> (Stamp, bool, Option<&[u8]>, Option<Time>) {
-        (self.stamp, self.value.is_none(), self.value.as_deref(), self.expires)
+    fn rank(&self) -> (Version, bool, Option<&[u8]>, Option<Time>) {
+        (self.version, self.value.is_none(), self.value.as_deref(), self.expires)
     }
 
     /// The value a client may see at `now`: nothing for a tombstone or once expired.

@@ -15,7 +15,7 @@ use kvsim::command::response::{KeyResult, LoadProgress, NodeCounters, PutRespons
 use kvsim::error::Error;
 use kvsim::protocol::ring_change::RepairStats;
 use kvsim::sim::latency::Latency;
-use kvsim::types::{Epoch, Level, Levels, NodeId, Stamp, Time};
+use kvsim::types::{Epoch, Level, Levels, NodeId, Time, Version};
 
 const PIPE: TextStyle = TextStyle { terminal: false, color: false, width: 80 };
 const TERMINAL: TextStyle = TextStyle { terminal: true, color: false, width: 80 };
@@ -24,8 +24,8 @@ fn labels(ids: &str) -> Vec<String> {
     ids.split_whitespace().map(str::to_owned).collect()
 }
 
-fn stamp() -> Stamp {
-    Stamp { time: Time(1_234), coordinator: NodeId(2), counter: 7 }
+fn version() -> Version {
+    Version { time: Time(1_234), coordinator: NodeId(2), counter: 7 }
 }
 
 fn write(key: &[u8]) -> WriteReport {
@@ -35,7 +35,7 @@ fn write(key: &[u8]) -> WriteReport {
         acks: labels("node3 node2"),
         unreachable: Vec::new(),
         needed: 2,
-        version: stamp(),
+        version: version(),
         newer: None,
         hinted: Vec::new(),
         existed: true,
@@ -61,7 +61,7 @@ fn read(key: &[u8], value: Option<&[u8]>) -> ReadReport {
         replicas: labels("node2 node3 node1"),
         acks: labels("node2 node3"),
         needed: 2,
-        version: value.map(|_| stamp()),
+        version: value.map(|_| version()),
         expires: None,
         repaired: Vec::new(),
         missed: None,
@@ -238,7 +238,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             "put",
             Response::Put(PutResponse {
                 ttl: Some((Time(1_500_000), Time(412_000))),
-                report: WriteReport { newer: Some(stamp()), ..write(b"apple") },
+                report: WriteReport { newer: Some(version()), ..write(b"apple") },
                 value: b"1".to_vec(),
             }),
         ),

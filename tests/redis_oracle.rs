@@ -48,7 +48,7 @@ impl Pair {
         let bytes: Vec<u8> = requests.iter().flat_map(|request| encoded(request, generator)).collect();
         let mut rest = &bytes[..];
         while !rest.is_empty() {
-            let (piece, after) = rest.split_at(1 + generator.dice.below(rest.len()));
+            let (piece, after) = rest.split_at(1 + generator.rng.below(rest.len()));
             self.ours.send(piece);
             self.theirs.send(piece);
             rest = after;
@@ -94,7 +94,7 @@ fn differ(request: &str, ours: &[u8], theirs: &[u8], compare: Compare) -> Option
 /// As an array, or in one line where that is possible.
 fn encoded(request: &Request, generator: &mut Generator) -> Vec<u8> {
     let is_plain = |word: &Vec<u8>| !word.is_empty() && word.iter().all(|byte| byte.is_ascii_alphanumeric());
-    if request.words.iter().all(is_plain) && generator.dice.chance(10) {
+    if request.words.iter().all(is_plain) && generator.rng.chance(10) {
         return [request.words.join(&b' '), b"\r\n".to_vec()].concat();
     }
     world::request(&request.words)
@@ -113,14 +113,14 @@ fn the_same_requests_have_the_same_replies() {
         let mut pairs: Vec<Pair> = (0..CLIENTS).map(|_| Pair::new(&ours, &theirs)).collect();
         assert_eq!(pairs[0].ours.ask(&["flushall"]), pairs[0].theirs.ask(&["flushall"]));
         for _ in 0..PIPELINES {
-            let turn = generator.dice.below(CLIENTS);
+            let turn = generator.rng.below(CLIENTS);
             let pair = &mut pairs[turn];
-            let length = 1 + generator.dice.below(LONGEST);
+            let length = 1 + generator.rng.below(LONGEST);
             let requests: Vec<Request> = (0..length).map(|_| generator.request(&mut pair.generated)).collect();
             compared += requests.len();
             let found = pair.exchange(&requests, &mut generator);
             differences.extend(found.into_iter().map(|found| format!("seed {seed}, client {turn}: {found}")));
-            assert!(differences.len() < MOST_SHOWN, "{}", differences.join("\n"));
+            assert!(differences.len() < MAX_SHOWN, "{}", differences.join("\n"));
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
@@ -167,7 +167,7 @@ const CLIENTS: usize = 3;
 const PIPELINES: usize = 400;
 /// Requests of a pipeline.
 const LONGEST: usize = 24;
-const MOST_SHOWN: usize = 25;
+const MAX_SHOWN: usize = 25;
 /// Pipelines, and all that is answered.
 const SILENT: [(&str, &str); 7] = [
     ("OFF|PING|SKIP|FOO|NOSUCH|SET a 1|GET a|ON|GET a", "+OK|$1|1|"),

@@ -14,7 +14,7 @@ use kvsim::storage::disk::{Disk, MemoryDisk};
 use kvsim::storage::log::{LogOptions, SyncPolicy};
 use kvsim::storage::store::StoreOptions;
 use kvsim::topology::{Stage, Topology};
-use kvsim::types::{Entry, Key, Level, NodeId, Stamp, Time, TokenRange};
+use kvsim::types::{Entry, Key, Level, NodeId, Time, TokenRange, Version};
 
 /// Replicas, the leader's topology, and a network that misbehaves by a seed.
 struct World {
@@ -160,7 +160,7 @@ impl World {
         }))
     }
 
-    /// Writes `keys` to all that the plan names, `age` being part of the stamp.
+    /// Writes `keys` to all that the plan names, `age` being part of the version.
     fn write(&self, keys: std::ops::Range<u32>, age: u32) {
         for key in keys.map(key) {
             let Ok(plan) = self.topology.write_plan(key.token(), Level::One) else { return };
@@ -199,9 +199,9 @@ impl World {
         for key in keys.map(key) {
             let owners = ring.owners(key.token());
             for node in self.replicas.keys().filter(|node| !self.down.contains(node)) {
-                let stamp = self.held(*node, &key).map(|held| held.stamp);
-                let wanted = owners.contains(*node).then(|| entry(age).stamp);
-                assert_eq!(stamp, wanted, "{node:?} of owners {owners:?}");
+                let version = self.held(*node, &key).map(|held| held.version);
+                let wanted = owners.contains(*node).then(|| entry(age).version);
+                assert_eq!(version, wanted, "{node:?} of owners {owners:?}");
             }
         }
     }
@@ -223,8 +223,8 @@ fn key(n: u32) -> Key {
 }
 
 fn entry(age: u32) -> Entry {
-    let stamp = Stamp { time: Time(u64::from(age)), coordinator: NodeId(0), counter: 0 };
-    Entry { value: Some(format!("value-{age}").into_bytes().into()), stamp, expires: None }
+    let version = Version { time: Time(u64::from(age)), coordinator: NodeId(0), counter: 0 };
+    Entry { value: Some(format!("value-{age}").into_bytes().into()), version, expires: None }
 }
 
 fn copied(moved: &TransferStats) -> u64 {
@@ -487,7 +487,7 @@ fn clearing_drops_everything_and_refuses_what_is_older() {
     let mut world = World::with_nodes(3, 3);
     world.write(0..100, 1);
     world.down.insert(NodeId(2));
-    let before = entry(5).stamp;
+    let before = entry(5).version;
     assert!(matches!(world.change(Change::Clear(before)), ChangeOutcome::Complete(_)));
     world.down.remove(&NodeId(2));
     world.write(0..100, 4);
@@ -640,7 +640,7 @@ fn a_disk_from_the_past_gives_up_what_was_deleted_since() {
         assert!(sums == (1, 10) || !exact && sums.0 <= 1 && sums.1 <= 10, "seed {seed}: {passes:?}");
         world.assert_placed(10..30, 1);
         let floor = world.replicas[&NodeId(2)].store().floors(&[TokenRange::ALL]);
-        assert!(floor.iter().all(|of| of.floor > entry(2).stamp) && !floor.is_empty(), "seed {seed}: {floor:?}");
+        assert!(floor.iter().all(|of| of.floor > entry(2).version) && !floor.is_empty(), "seed {seed}: {floor:?}");
         for n in 0..10 {
             for node in [1, 2, 3].map(NodeId) {
                 assert_eq!(world.held(node, &key(n)), None, "seed {seed}");
@@ -670,8 +670,8 @@ fn no_floor_is_raised_where_an_owner_is_away() {
     // A leader of an older epoch raises nothing.
     let (epoch, ranges) = (world.topology.epoch(), Arc::from([TokenRange::ALL]));
     world.grow();
-    let stamp = entry(900).stamp;
-    let late = world.deliver(NodeId(1), &Request::RaiseFloor { epoch, ranges, stamp });
+    let version = entry(900).version;
+    let late = world.deliver(NodeId(1), &Request::RaiseFloor { epoch, ranges, version });
     assert!(matches!(late, Some(Err(Refusal::Stale { .. }))), "{late:?}");
 }
 
@@ -682,7 +682,7 @@ fn no_floor_is_raised_if_an_owner_dies_during_the_repair() {
     world.dies_at = Some((NodeId(3), |request| matches!(request, Request::Promise { .. })));
     let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("not complete") };
     assert_eq!(moved.left_out, [NodeId(3)].into());
-    assert!(world.replicas[&NodeId(1)].store().floors(&[TokenRange::ALL]).iter().all(|of| of.floor == Stamp::ZERO));
+    assert!(world.replicas[&NodeId(1)].store().floors(&[TokenRange::ALL]).iter().all(|of| of.floor == Version::ZERO));
 }
 
 #[test]

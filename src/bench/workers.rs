@@ -116,7 +116,7 @@ impl Share {
         let begin = now();
         let mut part = Part { begin, end: begin, ops: 0, calls: histogram(), failures: Failures::default() };
         let (mut left, mut unseen) = (self.ops, 0);
-        while left > 0 && part.failures.count < MOST_FAILURES && !stop.load(Ordering::Relaxed) {
+        while left > 0 && part.failures.count < MAX_FAILURES && !stop.load(Ordering::Relaxed) {
             let ops = left.min(self.batch);
             let outcome = worker.call(ops);
             // One look at the clock a call: a second one would be seen in the figures of cached reads.
@@ -171,7 +171,7 @@ pub(super) fn now() -> Instant {
 /// One part in so many goes ahead, unmeasured.
 const WARM_UP: u64 = 20;
 /// A thread gives up after so many: a full disk would fail every one of a billion.
-const MOST_FAILURES: u64 = 1_000;
+const MAX_FAILURES: u64 = 1_000;
 /// Operations between two additions to what all threads share.
 const SEEN_EVERY: u64 = 1_024;
 /// An hour, in nanoseconds; longer counts as that.

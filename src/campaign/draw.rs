@@ -260,7 +260,7 @@ impl PlanGenerator {
                 self.down.push(node.clone());
                 NemesisOp::Kill { node, power_loss: kind == NemesisKind::PowerLoss }
             }
-            NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && self.members.len() >= FEWEST_MEMBERS => {
+            NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && self.members.len() >= MIN_MEMBERS => {
                 self.spares_disks = true;
                 self.down.push(node.clone());
                 NemesisOp::Damage {
@@ -278,13 +278,13 @@ impl PlanGenerator {
                 self.paused.retain(|paused| *paused != node);
                 NemesisOp::Resume(node)
             }
-            NemesisKind::Join if self.members.len() < MOST_MEMBERS => {
+            NemesisKind::Join if self.members.len() < MAX_MEMBERS => {
                 let label = format!("node{}", self.next_node);
                 self.next_node += 1;
                 self.members.push(label.clone());
                 NemesisOp::Join(label, pick(&mut self.rng, &[1.0, 1.0, 0.25, 2.0]))
             }
-            NemesisKind::Leave | NemesisKind::ForcedRemoval if self.members.len() > FEWEST_MEMBERS => {
+            NemesisKind::Leave | NemesisKind::ForcedRemoval if self.members.len() > MIN_MEMBERS => {
                 let force = kind == NemesisKind::ForcedRemoval;
                 let node = if force { pick_any(&mut self.rng, &self.down)? } else { node };
                 self.members.retain(|member| *member != node);
@@ -368,6 +368,6 @@ const ENTRY_BYTES: usize = 24;
 /// How often a run is checked on its way.
 const CHECKS: u64 = 4;
 /// A cluster grows no further than this: more nodes only cost time.
-const MOST_MEMBERS: usize = 9;
+const MAX_MEMBERS: usize = 9;
 /// A cluster shrinks no further than this: two copies of three can be lost at once only where there are others.
-const FEWEST_MEMBERS: usize = 3;
+const MIN_MEMBERS: usize = 3;

@@ -55,7 +55,7 @@ fn steps(page: &mut TextWriter, plan: &SeedPlan, outcome: &SeedOutcome, violatio
 }
 
 fn diagram(page: &mut TextWriter, look: TextStyle, messages: &[TracedMessage]) {
-    let shown = &messages[messages.len().saturating_sub(MOST_MESSAGES)..];
+    let shown = &messages[messages.len().saturating_sub(MAX_MESSAGES)..];
     let mut nodes: Vec<&str> = shown.iter().flat_map(|message| [&*message.from, &*message.to]).collect();
     nodes.sort_unstable();
     nodes.dedup();
@@ -84,4 +84,4 @@ pub(super) fn key_of<'a>(violation: &Violation, keys: impl IntoIterator<Item = &
 
 const TIME_WIDTH: usize = 12;
 /// What fits two screens.
-const MOST_MESSAGES: usize = 60;
+const MAX_MESSAGES: usize = 60;

@@ -1,21 +1,21 @@
-//! The clock of a process: wall-clock time that never runs backwards, and the stamps of every write.
+//! The clock of a process: wall-clock time that never runs backwards, and the versions of every write.
 //!
-//! All coordinators of a process share it, so that the stamps of two writes are ordered as the writes were: a write
-//! that began after another was answered has the greater stamp, whichever threads they ran on. It is the hybrid clock
+//! All coordinators of a process share it, so that the versions of two writes are ordered as the writes were: a write
+//! that began after another was answered has the greater version, whichever threads they ran on. It is the hybrid clock
 //! of [`protocol::hlc`](crate::protocol::hlc) in one atomic word, so that no thread waits for another.
 //!
-//! When the machine's clock is set back, time here stands until the machine's clock has caught up; stamps go on in the
-//! counter. A store that is reopened starts above the newest stamp in its logs. Only in the year 2112 is the word full.
+//! When the machine's clock is set back, time here stands until the machine's clock has caught up; versions go on in the
+//! counter. A store that is reopened starts above the newest version in its logs. Only in the year 2112 is the word full.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::types::{NodeId, Stamp, Time};
+use crate::types::{NodeId, Time, Version};
 
 /// See the module's page.
 #[derive(Debug)]
 pub struct ProcessClock {
-    /// The last stamp given or seen: microseconds since 1970, then [`COUNTER_BITS`] of counter.
+    /// The last version given or seen: microseconds since 1970, then [`COUNTER_BITS`] of counter.
     last: AtomicU64,
 }
 
@@ -25,30 +25,30 @@ impl ProcessClock {
         ProcessClock { last: AtomicU64::new(0) }
     }
 
-    /// The time: the machine's, or that of the newest stamp if that is later.
+    /// The time: the machine's, or that of the newest version if that is later.
     pub fn now(&self) -> Time {
         let last = self.last.load(Ordering::Relaxed) >> COUNTER_BITS;
         Time(wall_clock().0.max(last))
     }
 
-    /// A stamp above every stamp given or seen before this call, on any thread.
-    pub fn stamp(&self) -> Stamp {
-        self.stamp_at(wall_clock())
+    /// A version above every version given or seen before this call, on any thread.
+    pub fn version(&self) -> Version {
+        self.version_at(wall_clock())
     }
 
-    /// Takes note of a stamp met in a log or a reply: later ones are above it.
-    pub fn observe(&self, stamp: Stamp) {
-        let counter = u64::from(stamp.counter);
-        let seen = if counter <= COUNTER_MAX && stamp.coordinator <= COORDINATOR {
-            stamp.time.0.min(TIME_MAX) << COUNTER_BITS | counter
+    /// Takes note of a version met in a log or a reply: later ones are above it.
+    pub fn observe(&self, version: Version) {
+        let counter = u64::from(version.counter);
+        let seen = if counter <= COUNTER_MAX && version.coordinator <= COORDINATOR {
+            version.time.0.min(TIME_MAX) << COUNTER_BITS | counter
         } else {
             // Another clock's: what this one gives within the same microsecond could be below it.
-            stamp.time.0.saturating_add(1).min(TIME_MAX) << COUNTER_BITS
+            version.time.0.saturating_add(1).min(TIME_MAX) << COUNTER_BITS
         };
         self.last.fetch_max(seen, Ordering::Relaxed);
     }
 
-    fn stamp_at(&self, wall: Time) -> Stamp {
+    fn version_at(&self, wall: Time) -> Version {
         let wall = wall.0.min(TIME_MAX) << COUNTER_BITS;
         // Relaxed is enough: all updates of one word are in one order, and whoever hears of a write from another
         // thread has synchronised with it by other means.
@@ -69,16 +69,16 @@ impl Default for ProcessClock {
     }
 }
 
-/// Stamps of one process need no coordinator's number to be told apart.
+/// Versions of one process need no coordinator's number to be told apart.
 const COORDINATOR: NodeId = NodeId(0);
-/// 4,096 stamps a microsecond; more spill into the next one.
+/// 4,096 versions a microsecond; more spill into the next one.
 const COUNTER_BITS: u32 = 12;
 const COUNTER_MAX: u64 = (1 << COUNTER_BITS) - 1;
 const TIME_MAX: u64 = u64::MAX >> COUNTER_BITS;
 
-fn unpack(word: u64) -> Stamp {
+fn unpack(word: u64) -> Version {
     let counter = u32::try_from(word & COUNTER_MAX).unwrap_or(u32::MAX);
-    Stamp { time: Time(word >> COUNTER_BITS), coordinator: COORDINATOR, counter }
+    Version { time: Time(word >> COUNTER_BITS), coordinator: COORDINATOR, counter }
 }
 
 /// Microseconds since 1970; 0 on a machine that believes it is earlier, and under shuttle, or a schedule would not play

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::protocol::operation::NodeList;
-use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Stamp, Time};
+use crate::types::{ByToken, Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
 
 pub(super) use lost_writes::{HiddenWrite, HiddenWrites, TimedWrite, WriteStart};
 
@@ -29,7 +29,7 @@ pub(super) struct AckHistory {
     unwritten_reads: Vec<String>,
     reads: u64,
     /// What is not newer than this an operator has deleted.
-    cleared_before: Option<Stamp>,
+    cleared_before: Option<Version>,
     /// Writes that clients were told are stored.
     pub(super) writes: u64,
     /// What power losses took, by key.
@@ -46,16 +46,16 @@ pub(super) struct AckHistory {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct UnsyncedLoss {
     pub(super) node: NodeId,
-    pub(super) had: Stamp,
-    pub(super) kept: Stamp,
+    pub(super) had: Version,
+    pub(super) kept: Version,
     /// A majority of the replicas that the key had then.
     pub(super) quorum: usize,
 }
 
 impl UnsyncedLoss {
     /// Whether it took this version.
-    fn took(&self, stamp: Stamp) -> bool {
-        self.kept < stamp && stamp <= self.had
+    fn took(&self, version: Version) -> bool {
+        self.kept < version && version <= self.had
     }
 }
 
@@ -67,11 +67,11 @@ pub(super) struct KeyHistory {
     /// Hashes of all versions written with their values, sorted.
     written: Vec<u64>,
     /// The newest deletion that has an outcome and may take effect, whatever its client was told.
-    deleted: Option<Stamp>,
+    deleted: Option<Version>,
     /// Deletions that have no outcome: under way, or their coordinator is gone.
-    deleting: BTreeSet<Stamp>,
+    deleting: BTreeSet<Version>,
     /// The versions that expire, and when.
-    expiring: Vec<(Stamp, Time)>,
+    expiring: Vec<(Version, Time)>,
     /// The newest version of which nobody knows whether it was stored.
     indeterminate: Option<Box<TimedWrite>>,
 }
@@ -79,7 +79,7 @@ pub(super) struct KeyHistory {
 /// A version that a client was told is stored.
 #[derive(Clone, Debug)]
 pub(super) struct AckedWrite {
-    pub(super) stamp: Stamp,
+    pub(super) version: Version,
     pub(super) is_tombstone: bool,
     expires: Option<Time>,
     /// Who confirmed it.
@@ -98,7 +98,7 @@ impl AckedWrite {
     pub(super) fn new(entry: &Entry, confirmed: NodeList, wanted: NodeList) -> AckedWrite {
         let is_tombstone = entry.value.is_none();
         AckedWrite {
-            stamp: entry.stamp,
+            version: entry.version,
             is_tombstone,
             expires: entry.expires,
             confirmed,
@@ -131,28 +131,28 @@ impl AckedWrite {
 
 impl KeyHistory {
     /// Whether a newer deletion than the acknowledged version may have taken effect, or that version is gone by itself: then
-    /// nobody misses it where nothing is held. One of the same stamp is of a coordinator whose clock was set back and whose
+    /// nobody misses it where nothing is held. One of the same version is of a coordinator whose clock was set back and whose
     /// log had lost what it gave.
     pub(super) fn may_be_gone(&self, now: Time) -> bool {
-        self.acked
-            .as_ref()
-            .is_some_and(|told| told.is_tombstone || told.is_expired(now) || self.may_be_deleted_since(told.stamp, now))
+        self.acked.as_ref().is_some_and(|told| {
+            told.is_tombstone || told.is_expired(now) || self.may_be_deleted_since(told.version, now)
+        })
     }
 
     /// Whether a deletion of this version, or one after it, was asked for, or such a version has expired.
-    pub(super) fn may_be_deleted_since(&self, stamp: Stamp, now: Time) -> bool {
-        let has_expired = |(version, expires): &(Stamp, Time)| *version >= stamp && *expires <= now;
+    pub(super) fn may_be_deleted_since(&self, stamp: Version, now: Time) -> bool {
+        let has_expired = |(version, expires): &(Version, Time)| *version >= stamp && *expires <= now;
         self.newest_deletion() >= Some(stamp) || self.expiring.iter().any(has_expired)
     }
 
-    fn newest_deletion(&self) -> Option<Stamp> {
+    fn newest_deletion(&self) -> Option<Version> {
         self.deleted.max(self.deleting.last().copied())
     }
 
     /// A deletion of this version may take effect.
-    fn settle_deletion(&mut self, stamp: Stamp) {
-        if self.deleting.remove(&stamp) {
-            self.deleted = self.deleted.max(Some(stamp));
+    fn settle_deletion(&mut self, version: Version) {
+        if self.deleting.remove(&version) {
+            self.deleted = self.deleted.max(Some(version));
         }
     }
 
@@ -160,7 +160,7 @@ impl KeyHistory {
     fn is_over(&self, now: Time) -> bool {
         let Some(told) = &self.acked else { return self.deleting.is_empty() };
         let is_gone = told.is_tombstone || told.is_expired(now);
-        is_gone && self.deleting.last() <= Some(&told.stamp)
+        is_gone && self.deleting.last() <= Some(&told.version)
     }
 
     /// Whether a client wrote this value and expiry in this version.
@@ -171,7 +171,7 @@ impl KeyHistory {
 
 /// Hashes a version with its value and expiry.
 fn hash(entry: &Entry) -> u64 {
-    let Stamp { time, coordinator, counter } = entry.stamp;
+    let Version { time, coordinator, counter } = entry.version;
     let seed = time.0 ^ u64::from(coordinator.0).rotate_left(32) ^ u64::from(counter).rotate_left(48);
     let seed = xxh3_64_with_seed(&entry.expires.unwrap_or(Time::NEVER).0.to_le_bytes(), seed);
     entry.value.as_ref().map_or(seed, |value| xxh3_64_with_seed(value, seed))
@@ -182,48 +182,48 @@ impl AckHistory {
     pub(super) fn on_write(&mut self, key: &Key, entry: &Entry) {
         let account = self.keys.entry(key.clone()).or_default();
         if entry.value.is_none() {
-            account.deleting.insert(entry.stamp);
+            account.deleting.insert(entry.version);
         }
         if let Some(hash) = self.sweeps_at.is_none().then(|| hash(entry))
             && let Err(place) = account.written.binary_search(&hash)
         {
             account.written.insert(place, hash);
-            account.expiring.extend(entry.expires.map(|expires| (entry.stamp, expires)));
+            account.expiring.extend(entry.expires.map(|expires| (entry.version, expires)));
         }
     }
 
     /// A client was told that this version is nowhere and will not be.
-    pub(super) fn on_failed(&mut self, key: &Key, stamp: Stamp) {
+    pub(super) fn on_failed(&mut self, key: &Key, version: Version) {
         if let Some(account) = self.keys.get_mut(key) {
-            account.deleting.remove(&stamp);
+            account.deleting.remove(&version);
         }
     }
 
     /// A client was told that this is stored.
     pub(super) fn acknowledged(&mut self, key: &Key, acknowledged: AckedWrite) {
         // It was under way when all was deleted, and came before that.
-        if Some(acknowledged.stamp) <= self.cleared_before {
+        if Some(acknowledged.version) <= self.cleared_before {
             return;
         }
         let account = self.keys.entry(key.clone()).or_default();
-        account.settle_deletion(acknowledged.stamp);
-        if account.acked.as_ref().is_none_or(|known| known.stamp < acknowledged.stamp) {
+        account.settle_deletion(acknowledged.version);
+        if account.acked.as_ref().is_none_or(|known| known.version < acknowledged.version) {
             account.acked = Some(acknowledged);
         }
     }
 
     /// One more node has confirmed a version after its client was told.
-    pub(super) fn on_confirmed(&mut self, key: &Key, stamp: Stamp, node: NodeId) {
+    pub(super) fn on_confirmed(&mut self, key: &Key, version: Version, node: NodeId) {
         let account = self.keys.get_mut(key).and_then(|account| account.acked.as_mut());
-        if let Some(acknowledged) = account.filter(|acknowledged| acknowledged.stamp == stamp) {
+        if let Some(acknowledged) = account.filter(|acknowledged| acknowledged.version == version) {
             acknowledged.confirmed.push(node);
         }
     }
 
     /// The version of a key that every read beginning now should return, or a newer one.
-    pub(super) fn due(&self, key: &Key) -> Option<Stamp> {
+    pub(super) fn due(&self, key: &Key) -> Option<Version> {
         let acknowledged = self.keys.get(key)?.acked.as_ref()?;
-        (!self.is_destroyed(key, acknowledged)).then_some(acknowledged.stamp)
+        (!self.is_destroyed(key, acknowledged)).then_some(acknowledged.version)
     }
 
     /// A client was given this.
@@ -232,7 +232,7 @@ impl AckHistory {
         if !self.is_written(key, entry) && self.unwritten_reads.len() < MAX_FINDINGS {
             let key = key.bytes().escape_ascii();
             self.unwritten_reads
-                .push(format!("KV-4 a read of {key} returned version {}, which nobody wrote", entry.stamp));
+                .push(format!("KV-4 a read of {key} returned version {}, which nobody wrote", entry.version));
         }
     }
 
@@ -270,14 +270,14 @@ impl AckHistory {
             return;
         }
         self.acknowledged(key, AckedWrite::new(entry, NodeList::NONE, wanted.iter().copied().collect()));
-        self.on_confirmed(key, entry.stamp, node);
+        self.on_confirmed(key, entry.version, node);
     }
 
     /// Everything at or below `before` was deleted by an operator.
-    pub(super) fn on_cleared(&mut self, before: Stamp) {
+    pub(super) fn on_cleared(&mut self, before: Version) {
         self.cleared_before = Some(before);
         self.keys.values_mut().for_each(|account| {
-            account.acked.take_if(|acknowledged| acknowledged.stamp <= before);
+            account.acked.take_if(|acknowledged| acknowledged.version <= before);
         });
     }
 
@@ -310,7 +310,7 @@ impl AckHistory {
     /// `node` was removed with all it held. What nobody else holds is lost: `held` is the newest version of each key
     /// that is left. Returns, in order, the keys that were lost, which the operator is told and no check asks for again. What
     /// power losses had destroyed before was not lost with the node.
-    pub(super) fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Stamp>, now: Time) -> Vec<Key> {
+    pub(super) fn destroyed(&mut self, node: NodeId, held: &BTreeMap<Key, Version>, now: Time) -> Vec<Key> {
         let told = self.keys.iter().filter_map(|(key, account)| Some((key, account.acked.as_ref()?)));
         let gone: BTreeSet<Key> =
             told.filter(|(key, told)| self.is_destroyed(key, told)).map(|(key, _)| key.clone()).collect();
@@ -319,7 +319,7 @@ impl AckHistory {
             let Some(acknowledged) = &mut account.acked else { return };
             acknowledged.confirmed =
                 acknowledged.confirmed.as_slice().iter().filter(|at| **at != node).copied().collect();
-            if held.get(key).is_some_and(|held| *held >= acknowledged.stamp) {
+            if held.get(key).is_some_and(|held| *held >= acknowledged.version) {
                 return;
             }
             // Without its tombstone an older version comes back.
@@ -340,13 +340,13 @@ impl AckHistory {
     }
 
     /// The power losses that took this version from a node.
-    fn losses(&self, key: &Key, stamp: Stamp) -> impl Iterator<Item = &UnsyncedLoss> {
-        self.destroyed.get(key).into_iter().flatten().filter(move |loss| loss.took(stamp))
+    fn losses(&self, key: &Key, version: Version) -> impl Iterator<Item = &UnsyncedLoss> {
+        self.destroyed.get(key).into_iter().flatten().filter(move |loss| loss.took(version))
     }
 
     /// Whether a power loss has taken this version from `node`.
-    pub(super) fn has_lost(&self, node: NodeId, key: &Key, stamp: Stamp) -> bool {
-        self.losses(key, stamp).any(|loss| loss.node == node)
+    pub(super) fn has_lost(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        self.losses(key, version).any(|loss| loss.node == node)
     }
 
     /// Whether a read need not find this version: power losses took it from a majority of the replicas that the key had when
@@ -356,13 +356,13 @@ impl AckHistory {
         &self,
         key: &Key,
         acknowledged: &AckedWrite,
-        stamp: Stamp,
+        version: Version,
         is_unaware: impl Fn(NodeId) -> bool,
     ) -> bool {
         let confirmed =
-            |loss: &&UnsyncedLoss| acknowledged.stamp != stamp || acknowledged.confirmed.contains(loss.node);
+            |loss: &&UnsyncedLoss| acknowledged.version != version || acknowledged.confirmed.contains(loss.node);
         let mut nodes = BTreeSet::new();
-        self.losses(key, stamp).filter(confirmed).any(|loss| {
+        self.losses(key, version).filter(confirmed).any(|loss| {
             nodes.insert(loss.node);
             nodes.len() >= loss.quorum || is_unaware(loss.node)
         })
@@ -371,7 +371,7 @@ impl AckHistory {
     /// Whether power losses have taken a version from everyone who confirmed it.
     pub(super) fn is_destroyed(&self, key: &Key, acknowledged: &AckedWrite) -> bool {
         let confirmed = acknowledged.confirmed.as_slice();
-        !confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, acknowledged.stamp))
+        !confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, acknowledged.version))
     }
 
     /// Every key ever written, with what is known of it.

@@ -236,8 +236,8 @@ impl Cluster {
             AdminWork::Clear { .. } => {
                 // Above every version given so far.
                 let newest = self.simulation.newest;
-                let stamp = |node: &mut Node, now: &Now| node.stamp(&Now { newest, ..*now });
-                let before = self.ready_leader().and_then(|leader| self.with_node(leader, stamp));
+                let version = |node: &mut Node, now: &Now| node.version(&Now { newest, ..*now });
+                let before = self.ready_leader().and_then(|leader| self.with_node(leader, version));
                 if let Some(before) = before {
                     self.begin_change(ChangeKind::Clear(before), Change::Clear(before));
                 }

@@ -13,7 +13,7 @@ use super::{Cluster, OpReport, OperationId, Simulation};
 use crate::error::Error;
 use crate::protocol::envelope::Envelope;
 use crate::types::rng::RngStreams;
-use crate::types::{Key, NodeId, Stamp, Time, escape, named_enum};
+use crate::types::{Key, NodeId, Time, Version, escape, named_enum};
 
 /// The place where a replay leaves the original run.
 #[derive(Clone, Copy, Debug)]
@@ -75,7 +75,7 @@ pub struct Branch {
     last_command: Option<usize>,
     clients_command: Option<usize>,
     open: BTreeMap<OperationId, RequestName>,
-    acknowledged: BTreeMap<Key, BTreeMap<Stamp, RequestName>>,
+    acknowledged: BTreeMap<Key, BTreeMap<Version, RequestName>>,
 }
 
 impl Branch {
@@ -116,7 +116,7 @@ impl Branch {
         self.acknowledged.get(key)?.values().next_back()
     }
 
-    fn on_lost(&mut self, key: &Key, version: Stamp, now: Time) {
+    fn on_lost(&mut self, key: &Key, version: Version, now: Time) {
         if let Some(request) = self.acknowledged.get(key).and_then(|writes| writes.get(&version)) {
             self.note(MishapKind::Lost, request.clone(), now);
         }
@@ -128,7 +128,7 @@ impl Cluster {
     pub fn start_branch(&mut self, mut branch: Branch) {
         for (key, account) in self.checkers.acks.keys() {
             let name = || RequestName { command: None, key: Some(key.clone()) };
-            let writes = account.acked.iter().map(|write| (write.stamp, name()));
+            let writes = account.acked.iter().map(|write| (write.version, name()));
             branch.acknowledged.insert(key.clone(), writes.collect());
         }
         self.branch = Some(Box::new(branch));
@@ -215,7 +215,7 @@ impl Cluster {
                 branch.acknowledged.entry(key.clone()).or_default().insert(write.version, request);
                 // One write causes at most one loss.
                 for loss in [&ledger.lost_to_conflict, &ledger.lost_to_skew].map(|losses| losses.newest.back()) {
-                    loss.into_iter().for_each(|loss| branch.on_lost(&loss.key, loss.lost.stamp, now));
+                    loss.into_iter().for_each(|loss| branch.on_lost(&loss.key, loss.lost.version, now));
                 }
             }
             Ok(_) => {}
@@ -237,8 +237,8 @@ impl Cluster {
             let may_hold = |id: &NodeId| {
                 simulation.is_down(*id) && !removed.contains(id) && simulation.topology.is_replica(*id, key.token())
             };
-            if held.get(key) < Some(&write.stamp) && !simulation.nodes.keys().any(may_hold) {
-                branch.on_lost(key, write.stamp, simulation.now);
+            if held.get(key) < Some(&write.version) && !simulation.nodes.keys().any(may_hold) {
+                branch.on_lost(key, write.version, simulation.now);
             }
         }
     }

@@ -22,7 +22,7 @@ use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::sim::trace::TraceEvent;
 use crate::topology::Stage;
-use crate::types::{Stamp, Time};
+use crate::types::{Time, Version};
 
 /// The change under way, and what came of earlier ones.
 #[derive(Debug, Default)]
@@ -67,8 +67,8 @@ pub(super) enum ChangeKind {
     Add(NodeId),
     /// The nodes of its account leave; by force when they are down.
     Remove { are_dead: bool },
-    /// All data up to this stamp is deleted.
-    Clear(Stamp),
+    /// All data up to this version is deleted.
+    Clear(Version),
     /// The replicas are made equal.
     Repair,
     /// A change that was under way when everything stopped.

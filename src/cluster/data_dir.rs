@@ -169,7 +169,7 @@ impl ClusterDir {
             Log::open(self.disk(), self.identity(label), options, &mut |_, record| match record.body {
                 Body::Topology { encoded } => topology = Some(encoded),
                 Body::Ballot { encoded } => ballot = HardState::decode(&encoded),
-                Body::Version { entry, .. } => time = time.max(entry.stamp.time),
+                Body::Version { entry, .. } => time = time.max(entry.version.time),
                 Body::Clock { time: noted } => time = time.max(noted),
                 _ => {}
             })?;
@@ -328,7 +328,7 @@ impl Cluster {
                 let wanted = self.simulation.topology.replicas(key.token()).as_slice();
                 let process = |id: &NodeId| self.simulation.nodes.get(id).and_then(|node| node.process.as_ref());
                 let mut replicas = wanted.iter().filter_map(process);
-                let is_deleted = replicas.any(|process| process.replica().knows_deleted(&key, entry.stamp).is_some());
+                let is_deleted = replicas.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
                 ledger.on_recovered(&key, &entry, *id, wanted, is_deleted);
             })?;
         }

@@ -6,7 +6,7 @@ use crate::protocol::agent;
 use crate::protocol::election;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::types::{Entry, Key, NodeId, RangeDigest, RangeFloor, Stamp, Time, TokenRange};
+use crate::types::{Entry, Key, NodeId, RangeDigest, RangeFloor, Time, TokenRange, Version};
 
 /// Marks the number of a message that belongs to no client's operation.
 pub(super) const NO_OPERATION: u64 = 1 << 63;
@@ -186,7 +186,7 @@ fn refusal_name(refusal: &Refusal) -> &'static str {
         Refusal::Stale { .. } => "refused: knows a newer ring",
         Refusal::Behind { .. } => "refused: knows an older ring",
         Refusal::NotReplica => "refused: not a replica",
-        Refusal::FutureStamp { .. } => "refused: stamp of the future",
+        Refusal::FutureVersion { .. } => "refused: stamp of the future",
         Refusal::BelowFloor { .. } => "refused: cleared since",
         Refusal::Recovering => "refused: has lost data",
         Refusal::ReadOnly => "refused: disk full",
@@ -231,8 +231,8 @@ fn request_digest(request: &Request) -> u64 {
         Request::Restored { epoch } => epoch.0,
         Request::Sync { epoch, floors } => digest_floors(epoch.0, floors),
         Request::Digest { epoch, groups } => groups.iter().fold(Digest(epoch.0), |digest, of| digest.ranges(of)).0,
-        Request::Promise { epoch, ranges, stamp } | Request::RaiseFloor { epoch, ranges, stamp } => {
-            Digest(epoch.0).ranges(ranges).stamp(stamp).0
+        Request::Promise { epoch, ranges, version } | Request::RaiseFloor { epoch, ranges, version } => {
+            Digest(epoch.0).ranges(ranges).version(version).0
         }
         Request::Fence { topology } => topology.epoch().0,
         Request::Page { epoch, ranges, after, values } => {
@@ -250,9 +250,9 @@ fn request_digest(request: &Request) -> u64 {
 
 fn reply_digest(reply: &Reply) -> u64 {
     match reply {
-        Reply::Stored { newer: stamp, .. } => stamp.iter().fold(Digest(0), Digest::stamp).0,
-        Reply::Version { stamp, floor, .. } => stamp.iter().fold(Digest(0).stamp(floor), Digest::stamp).0,
-        Reply::Value { entry, floor, .. } => entry.iter().fold(Digest(0).stamp(floor), Digest::entry).0,
+        Reply::Stored { newer: version, .. } => version.iter().fold(Digest(0), Digest::version).0,
+        Reply::Version { version, floor, .. } => version.iter().fold(Digest(0).version(floor), Digest::version).0,
+        Reply::Value { entry, floor, .. } => entry.iter().fold(Digest(0).version(floor), Digest::entry).0,
         Reply::Fenced { epoch, .. } => epoch.0,
         Reply::Page { entries, more, floors } => digest_entries(digest_floors(u64::from(*more), floors), entries),
         Reply::Versions { versions, more } => digest_versions(u64::from(*more), versions),
@@ -276,8 +276,8 @@ fn refusal_digest(refusal: &Refusal) -> u64 {
     match refusal {
         Refusal::Stale { topology } => topology.epoch().0,
         Refusal::Behind { epoch } => epoch.0,
-        Refusal::FutureStamp { ahead_us } => *ahead_us,
-        Refusal::BelowFloor { floor } => Digest(0).stamp(floor).0,
+        Refusal::FutureVersion { ahead_us } => *ahead_us,
+        Refusal::BelowFloor { floor } => Digest(0).version(floor).0,
         Refusal::NotReplica | Refusal::Recovering | Refusal::ReadOnly | Refusal::Stopped => 0,
     }
 }
@@ -287,12 +287,12 @@ fn digest_entries(start: u64, entries: &[(Key, Entry)]) -> u64 {
 }
 
 fn digest_floors(start: u64, floors: &[RangeFloor]) -> u64 {
-    let each = |digest: Digest, of: &RangeFloor| digest.ranges(&[of.range]).stamp(&of.floor).stamp(&of.promised);
+    let each = |digest: Digest, of: &RangeFloor| digest.ranges(&[of.range]).version(&of.floor).version(&of.promised);
     floors.iter().fold(Digest(start), each).0
 }
 
-fn digest_versions(start: u64, versions: &[(Key, Stamp)]) -> u64 {
-    versions.iter().fold(Digest(start), |digest, (key, stamp)| digest.key(key).stamp(stamp)).0
+fn digest_versions(start: u64, versions: &[(Key, Version)]) -> u64 {
+    versions.iter().fold(Digest(start), |digest, (key, version)| digest.key(key).version(version)).0
 }
 
 /// A hash that grows.
@@ -316,12 +316,12 @@ impl Digest {
         self.bytes(key.bytes())
     }
 
-    fn stamp(self, stamp: &Stamp) -> Digest {
-        self.number(stamp.time.0).number(u64::from(stamp.coordinator.0) << 32 | u64::from(stamp.counter))
+    fn version(self, version: &Version) -> Digest {
+        self.number(version.time.0).number(u64::from(version.coordinator.0) << 32 | u64::from(version.counter))
     }
 
     fn entry(self, entry: &Entry) -> Digest {
-        let stamped = self.stamp(&entry.stamp).number(entry.expires.map_or(u64::MAX, |at| at.0));
+        let stamped = self.version(&entry.version).number(entry.expires.map_or(u64::MAX, |at| at.0));
         match &entry.value {
             Some(value) => stamped.bytes(value),
             None => stamped.number(0),

@@ -6,7 +6,7 @@
 //! | drop, duplicate | a part of the messages is lost, or arrives twice |
 //! | latency | how long messages take |
 //! | slow | a node's messages and commits take a multiple of their time |
-//! | skew | a node's clock is off: it stamps, expires values and judges stamps of the future by it |
+//! | skew | a node's clock is off: it versions, expires values and judges versions of the future by it |
 //! | pause | a process stands still: what arrives waits for it, and so do its timers |
 //! | doom | a node dies when a ring change reaches a stage |
 //! | disk | full: appends fail. failing: syncs fail. slow: commits take a hundred times as long |
@@ -18,7 +18,7 @@
 //! Caveats: the leader of ring changes is a node like the others: faults hit it too, and a majority of the voters that
 //! is cut off from it elects another. A log that a disk's fault has stopped, or made
 //! read-only, stays so until its node is restarted: a later success proves nothing. A node whose clock is far ahead
-//! leaves stamps of the future at itself; who clears all data then deletes those too, and writes have to wait until the
+//! leaves versions of the future at itself; who clears all data then deletes those too, and writes have to wait until the
 //! other clocks have come near.
 
 mod doom;
@@ -275,7 +275,7 @@ impl Cluster {
 }
 
 impl Simulation {
-    /// The time by which `node` stamps, and tells what has expired: one for all where clients come through one process.
+    /// The time by which `node` versions, and tells what has expired: one for all where clients come through one process.
     pub(super) fn clients_now_at(&self, node: NodeId) -> Time {
         if self.is_served { self.now } else { self.now_at(node) }
     }

@@ -10,7 +10,7 @@ use crate::protocol::agent::Agent;
 use crate::sim::queue::EventId;
 use crate::storage::StorageError;
 use crate::topology::Topology;
-use crate::types::{Key, Stamp, Time};
+use crate::types::{Key, Time, Version};
 
 /// See the module's page.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(super) struct Host {
     /// Counts the processes: events of an earlier one mean nothing to the next.
     pub(super) generation: u64,
     /// The topology in force and what it held when its power failed, until it is started again.
-    pub(super) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Stamp>)>,
+    pub(super) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Version>)>,
     /// Whether its disk was damaged since its last start.
     pub(super) was_disk_damaged: bool,
     /// Whether what its damaged log lacked was once taken for what a crash had cut off: it does not know what it lost.

@@ -11,7 +11,7 @@ use crate::ring::{Member, Ring};
 use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
 use crate::topology::Topology;
-use crate::types::{Entry, Key, Stamp, Time, TokenRange};
+use crate::types::{Entry, Key, Time, TokenRange, Version};
 
 /// What the nodes that are up hold.
 #[derive(Debug, Default)]
@@ -183,7 +183,7 @@ impl Simulation {
         let Some(process) = &node.process else { return (Vec::new(), false) };
         let (mut listed, has_more) = process.replica().store().list(ranges, after, limit, self.now);
         let cleared_before = self.topology.record().cleared_before;
-        listed.iter_mut().for_each(|listed| listed.visible &= listed.stamp > cleared_before);
+        listed.iter_mut().for_each(|listed| listed.visible &= listed.version > cleared_before);
         (listed, has_more)
     }
 
@@ -206,14 +206,14 @@ impl Simulation {
     /// What the nodes that are up hold: the keys whose newest version has a visible value, in order, and how many
     /// copies each node has.
     pub(super) fn stored_keys(&self) -> StoredKeys {
-        let mut newest: BTreeMap<Key, (Stamp, bool)> = BTreeMap::new();
+        let mut newest: BTreeMap<Key, (Version, bool)> = BTreeMap::new();
         let mut copies = BTreeMap::new();
         for id in self.nodes.keys() {
             let own = copies.entry(*id).or_insert(0);
-            for KeyListing { key, stamp, visible, .. } in self.listed(*id) {
+            for KeyListing { key, version, visible, .. } in self.listed(*id) {
                 *own += u64::from(visible);
-                let known = newest.entry(key).or_insert((stamp, visible));
-                *known = (stamp, visible).max(*known);
+                let known = newest.entry(key).or_insert((version, visible));
+                *known = (version, visible).max(*known);
             }
         }
         newest.retain(|_, (_, visible)| *visible);
@@ -221,14 +221,14 @@ impl Simulation {
     }
 
     /// The newest version of each key on nodes that are up, but for those that leave, deletes included.
-    pub(super) fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Stamp> {
-        let mut newest: BTreeMap<Key, Stamp> = BTreeMap::new();
+    pub(super) fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Version> {
+        let mut newest: BTreeMap<Key, Version> = BTreeMap::new();
         let staying = self.nodes.iter().filter(|(id, _)| !leaving.contains(id));
         for process in staying.filter_map(|(_, node)| node.process.as_ref()) {
             let (versions, _) = process.replica().store().versions(&[TokenRange::ALL], None, usize::MAX);
-            for (key, stamp) in versions {
-                let known = newest.entry(key).or_insert(stamp);
-                *known = stamp.max(*known);
+            for (key, version) in versions {
+                let known = newest.entry(key).or_insert(version);
+                *known = version.max(*known);
             }
         }
         newest

@@ -15,7 +15,7 @@ use crate::storage::StorageError;
 use crate::storage::log::SyncPolicy;
 use crate::storage::store::RecoveredState;
 use crate::topology::{Topology, TopologyCache};
-use crate::types::{Stamp, Time};
+use crate::types::{Time, Version};
 
 impl Cluster {
     /// Kills a node's process: what its log had not handed to the operating system is gone.
@@ -164,7 +164,7 @@ impl Cluster {
         node.set_limits(self.simulation.config.limits);
         node.set_rare_branches(self.simulation.config.rare_branches);
         node.set_asks_all_once(self.simulation.config.asks_all_once);
-        let newest = restored.newest.unwrap_or(Stamp::ZERO);
+        let newest = restored.newest.unwrap_or(Version::ZERO);
         self.simulation.newest =
             self.simulation.newest.max(newest).max(node.replica().topology().record().cleared_before);
         self.checkers.values.on_started(id, newest);

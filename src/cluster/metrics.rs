@@ -179,10 +179,10 @@ impl Simulation {
 
     pub(super) fn write_summary(&self, told: &TimedWrite) -> WriteSummary {
         WriteSummary {
-            version: told.stamp,
+            version: told.version,
             is_deletion: told.is_tombstone(),
             value: told.value.as_ref().map(|value| value.to_vec()),
-            through: self.label(told.stamp.coordinator),
+            through: self.label(told.version.coordinator),
             at: told.acknowledged,
         }
     }

@@ -88,7 +88,7 @@ use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::topology::Topology;
 use crate::types::rng::{Rng, RngStreams};
-use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Limits, NodeId, Stamp, Time};
+use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Limits, NodeId, Time, Version};
 use change::ChangeLog;
 use checkers::Checkers;
 use data_dir::ClusterDir;
@@ -101,7 +101,7 @@ use requests::PendingClients;
 use transport::{CommitDelays, RequestDelays};
 use workload::WorkloadState;
 
-/// Who takes the stamp of what clears all data. No node has this number.
+/// Who takes the version of what clears all data. No node has this number.
 const OPERATOR: NodeId = NodeId(u32::MAX);
 
 /// How a cluster is made. Flags of the command line, with its defaults.
@@ -303,7 +303,7 @@ impl Cluster {
                 had_incarnations: BTreeMap::new(),
                 topology: Arc::new(Topology::empty(config.copies, config.vnodes)),
                 faults: Faults::default(),
-                newest: Stamp::ZERO,
+                newest: Version::ZERO,
                 is_served: false,
                 dir: home,
                 config,

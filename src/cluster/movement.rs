@@ -66,7 +66,7 @@ impl ExpectedMoves {
         account.modulo_moved = account.modulo_moves(keys);
         // Beside one node, or where each holds every key before and after, no placement is better than another.
         let (fewest, most) = (before.len().min(after.len()), before.len().max(after.len()));
-        if keys.len() >= FEWEST_KEYS && fewest > 1 && most > usize::from(copies) {
+        if keys.len() >= MIN_KEYS && fewest > 1 && most > usize::from(copies) {
             let ExpectedMoves { modulo_before, modulo_after, .. } = &account;
             let is_moved = |key: &&Key| first(&modulo_before.owners(key)) != first(&modulo_after.owners(key));
             let by_modulo = keys.iter().filter(is_moved).count() as u64;
@@ -322,7 +322,7 @@ impl ModuloPlacement {
 }
 
 /// With fewer keys chance decides how many get a new primary, and not the placement.
-const FEWEST_KEYS: usize = 100;
+const MIN_KEYS: usize = 100;
 /// Lost keys named one by one.
 const NAMED_KEYS: usize = 10;
 

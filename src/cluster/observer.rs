@@ -36,7 +36,7 @@ use crate::sim::checkers::moves::RebalanceChecker;
 use crate::sim::latency::Latency;
 use crate::storage::store::Store;
 use crate::topology::Topology;
-use crate::types::{Epoch, Key, Stamp, Time, TokenRange};
+use crate::types::{Epoch, Key, Time, TokenRange, Version};
 
 /// The judges, and what they have found.
 #[derive(Debug, Default)]
@@ -45,17 +45,17 @@ pub(super) struct Observer {
     pub(super) memberships: MembershipChecker,
     pub(super) moves: RebalanceChecker,
     troubles: Impairments,
-    /// The highest stamp up to which a clear or a repair has had replicas refuse writes.
-    floor: Option<Stamp>,
+    /// The highest version up to which a clear or a repair has had replicas refuse writes.
+    floor: Option<Version>,
     /// The versions that were refused for that reason.
-    overtaken: BTreeSet<Stamp>,
+    overtaken: BTreeSet<Version>,
     confirmed: BTreeMap<NodeId, Confirmations>,
     /// Situations that were met, and how often.
     pub(super) probes: BTreeMap<Probe, u64>,
     /// What each voter's disk was seen to have accepted.
     accepted: BTreeMap<NodeId, (u64, Epoch)>,
     /// What a quorum of the old owners held when the copying of the change under way began, and who had it then.
-    to_copy: Vec<(Key, Stamp, Vec<moves::Holder>)>,
+    to_copy: Vec<(Key, Version, Vec<moves::Holder>)>,
     /// The epoch at which each node was seen last.
     epochs: BTreeMap<NodeId, Epoch>,
     /// The view of each node that was judged last.
@@ -89,7 +89,7 @@ impl Cluster {
             watch.elections.begin(self.simulation.nodes.keys().map(|node| self.term_of(*node)).max().unwrap_or(0));
             for node in self.simulation.nodes.keys() {
                 let confirmations = watch.confirmed.entry(*node).or_default();
-                self.versions_at(*node).iter().for_each(|(key, stamp)| confirmations.on_held(key, Some(*stamp)));
+                self.versions_at(*node).iter().for_each(|(key, version)| confirmations.on_held(key, Some(*version)));
             }
             watch
         });
@@ -462,10 +462,10 @@ fn held(agent: &Agent) -> VoterState {
 /// How long a view that stays the same is taken for judged: a short time beside the bounds on what may be believed.
 const JUDGED_EVERY: Time = Time(50_000);
 
-fn holds(store: &Store, key: &Key, stamp: Stamp) -> bool {
+fn holds(store: &Store, key: &Key, version: Version) -> bool {
     let range = TokenRange { first: key.token(), last: key.token() };
     let (held, _) = store.versions(&[range], None, usize::MAX);
-    held.into_iter().any(|(held, at)| held == *key && at >= stamp)
+    held.into_iter().any(|(held, at)| held == *key && at >= version)
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use super::{Cluster, NodeId, Simulation};
 use crate::error::Error;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
-use crate::types::{Key, Level, Stamp, TokenRange};
+use crate::types::{Key, Level, TokenRange, Version};
 
 impl Cluster {
     /// Kills a node by taking its power: its process dies, and its files lose what was not synced, but for a random
@@ -59,7 +59,7 @@ impl Cluster {
         node.was_disk_damaged = false;
         let kept = self.versions_at(id);
         for (key, had) in had {
-            let kept = kept.get(&key).copied().unwrap_or(Stamp::ZERO);
+            let kept = kept.get(&key).copied().unwrap_or(Version::ZERO);
             let quorum = Level::Quorum.need(topology.replicas(key.token()).len());
             self.checkers.acks.on_power_loss(key, UnsyncedLoss { node: id, had, kept, quorum });
         }
@@ -68,7 +68,7 @@ impl Cluster {
 
 impl Simulation {
     /// The newest version of each key that a node which is up has in its table.
-    pub(super) fn versions_at(&self, id: NodeId) -> BTreeMap<Key, Stamp> {
+    pub(super) fn versions_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
         let store = self.process(id).map(|process| process.replica().store());
         store.into_iter().flat_map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX).0).collect()
     }

@@ -11,7 +11,7 @@ use super::{Checkers, Cluster, NodeId, Simulation};
 use crate::protocol::hints::HintOutcome;
 use crate::protocol::message::Refusal;
 use crate::topology::Stage;
-use crate::types::{Stamp, named_enum};
+use crate::types::{Version, named_enum};
 
 named_enum! {
     /// A situation that the simulation has to reach.
@@ -91,7 +91,7 @@ impl Cluster {
             (Probe::ReadRepair, self.clients.metrics.read_repairs),
             (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
             (Probe::NoRoomForHint, self.hint_counts().ended(HintOutcome::NoRoom)),
-            (Probe::Cleared, u64::from(self.topology.record().cleared_before > Stamp::ZERO)),
+            (Probe::Cleared, u64::from(self.topology.record().cleared_before > Version::ZERO)),
             (Probe::LostToSkew, self.checkers.acks.lost_to_skew.count),
             (Probe::StaleAtOne, self.checkers.values.stale),
         ];

@@ -24,7 +24,7 @@ use crate::sim::recording::{
     TimedEvent,
 };
 use crate::sim::trace::TraceEvent;
-use crate::types::{Key, Level, NodeId, Stamp, Value, escape};
+use crate::types::{Key, Level, NodeId, Value, Version, escape};
 use keys::TypedKeys;
 use logs::LogRecorder;
 use state::StateRecorder;
@@ -213,7 +213,7 @@ impl Recorder {
             what: envelope.name(),
             op,
             key: envelope.key().map(text),
-            version: envelope.body.stamp().map(AsText),
+            version: envelope.body.version().map(AsText),
         });
         id
     }
@@ -326,7 +326,7 @@ impl Recorder {
                 let [lost, winner] = [&loss.lost, &loss.winner].map(|write| written(&simulation.write_summary(write)));
                 format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
             };
-            let versions = [Some(loss.lost.stamp), Some(loss.winner.stamp)];
+            let versions = [Some(loss.lost.version), Some(loss.winner.version)];
             self.mark_operation(simulation, op, &loss.key, Sample::Lost, versions, describe);
         }
     }
@@ -338,7 +338,7 @@ impl Recorder {
         op: u64,
         key: &Key,
         sample: Sample,
-        versions: [Option<Stamp>; N],
+        versions: [Option<Version>; N],
         describe: impl FnOnce() -> String,
     ) {
         let rank = self.tape.draw(sample);

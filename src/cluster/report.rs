@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::protocol::ring_change::RepairStats;
-use crate::types::{Epoch, Stamp, Time, Value};
+use crate::types::{Epoch, Time, Value, Version};
 
 /// What opening found.
 #[derive(Clone, Debug, Default)]
@@ -42,9 +42,9 @@ pub struct WriteReport {
     /// Acknowledgements needed.
     pub needed: usize,
     /// The version written.
-    pub version: Stamp,
+    pub version: Version,
     /// A newer version that makes this one invisible.
-    pub newer: Option<Stamp>,
+    pub newer: Option<Version>,
     /// For deletes: whether a value was there.
     pub existed: bool,
     /// Replicas that did not get it and for which the coordinator keeps a hint, as far as it knew when it answered.
@@ -77,7 +77,7 @@ pub struct ReadReport {
     /// Answers needed.
     pub needed: usize,
     /// The version read, tombstones included.
-    pub version: Option<Stamp>,
+    pub version: Option<Version>,
     /// When that expires, or did, in virtual time; unknown where a live node was asked.
     pub expires: Option<Time>,
     /// Replicas brought up to date before the answer.
@@ -222,7 +222,7 @@ pub struct TracedMessage {
     /// `put`, `get`, `stored` and so on.
     pub what: &'static str,
     /// The version it tells of.
-    pub version: Option<Stamp>,
+    pub version: Option<Version>,
 }
 
 /// What became of a message.

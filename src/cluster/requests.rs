@@ -20,7 +20,7 @@ use crate::node::{self, ClientOp, ClientRequest};
 use crate::protocol::hints::HintCounts;
 use crate::protocol::operation::{NodeList, Outcome};
 use crate::sim::trace::TraceEvent;
-use crate::types::{Entry, Epoch, Key, Level, LimitError, Stamp, Time};
+use crate::types::{Entry, Epoch, Key, Level, LimitError, Time, Version};
 
 /// Clients that wait, and answers that wait for them.
 #[derive(Debug, Default)]
@@ -313,9 +313,9 @@ impl Cluster {
         entry: &Entry,
         replicas: NodeList,
     ) {
-        self.simulation.newest = self.simulation.newest.max(entry.stamp);
-        self.check_new_version(node, key, entry.stamp);
-        // Only the stamp is the node's business.
+        self.simulation.newest = self.simulation.newest.max(entry.version);
+        self.check_new_version(node, key, entry.version);
+        // Only the version is the node's business.
         let (value, expires) = match self.clients.open.get(&operation).map(|client| &client.wish) {
             Some(ClientIntent::Put { value, expires }) => {
                 (Some(Arc::clone(value)), expires.map(|at| at.after(self.now)))
@@ -323,12 +323,12 @@ impl Cluster {
             Some(ClientIntent::Delete { .. } | ClientIntent::Get) => (None, None),
             None => (entry.value.clone(), entry.expires),
         };
-        self.checkers.acks.on_write(key, &Entry { value, stamp: entry.stamp, expires });
+        self.checkers.acks.on_write(key, &Entry { value, version: entry.version, expires });
         let is_known = |process: &HostProcess| process.beginnings.contains_key(&operation);
         if self.simulation.nodes.get(&node).and_then(|host| host.process.as_ref()).is_none_or(is_known) {
             return;
         }
-        let holds = |node: NodeId, stamp: Stamp| self.held_of(node, key).is_some_and(|(held, _)| held >= stamp);
+        let holds = |node: NodeId, version: Version| self.held_of(node, key).is_some_and(|(held, _)| held >= version);
         let beginning = self.checkers.acks.start_write(key, replicas, self.simulation.now, holds);
         if let Some(process) = self.simulation.process_mut(node) {
             process.beginnings.insert(operation, beginning);

@@ -2,10 +2,10 @@
 //! long as it likes (`kvsim serve`).
 //!
 //! # Promise
-//! - All stamps come from one clock: each is above every one that was given before it, whoever coordinates, and also where
+//! - All versions come from one clock: each is above every one that was given before it, whoever coordinates, and also where
 //!   the put before has failed or nobody knows. So whoever has a key to himself while he reads and writes it at a quorum has
-//!   it linearizable, whatever `skew` does to the clocks of nodes: what those change is which stamps a replica takes for
-//!   stamps of the future, and refuses. When a value expires is told by that one clock, too.
+//!   it linearizable, whatever `skew` does to the clocks of nodes: what those change is which versions a replica takes for
+//!   versions of the future, and refuses. When a value expires is told by that one clock, too.
 //! - Memory grows with the keys that have a value and not with the operations.
 //!
 //! # Caveats
@@ -124,7 +124,7 @@ impl Simulation {
 
 /// Of each key the newest version, in (token, key) order.
 fn keep_newest(found: &mut Vec<KeyListing>) {
-    let version = |listed: &KeyListing| (listed.stamp, listed.visible);
+    let version = |listed: &KeyListing| (listed.version, listed.visible);
     found.sort_unstable_by(|one, other| one.key.cmp(&other.key).then_with(|| version(other).cmp(&version(one))));
     found.dedup_by(|later, first| later.key == first.key);
 }

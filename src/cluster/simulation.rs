@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::sim::network::{Network, RandomFaults};
 use crate::sim::trace::TraceEvent;
 use crate::topology::Topology;
-use crate::types::{NodeId, Stamp, Time};
+use crate::types::{NodeId, Time, Version};
 
 /// The machines of a cluster at one moment: hosts with their disks and nodes, the network between them, and what is wrong with
 /// them. The [`Cluster`](super::Cluster) plays what happens; everybody may look.
@@ -32,7 +32,7 @@ pub struct Simulation {
     pub(super) topology: Arc<Topology>,
     pub(super) faults: Faults,
     /// The newest version that was given or found.
-    pub(super) newest: Stamp,
+    pub(super) newest: Version,
     /// Whether one process is the only [entrance](super::serving).
     pub(super) is_served: bool,
 }
@@ -54,7 +54,7 @@ impl Simulation {
     }
 
     /// Returns the newest version that a node has given or found.
-    pub fn newest_version(&self) -> Stamp {
+    pub fn newest_version(&self) -> Version {
         self.newest
     }
 

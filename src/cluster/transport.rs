@@ -22,7 +22,7 @@ use crate::sim::network::{MessageFate, Traffic, times};
 use crate::sim::trace::TraceEvent;
 use crate::storage::log::SyncPolicy;
 use crate::types::rng::Rng;
-use crate::types::{Stamp, Time};
+use crate::types::{Time, Version};
 
 /// How long commits take.
 #[derive(Debug)]
@@ -255,8 +255,8 @@ impl Cluster {
         if !is_heard {
             return;
         }
-        if let Some(stamp) = envelope.body.stamp() {
-            self.simulation.newest = self.simulation.newest.max(stamp);
+        if let Some(version) = envelope.body.version() {
+            self.simulation.newest = self.simulation.newest.max(version);
         }
         match &envelope.body {
             Body::Request(request) => {
@@ -304,8 +304,8 @@ impl Cluster {
         let delivered = |process: &HostProcess| process.node.hints().counts().ended(HintOutcome::Delivered);
         let hint = match envelope.request_id {
             RequestId::Hint { id: hint, .. } if self.is_watched() => self.process(id).and_then(|process| {
-                let (target, key, stamp) = process.node.hints().kept(hint)?;
-                Some(((target, key.clone(), stamp), delivered(process)))
+                let (target, key, version) = process.node.hints().kept(hint)?;
+                Some(((target, key.clone(), version), delivered(process)))
             }),
             _ => None,
         };
@@ -334,14 +334,14 @@ impl Cluster {
         }
         match about {
             RequestId::Task { .. } => match node.task_of(&about).map(|task| (task, task.write())) {
-                Some((task, Some((key, stamp)))) if task.is_answered() => {
-                    self.checkers.acks.on_confirmed(key, stamp, from)
+                Some((task, Some((key, version)))) if task.is_answered() => {
+                    self.checkers.acks.on_confirmed(key, version, from)
                 }
                 Some((task, None)) if !task.has_confirmed(from) => self.clients.wrote_back(),
                 _ => {}
             },
             RequestId::Hint { id, .. } => match node.hints().kept(id) {
-                Some((target, key, stamp)) if target == from => self.checkers.acks.on_confirmed(key, stamp, from),
+                Some((target, key, version)) if target == from => self.checkers.acks.on_confirmed(key, version, from),
                 _ => {}
             },
             RequestId::Change { .. } | RequestId::Agent => {}
@@ -398,7 +398,7 @@ impl Cluster {
 impl Simulation {
     /// What time it is for a node.
     pub(super) fn time_at(&self, node: NodeId) -> Now {
-        let newest = if self.is_served { self.newest } else { Stamp::ZERO };
+        let newest = if self.is_served { self.newest } else { Version::ZERO };
         Now { monotonic: self.monotonic(), wall: self.now_at(node), shared: self.clients_now_at(node), newest }
     }
 
@@ -445,7 +445,7 @@ impl Simulation {
             peer: Some(peer),
             key: envelope.key().cloned(),
             number: envelope.number(),
-            version: envelope.body.stamp(),
+            version: envelope.body.version(),
             ..self.event(kind)
         }
     }

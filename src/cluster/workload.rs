@@ -25,7 +25,7 @@ use super::report::{ClientsOptions, ClientsReport, OpReport};
 use super::{Cluster, NodeId, OperationId, RequestOptions};
 use crate::error::Error;
 use crate::types::rng::Rng;
-use crate::types::{Key, Stamp, Time};
+use crate::types::{Key, Time, Version};
 
 /// Simulated clients, and what they have done.
 #[derive(Debug, Default)]
@@ -64,7 +64,7 @@ pub(super) struct SimulatedClients {
 enum WorkloadOp {
     Write,
     /// The key, and its newest version acknowledged before the read began.
-    Read(Option<(Key, Stamp)>),
+    Read(Option<(Key, Version)>),
 }
 
 impl Cluster {

@@ -68,6 +68,6 @@ impl StoreInner {
             return Ok(());
         }
         self.check_somebody_is_up(&topology)?;
-        self.change(&topology, Change::Clear(self.inline.clock().stamp()), &mut |_, _| ()).map(drop)
+        self.change(&topology, Change::Clear(self.inline.clock().version()), &mut |_, _| ()).map(drop)
     }
 }

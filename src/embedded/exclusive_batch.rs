@@ -10,7 +10,7 @@ use crate::protocol::operation::{NodeList, Outcome};
 use crate::storage::store::KeyListing;
 use crate::sync::RwLockReadGuard;
 use crate::topology::{Need, NoPlan};
-use crate::types::{Entry, Key, KeyCounts, NodeId, Stamp, Time, Token, TokenRange, Value};
+use crate::types::{Entry, Key, KeyCounts, NodeId, Time, Token, TokenRange, Value, Version};
 
 /// A right to write, until it is dropped.
 pub(crate) struct ExclusiveBatch<'a> {
@@ -127,7 +127,7 @@ impl ExclusiveBatch<'_> {
     pub(crate) fn write(&self, writes: impl Iterator<Item = BatchWrite>) -> Vec<Result<(), Error>> {
         let (inline, level) = (&self.shared.inline, self.shared.write_level());
         let starts = writes.map(|BatchWrite { key, value, expires }| {
-            let entry = Entry { value, stamp: inline.clock().stamp(), expires };
+            let entry = Entry { value, version: inline.clock().version(), expires };
             inline.start_put(key, entry, level, None)
         });
         inline
@@ -154,24 +154,24 @@ impl ExclusiveBatch<'_> {
     }
 
     /// As [`ExclusiveBatch::write`], with the versions and with who answered.
-    pub(crate) fn write_with_acks(&self, writes: Vec<BatchWrite>) -> Vec<Result<(Stamp, Voters), Error>> {
+    pub(crate) fn write_with_acks(&self, writes: Vec<BatchWrite>) -> Vec<Result<(Version, Voters), Error>> {
         let (inline, level) = (&self.shared.inline, self.shared.write_level());
         let tokens: Vec<Token> = writes.iter().map(|write| write.key.token()).collect();
         let starts = writes.into_iter().map(|BatchWrite { key, value, expires }| {
-            let entry = Entry { value, stamp: inline.clock().stamp(), expires };
+            let entry = Entry { value, version: inline.clock().version(), expires };
             inline.start_put(key, entry, level, None)
         });
         let stored = inline.start_and_run(starts, |flight| {
             let flight = flight.map_err(failure::no_plan(ReadOrWrite::Write))?;
             match flight.take_outcome() {
-                Ok(Outcome::Stored { stamp, acks, .. }) => Ok((stamp, acks)),
+                Ok(Outcome::Stored { version, acks, .. }) => Ok((version, acks)),
                 other => Err(failure::error(other, ReadOrWrite::Write, flight.coordinator(), inline)),
             }
         });
         let with_voters = |(token, stored): (Token, Result<_, Error>)| {
-            let (stamp, acks) = stored?;
+            let (version, acks) = stored?;
             let plan = inline.topology().write_plan(token, level);
-            Ok((stamp, self.voters(plan.map(|plan| plan.current), &acks)))
+            Ok((version, self.voters(plan.map(|plan| plan.current), &acks)))
         };
         tokens.into_iter().zip(stored).map(with_voters).collect()
     }

@@ -35,7 +35,7 @@ pub use faults::InjectedFaults;
 use faults::Passage;
 pub use nodes::NodeTable;
 pub use running_op::RunningOp;
-use running_op::{is_cleared, stamp_above};
+use running_op::{is_cleared, version_above};
 
 /// The nodes of one process under one topology. Thread-safe; see the module's page.
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl InlineDriver {
         self.nodes.load()
     }
 
-    /// The clock all flights take their time and stamps from.
+    /// The clock all flights take their time and versions from.
     pub fn clock(&self) -> &ProcessClock {
         &self.clock
     }
@@ -93,7 +93,7 @@ impl InlineDriver {
         self.nodes.rcu(|nodes| nodes.switched(&change));
     }
 
-    /// A put at `level` that has a plan and waits for [`InlineDriver::run`]. Its stamp is of this driver's clock; it takes
+    /// A put at `level` that has a plan and waits for [`InlineDriver::run`]. Its version is of this driver's clock; it takes
     /// another one when all data is cleared meanwhile. Its coordinator is the node `via`, if one is named.
     #[inline]
     pub fn start_put(
@@ -107,8 +107,8 @@ impl InlineDriver {
         let plan = topology.write_plan(key.token(), level)?;
         let nodes = self.nodes.load();
         prefetch(&nodes, &key, &plan.current, plan.current.replicas.len());
-        if is_cleared(entry.stamp, &topology) {
-            entry.stamp = stamp_above(&topology, &self.clock);
+        if is_cleared(entry.version, &topology) {
+            entry.version = version_above(&topology, &self.clock);
         }
         let outlook = nodes.outlook(via, &plan.current, plan.next.as_ref());
         Ok(RunningOp::put(plan, key, entry, level, outlook))
@@ -192,7 +192,7 @@ impl InlineDriver {
     /// Polls a flight until it waits for replies that are held back, or is over.
     fn advance(&self, index: usize, flight: &mut RunningOp, round: &mut CommitRound<usize>) {
         while !flight.is_over() {
-            // Read anew: a put that takes a new stamp must not be judged by the time of the old one.
+            // Read anew: a put that takes a new version must not be judged by the time of the old one.
             let now = flight.begun();
             let (awaiting, from) = (flight.is_awaiting(), flight.coordinator());
             let (to, asked) = match flight.poll() {
@@ -208,7 +208,7 @@ impl InlineDriver {
                 }
                 Step::NewVersion { above } => {
                     self.clock.observe(above);
-                    flight.restamp(self.clock.stamp());
+                    flight.restamp(self.clock.version());
                     continue;
                 }
                 // The replica is made equal to the others when it is back.
@@ -271,8 +271,8 @@ impl InlineDriver {
     }
 
     fn stage(&self, nodes: &NodeTable, to: NodeId, now: Time, request: &Request) -> Result<Staged, Refusal> {
-        // Every stamp is of this process's one clock: none is of the future, however long ago the operation began.
-        let now = if let Request::Put { entry, .. } = request { now.max(entry.stamp.time) } else { now };
+        // Every version is of this process's one clock: none is of the future, however long ago the operation began.
+        let now = if let Request::Put { entry, .. } = request { now.max(entry.version.time) } else { now };
         match nodes.get(to) {
             Some(replica) => replica.stage(now, request),
             None => Err(self.absence(to)),

@@ -146,8 +146,8 @@ impl StoreInner {
 
     /// A version that is newer than every one before.
     pub(super) fn entry(&self, value: Option<Value>, ttl: Option<Time>) -> Entry {
-        let stamp = self.inline.clock().stamp();
-        Entry { value, stamp, expires: ttl.map(|ttl| stamp.time.plus(ttl)) }
+        let version = self.inline.clock().version();
+        Entry { value, version, expires: ttl.map(|ttl| version.time.plus(ttl)) }
     }
 
     #[inline]

@@ -10,7 +10,7 @@ use crate::protocol::operation::NodeList;
 use crate::storage::store::KeyListing;
 use crate::sync::Arc;
 use crate::sync::atomic::Ordering;
-use crate::types::{ByToken, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
+use crate::types::{ByToken, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 impl KeyValueStore {
     /// How many keys have a value. Looks at each key the first time, after the servers have changed, and while there are
@@ -65,8 +65,8 @@ impl KeyValueStore {
             return Err(ClusterError::UnknownNode { label: label.to_owned(), known: self.servers() }.into());
         };
         let mut keys: Vec<Vec<u8>> = Vec::new();
-        let see = |key: &Key, stamp, visible: bool| {
-            keys.extend((visible && stamp > topology.record().cleared_before).then(|| key.bytes().to_vec()));
+        let see = |key: &Key, version, visible: bool| {
+            keys.extend((visible && version > topology.record().cleared_before).then(|| key.bytes().to_vec()));
         };
         replica.store().visit(TokenRange::ALL, shared.inline.clock().now(), see);
         keys.sort_unstable();
@@ -136,9 +136,9 @@ impl ValueTotals {
 /// which is much faster than a [`MergedScan`]. Two keys of one token, a hash of 64 bits, are taken for one.
 pub(super) fn each_key(shared: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     let now = shared.inline.clock().now();
-    // By token: the newest version's stamp and whether it is visible, and who holds a value.
+    // By token: the newest version's version and whether it is visible, and who holds a value.
     // The top bits are those of the slice: 32 places on, the map asks for others.
-    let mut keys = HashMap::<Token, ((Stamp, bool), NodeList), ByToken<32>>::default();
+    let mut keys = HashMap::<Token, ((Version, bool), NodeList), ByToken<32>>::default();
     // As many tokens at a time as a shard of a server's table has: they fit into the processor's caches.
     for top in 0..=u8::MAX {
         let first = u64::from(top) << 56;
@@ -244,7 +244,7 @@ impl Iterator for MergedScan<'_> {
             if listed.visible {
                 holders.push(pages.replica.id());
             }
-            if newest.as_ref().is_none_or(|newest| newest.stamp < listed.stamp) {
+            if newest.as_ref().is_none_or(|newest| newest.version < listed.version) {
                 newest = Some(listed);
             }
         }
@@ -261,7 +261,7 @@ struct ReplicaScan {
     /// Keys taken at once.
     size: usize,
     now: Time,
-    cleared_before: Stamp,
+    cleared_before: Version,
     page: VecDeque<KeyListing>,
     last: Option<Key>,
     more: bool,
@@ -287,7 +287,7 @@ impl ReplicaScan {
         let is_due = self.page.is_empty() && self.more;
         if is_due {
             let (mut page, more) = self.replica.store().list(&[self.range], self.last.as_ref(), self.size, self.now);
-            page.iter_mut().for_each(|listed| listed.visible &= listed.stamp > self.cleared_before);
+            page.iter_mut().for_each(|listed| listed.visible &= listed.version > self.cleared_before);
             self.last = page.last().map(|listed| listed.key.clone()).or(self.last.take());
             (self.page, self.more) = (page.into(), more);
         }

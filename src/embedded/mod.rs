@@ -7,7 +7,7 @@
 //!
 //! With quorum reads and writes (the default) each key is linearizable, and calls that read and write a key, such as
 //! [`update`](KeyValueStore::update), are atomic. With [weaker levels](Builder::read_level) their read may miss an
-//! acknowledged write, which they then overwrite. All writes of a store take their stamps from
+//! acknowledged write, which they then overwrite. All writes of a store take their versions from
 //! one clock, so none is lost to clock skew.
 //!
 //! Caveats: all servers share this process and its machine; what that means for durability is said at

@@ -23,7 +23,7 @@ use crate::storage::record::Body;
 use crate::storage::store::{RecoveredState, StoreOptions};
 use crate::sync::Arc;
 use crate::topology::{Topology, TopologyCache};
-use crate::types::{Epoch, NodeId, Stamp};
+use crate::types::{Epoch, NodeId, Version};
 
 /// An empty store whose files are in memory.
 pub(super) fn in_memory(options: StoreSettings) -> StoreInner {
@@ -77,7 +77,7 @@ fn recover(home: StoreLocation, labels: &[String], options: StoreSettings) -> Re
     }
     recovery.replace_missing(&newest)?;
     let inline = InlineDriver::new(Arc::clone(&newest));
-    inline.clock().observe(recovery.newest_stamp);
+    inline.clock().observe(recovery.newest_version);
     let StoreRecovery { opened, strays, removed, notes, .. } = recovery;
     let mut shared = StoreInner::new(inline, options, home);
     shared.notes = notes;
@@ -172,7 +172,7 @@ struct StoreRecovery {
     removed: Vec<String>,
     /// Directories whose log is incomplete: what is left of a removal that was cut off, or damage.
     incomplete: Vec<(String, StorageError)>,
-    newest_stamp: Stamp,
+    newest_version: Version,
     notes: Vec<String>,
 }
 
@@ -189,7 +189,7 @@ impl StoreRecovery {
             strays: Vec::new(),
             removed: Vec::new(),
             incomplete: Vec::new(),
-            newest_stamp: Stamp::ZERO,
+            newest_version: Version::ZERO,
             notes: Vec::new(),
         }
     }
@@ -222,8 +222,8 @@ impl StoreRecovery {
         };
         let (replica, restored) = self.replica(node, label)?;
         self.notes.extend(restored.log.note(label));
-        let clock = Stamp { time: restored.clock, ..Stamp::ZERO };
-        self.newest_stamp = self.newest_stamp.max(clock).max(restored.newest.unwrap_or(Stamp::ZERO));
+        let clock = Version { time: restored.clock, ..Version::ZERO };
+        self.newest_version = self.newest_version.max(clock).max(restored.newest.unwrap_or(Version::ZERO));
         self.topologies.push(replica.topology());
         self.opened.push((label.to_owned(), replica));
         Ok(())

@@ -71,10 +71,10 @@ impl StoreInner {
         are_sound.then(|| WriteMark { epoch: topology.epoch(), missed: self.inline.missed() })
     }
 
-    /// A time before which no write is under way: each is acknowledged, or has a later stamp. A floor at that time refuses
+    /// A time before which no write is under way: each is acknowledged, or has a later version. A floor at that time refuses
     /// none of them, neither at all of its replicas nor at some.
     fn quiet_time(&self) -> Time {
-        let time = self.inline.clock().stamp().time;
+        let time = self.inline.clock().version().time;
         self.stripes.wait_for_writes();
         time
     }

@@ -33,7 +33,7 @@ pub struct ServerStats {
     pub share: f64,
     /// Reads of values that its cache answered.
     pub cache_hits: u64,
-    /// Reads of values that it did not answer. Reads of stamps alone count as neither.
+    /// Reads of values that it did not answer. Reads of versions alone count as neither.
     pub cache_misses: u64,
     /// Bytes of its log.
     pub log_bytes: u64,

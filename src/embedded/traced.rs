@@ -12,7 +12,7 @@ use crate::node::Replica;
 use crate::protocol::operation::{NodeList, Outcome, Unavailable};
 use crate::sync::Arc;
 use crate::topology::{Need, Topology};
-use crate::types::{Entry, Key, Level, Levels, NodeId, Stamp, Time};
+use crate::types::{Entry, Key, Level, Levels, NodeId, Time, Version};
 
 /// How an operation is to be done.
 #[derive(Clone, Copy, Debug)]
@@ -39,9 +39,9 @@ pub(crate) struct QuorumAcks {
 pub(crate) struct TracedWrite {
     pub(crate) quorum: QuorumAcks,
     pub(crate) coordinator: NodeId,
-    pub(crate) version: Stamp,
+    pub(crate) version: Version,
     /// A newer version, which hides this one.
-    pub(crate) newer: Option<Stamp>,
+    pub(crate) newer: Option<Version>,
 }
 
 /// A read that was answered.
@@ -137,10 +137,10 @@ impl StoreInner {
         let mut flight =
             self.inline.start_put(key.clone(), entry, level, via).map_err(failure::no_plan(ReadOrWrite::Write))?;
         match self.fly(&mut flight) {
-            Ok(Outcome::Stored { stamp, acks, newer }) => Ok(TracedWrite {
+            Ok(Outcome::Stored { version, acks, newer }) => Ok(TracedWrite {
                 quorum: self.asked(&plan.current, acks),
                 coordinator: flight.coordinator(),
-                version: stamp,
+                version,
                 newer,
             }),
             other => Err(failure::error(other, ReadOrWrite::Write, flight.coordinator(), &self.inline)),

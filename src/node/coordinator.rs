@@ -10,7 +10,7 @@ use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{NodeList, Operation, Outcome, OwnedStep, Unavailable, believed_dead};
 use crate::sync::Arc;
 use crate::topology::{Need, Topology};
-use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Stamp, Time, Value};
+use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Time, Value, Version};
 
 /// What a client asks of a node.
 #[derive(Clone, Debug)]
@@ -136,8 +136,8 @@ impl Task {
     }
 
     /// The key and the version of a write.
-    pub fn write(&self) -> Option<(&Key, Stamp)> {
-        self.entry.as_ref().map(|entry| (&self.key, entry.stamp))
+    pub fn write(&self) -> Option<(&Key, Version)> {
+        self.entry.as_ref().map(|entry| (&self.key, entry.version))
     }
 
     /// Whether the client has its answer.
@@ -255,7 +255,7 @@ impl Node {
         let plan = self.topology().write_plan(key.token(), level)?;
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
         let planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-        let entry = Entry { value, stamp: self.next_stamp(now, key), expires };
+        let entry = Entry { value, version: self.next_version(now, key), expires };
         self.tell_stamped(client, key, &entry, planned.all_replicas);
         let operation = Box::new(Operation::put(plan, key.clone(), entry.clone(), absent, now.monotonic, deadline));
         Ok((operation, Some(entry), planned))
@@ -399,15 +399,15 @@ impl Node {
     }
 
     /// Sends the put again with a version above a floor.
-    fn restamp(&mut self, now: &Now, id: TaskId, above: Stamp) {
+    fn restamp(&mut self, now: &Now, id: TaskId, above: Version) {
         self.clock.observe(above);
         let Some(key) = self.tasks.get(&id).map(|task| task.key.clone()) else { return };
-        let stamp = self.next_stamp(now, &key);
+        let version = self.next_version(now, &key);
         let Some(task) = self.tasks.get_mut(&id) else { return };
-        task.operation.set_version(stamp);
+        task.operation.set_version(version);
         task.stamping = task.stamping.wrapping_add(1);
         let Some(entry) = &mut task.entry else { return };
-        entry.stamp = stamp;
+        entry.version = version;
         let (entry, client, replicas) = (entry.clone(), task.client, task.planned.all_replicas);
         self.tell_stamped(client, &key, &entry, replicas);
     }
@@ -424,12 +424,12 @@ impl Node {
 
     /// The version of a write of `key`: above the one that the node holds itself, if that is not too far ahead. Its clock
     /// need not have seen that one: what is copied to a node is taken in however far ahead it is.
-    fn next_stamp(&mut self, now: &Now, key: &Key) -> Stamp {
+    fn next_version(&mut self, now: &Now, key: &Key) -> Version {
         let store = self.replica.store();
         let held = store.version(store.epoch(), key).ok().and_then(|version| version.found);
         if let Some(held) = held {
             self.clock.observe_near(now.shared, held);
         }
-        self.stamp(now)
+        self.version(now)
     }
 }

@@ -42,7 +42,7 @@ use crate::protocol::operation::NodeList;
 use crate::sync::Arc;
 use crate::topology::Topology;
 use crate::types::rng::Rng;
-use crate::types::{Entry, Epoch, Key, Limits, NodeId, Stamp, Time};
+use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, Version};
 use commit::{Deferred, GroupCommit};
 
 /// What time it is for a node.
@@ -56,13 +56,13 @@ pub struct Now {
     /// it is the same for all.
     pub shared: Time,
     /// New versions are above this one.
-    pub newest: Stamp,
+    pub newest: Version,
 }
 
 impl Now {
     /// By the clocks of one machine.
     pub fn new(monotonic: Time, wall: Time) -> Now {
-        Now { monotonic, wall, shared: wall, newest: Stamp::ZERO }
+        Now { monotonic, wall, shared: wall, newest: Version::ZERO }
     }
 }
 
@@ -220,7 +220,7 @@ impl Node {
     }
 
     /// A version above all that the node has given or seen.
-    pub fn stamp(&mut self, now: &Now) -> Stamp {
+    pub fn version(&mut self, now: &Now) -> Version {
         self.clock.observe(now.newest);
         self.clock.next(now.shared)
     }
@@ -264,10 +264,10 @@ impl Node {
         if to != self.id() {
             return;
         }
-        if let Some(stamp) = body.stamp() {
+        if let Some(version) = body.version() {
             match body.is_topology() {
-                true => self.clock.observe(stamp),
-                false => self.clock.observe_near(now.wall, stamp),
+                true => self.clock.observe(version),
+                false => self.clock.observe_near(now.wall, version),
             }
         }
         let is_late = matches!(body, Body::Answer(_)) && about.run().is_some_and(|run| run != self.run);

@@ -25,7 +25,7 @@ use crate::storage::store::{PutResult, RecoveredState, Store, StoreOptions, Stor
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::{Arc, ArcSwap, Mutex, PoisonError};
 use crate::topology::{Topology, TopologyCache};
-use crate::types::{Entry, Epoch, Key, Limits, NodeId, Stamp, Time, TokenRange};
+use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, TokenRange, Version};
 
 /// A reply that may leave once its durability is reached.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub struct Replica {
     unsynced_raise: AtomicU64,
     recovering: AtomicBool,
     /// While it is recovering: the floors of the copies that have begun since it started.
-    copies_begun: Mutex<BTreeSet<(TokenRange, Stamp)>>,
+    copies_begun: Mutex<BTreeSet<(TokenRange, Version)>>,
     owing: AtomicBool,
     limits: Limits,
 }
@@ -201,7 +201,7 @@ impl Replica {
         DataHealth { has_foreign_data: self.has_foreign_data(), recovering: self.is_recovering(), lost_vote: forgetful }
     }
 
-    /// Applies and buffers `request`; no I/O but reads. `now` judges stamps of the future and expiry.
+    /// Applies and buffers `request`; no I/O but reads. `now` judges versions of the future and expiry.
     pub fn stage(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         let (reply, durability) = match request {
             Request::Put { epoch, key, entry, origin } => self.put(now, *epoch, key, entry, *origin)?,
@@ -215,8 +215,8 @@ impl Replica {
             Request::Confirm { epoch, versions } => self.confirm(*epoch, versions)?,
             Request::Sync { epoch, floors } => self.sync(*epoch, floors)?,
             Request::Digest { epoch, groups } => self.digest(now, *epoch, groups)?,
-            Request::Promise { epoch, ranges, stamp } => self.promise(*epoch, ranges, *stamp)?,
-            Request::RaiseFloor { epoch, ranges, stamp } => self.raise_floor(*epoch, ranges, *stamp)?,
+            Request::Promise { epoch, ranges, version } => self.promise(*epoch, ranges, *version)?,
+            Request::RaiseFloor { epoch, ranges, version } => self.raise_floor(*epoch, ranges, *version)?,
             Request::Restored { epoch } => self.restored(*epoch)?,
             Request::Discard { epoch, ranges } => self.discard(*epoch, ranges)?,
         };
@@ -266,9 +266,9 @@ impl Replica {
         origin: Origin,
     ) -> Result<(Reply, Durability), Refusal> {
         self.check_replica(epoch, key)?;
-        let ahead = entry.stamp.time.since(now);
+        let ahead = entry.version.time.since(now);
         if ahead > MAX_AHEAD {
-            return Err(Refusal::FutureStamp { ahead_us: ahead.0 });
+            return Err(Refusal::FutureVersion { ahead_us: ahead.0 });
         }
         #[cfg(kvsim_bugs)]
         let entry = &match planted!(L15).then(|| self.store.peek(key).ok()??.value).flatten() {
@@ -287,7 +287,7 @@ impl Replica {
                 Ok((Reply::Stored { token, newer: None }, Durability::Policy(position)))
             }
             PutResult::Superseded { held, staged } => {
-                let newer = (held > entry.stamp).then_some(held);
+                let newer = (held > entry.version).then_some(held);
                 Ok((Reply::Stored { token, newer }, staged.map_or(Durability::None, Durability::Policy)))
             }
         }
@@ -303,7 +303,7 @@ impl Replica {
     fn version(&self, epoch: Epoch, key: &Key) -> Result<(Reply, Durability), Refusal> {
         self.check_reader(epoch, key)?;
         let found = self.store.version(epoch, key).map_err(|refusal| self.refusal(epoch, refusal))?;
-        let reply = Reply::Version { token: key.token(), stamp: found.found, floor: found.floor };
+        let reply = Reply::Version { token: key.token(), version: found.found, floor: found.floor };
         Ok((reply, found.staged.map_or(Durability::None, Durability::Policy)))
     }
 

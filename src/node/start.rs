@@ -16,7 +16,7 @@ use crate::storage::store::{RecoveredState, StoreOptions};
 use crate::sync::Arc;
 use crate::topology::{Topology, TopologyCache};
 use crate::types::rng::Rng;
-use crate::types::{NodeId, Stamp, Time};
+use crate::types::{NodeId, Time, Version};
 
 /// What a node is started with.
 #[derive(Debug)]
@@ -82,8 +82,8 @@ impl Node {
         let mut clock = HybridClock::new(id);
         clock.observe(adopted.record().cleared_before);
         if !planted!(B12) {
-            clock.observe(restored.newest.unwrap_or(Stamp::ZERO));
-            clock.observe(Stamp { time: restored.clock, ..Stamp::ZERO });
+            clock.observe(restored.newest.unwrap_or(Version::ZERO));
+            clock.observe(Version { time: restored.clock, ..Version::ZERO });
         }
         if !start.is_first {
             clock.restart(run.0 as u16);

@@ -245,8 +245,8 @@ impl Net {
 
     /// Returns a version that no replica has.
     fn apple(&self) -> (Key, Entry) {
-        let stamp = Stamp { time: self.now().wall, ..Stamp::ZERO };
-        (Key::new("apple").unwrap(), Entry { value: Some(b"1".as_slice().into()), stamp, expires: None })
+        let version = Version { time: self.now().wall, ..Version::ZERO };
+        (Key::new("apple").unwrap(), Entry { value: Some(b"1".as_slice().into()), version, expires: None })
     }
 
     fn leader(&self) -> u32 {
@@ -274,7 +274,7 @@ fn a_node_that_starts_again_gives_no_version_twice() {
         for output in outputs {
             let NodeOutput::Send(envelope) = output else { continue };
             if let Body::Request(Request::Put { entry, .. }) = &envelope.body {
-                versions.insert(entry.stamp);
+                versions.insert(entry.version);
             }
             if value == "1" && envelope.to == NodeId(1) {
                 net.node(1).receive(&now, envelope);
@@ -492,7 +492,7 @@ fn a_message_belongs_to_a_task_of_the_same_run_and_attempt() {
 #[test]
 fn a_put_below_a_floor_takes_a_higher_version() {
     let mut net = Net::of(3, 1);
-    let floor = Stamp { time: net.now().wall.plus(MOMENT), ..Stamp::ZERO };
+    let floor = Version { time: net.now().wall.plus(MOMENT), ..Version::ZERO };
     for node in net.nodes.values() {
         node.replica().store().raise_floor(Epoch(1), &[TokenRange::ALL], floor).unwrap();
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::agent::{self, ChangeId};
 use super::message::{Refusal, Reply, Request};
-use crate::types::{NodeId, Stamp};
+use crate::types::{NodeId, Version};
 
 /// An operation that a client has started, by a number that is given once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub enum RequestId {
         task: TaskId,
         /// The client's operation.
         operation: OperationId,
-        /// Which stamp the task had taken then: counted from 0.
+        /// Which version the task had taken then: counted from 0.
         attempt: u8,
     },
     /// A hint of the sender.
@@ -93,19 +93,19 @@ pub enum Body {
 }
 
 impl Body {
-    /// Whether its stamp is that of a topology, which holds whatever a clock says.
+    /// Whether its version is that of a topology, which holds whatever a clock says.
     pub fn is_topology(&self) -> bool {
         matches!(self, Body::Request(Request::Fence { .. }) | Body::Answer(Err(Refusal::Stale { .. })))
     }
 
     /// The versions the message tells of: a hybrid clock never runs behind what it has seen.
-    pub fn stamp(&self) -> Option<Stamp> {
+    pub fn version(&self) -> Option<Version> {
         match self {
-            Body::Request(Request::Put { entry, .. }) => Some(entry.stamp),
+            Body::Request(Request::Put { entry, .. }) => Some(entry.version),
             Body::Request(Request::Fence { topology }) => Some(topology.record().cleared_before),
             Body::Answer(Ok(Reply::Stored { newer, .. })) => *newer,
-            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map(|entry| entry.stamp),
-            Body::Answer(Ok(Reply::Version { stamp, .. })) => *stamp,
+            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map(|entry| entry.version),
+            Body::Answer(Ok(Reply::Version { version, .. })) => *version,
             Body::Answer(Err(Refusal::Stale { topology })) => Some(topology.record().cleared_before),
             Body::Answer(Err(Refusal::BelowFloor { floor })) => Some(*floor),
             _ => None,

@@ -18,7 +18,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::topology::Topology;
-use crate::types::{Entry, Key, Limits, NodeId, Stamp, Time, named_enum};
+use crate::types::{Entry, Key, Limits, NodeId, Time, Version, named_enum};
 
 /// How hints are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -203,8 +203,8 @@ impl Hints {
     }
 
     /// Whose hint that is, of which version.
-    pub fn kept(&self, id: u64) -> Option<(NodeId, &Key, Stamp)> {
-        self.kept.get(&id).map(|kept| (kept.target, &kept.key, kept.entry.stamp))
+    pub fn kept(&self, id: u64) -> Option<(NodeId, &Key, Version)> {
+        self.kept.get(&id).map(|kept| (kept.target, &kept.key, kept.entry.version))
     }
 
     /// A hint has come to an end. Returns whose it was, if it was still kept.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::membership::DataHealth;
 use crate::topology::Topology;
-use crate::types::{Entry, Epoch, Key, RangeDigest, RangeFloor, Stamp, Time, Token, TokenRange};
+use crate::types::{Entry, Epoch, Key, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
 
 /// What a replica is asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub enum Request {
         /// The key.
         key: Key,
     },
-    /// From a coordinator that has the value from elsewhere, to know whether it is the newest: only the stamp of the
+    /// From a coordinator that has the value from elsewhere, to know whether it is the newest: only the version of the
     /// newest version held. Lost: another replica is asked.
     Version {
         /// The plan's epoch.
@@ -59,7 +59,7 @@ pub enum Request {
         ranges: Arc<[TokenRange]>,
         /// The last key of the page before.
         after: Option<Key>,
-        /// Whether values are wanted, or only stamps.
+        /// Whether values are wanted, or only versions.
         values: bool,
     },
     /// From the leader to a donor: these keys with their values (those a `Confirm` found missing). Lost: sent again.
@@ -75,7 +75,7 @@ pub enum Request {
         /// The leader's epoch, exactly.
         epoch: Epoch,
         /// At most a page of keys.
-        deleted: Vec<(Key, Stamp)>,
+        deleted: Vec<(Key, Version)>,
     },
     /// From the leader to a replica that gains or lacks them: merge these versions. Lost: sent again; merging twice is
     /// harmless.
@@ -92,8 +92,8 @@ pub enum Request {
     Confirm {
         /// The leader's epoch, exactly.
         epoch: Epoch,
-        /// A page of stamps.
-        versions: Vec<(Key, Stamp)>,
+        /// A page of versions.
+        versions: Vec<(Key, Version)>,
     },
     /// From the leader to a replica that has absorbed pages, before it relies on them: make everything durable. Lost:
     /// sent again.
@@ -119,7 +119,7 @@ pub enum Request {
         /// Ascending, disjoint.
         ranges: Arc<[TokenRange]>,
         /// Up to where.
-        stamp: Stamp,
+        version: Version,
     },
     /// From the leader to every owner, once all of them have promised, are equal, and have synced: what is not held at or
     /// below this was deleted, and tombstones may go. Lost: sent again; one owner without it is harmless, and gets the
@@ -130,7 +130,7 @@ pub enum Request {
         /// Ascending, disjoint.
         ranges: Arc<[TokenRange]>,
         /// The floor.
-        stamp: Stamp,
+        version: Version,
     },
     /// From the leader to a replica that was recovering, once its ranges are merged: answer reads again. Lost: sent
     /// again.
@@ -163,12 +163,12 @@ pub enum Origin {
 /// done if the reply is lost: for the one who asked that is as if the request was, and it asks again.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Reply {
-    /// To `Put`: this version or a newer one is held. Carries the newer stamp when there is one.
+    /// To `Put`: this version or a newer one is held. Carries the newer version when there is one.
     Stored {
         /// The token of the key.
         token: Token,
         /// A newer version that made this one invisible.
-        newer: Option<Stamp>,
+        newer: Option<Version>,
     },
     /// To `Get`.
     Value {
@@ -177,16 +177,16 @@ pub enum Reply {
         /// The newest version held.
         entry: Option<Entry>,
         /// Where none is held, the range's floor: what any replica has at or below it was deleted.
-        floor: Stamp,
+        floor: Version,
     },
     /// To `Version`.
     Version {
         /// The token of the key.
         token: Token,
-        /// The stamp of the newest version held.
-        stamp: Option<Stamp>,
+        /// The version of the newest version held.
+        version: Option<Version>,
         /// As in `Value`.
-        floor: Stamp,
+        floor: Version,
     },
     /// To `Fence`: durably at this epoch (or already at a newer one).
     Fenced {
@@ -206,8 +206,8 @@ pub enum Reply {
     },
     /// To `Page` without values.
     Versions {
-        /// Stamps in (token, key) order.
-        versions: Vec<(Key, Stamp)>,
+        /// Versions in (token, key) order.
+        versions: Vec<(Key, Version)>,
         /// Whether more follow after the last.
         more: bool,
     },
@@ -230,7 +230,7 @@ pub enum Reply {
         keys: Vec<Key>,
         /// Those that are not held because they were deleted for good, with the floor that says so. A recovering replica
         /// names none.
-        deleted: Vec<(Key, Stamp)>,
+        deleted: Vec<(Key, Version)>,
     },
     /// To `Drop`.
     Dropped {
@@ -273,16 +273,16 @@ pub enum Refusal {
     },
     /// The replica is in no set that holds the key at this epoch (RING-6). Only a faulty sender meets this.
     NotReplica,
-    /// The stamp is more than 500 ms ahead of the replica's clock.
-    FutureStamp {
+    /// The version is more than 500 ms ahead of the replica's clock.
+    FutureVersion {
         /// By how many microseconds.
         ahead_us: u64,
     },
     /// The version is at or below the range's floor and the key is not held: it may have been deleted since. Or it is new,
-    /// and at or below what the replica has promised to take. A put takes a new stamp above that.
+    /// and at or below what the replica has promised to take. A put takes a new version above that.
     BelowFloor {
         /// The floor, or the promise.
-        floor: Stamp,
+        floor: Version,
     },
     /// The node lost data it had acknowledged and has not merged it back: it takes writes, but answers no reads.
     Recovering,

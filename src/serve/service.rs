@@ -8,7 +8,7 @@ use super::http::Identity;
 use crate::error::Error;
 use crate::sim::recording::Recording;
 pub use crate::storage::store::KeyListing;
-use crate::types::{Key, Level, Stamp, Time, Value};
+use crate::types::{Key, Level, Time, Value, Version};
 
 /// What clients and operators ask. Cheap to clone; every call may come from any task, and is answered at its deadline at the
 /// latest.
@@ -79,7 +79,7 @@ pub struct FoundValue {
     /// The value.
     pub value: Value,
     /// Its version.
-    pub version: Stamp,
+    pub version: Version,
     /// Until when it is visible.
     pub expires: Option<Time>,
 }
@@ -88,7 +88,7 @@ pub struct FoundValue {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WriteResult {
     /// The version of what was written, or of the tombstone.
-    pub version: Stamp,
+    pub version: Version,
     /// Of a delete: whether there was a value.
     pub existed: bool,
 }

@@ -52,7 +52,7 @@ impl RandomFault {
     }
 }
 
-/// Which dice a message's delay is drawn with: what the one kind draws never shifts the other.
+/// Which rng a message's delay is drawn with: what the one kind draws never shifts the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Traffic {
     /// Requests and their answers.
@@ -140,8 +140,8 @@ impl Network {
         }
         self.counts.in_flight += 1;
         let factor = self.slowness(from, to);
-        let dice = if traffic == Traffic::Data { &mut self.rng } else { &mut self.control };
-        let delay = times(self.latency.sample(dice), factor);
+        let rng = if traffic == Traffic::Data { &mut self.rng } else { &mut self.control };
+        let delay = times(self.latency.sample(rng), factor);
         let again = self.duplicate.strikes().then(|| {
             self.counts.duplicated += 1;
             self.counts.in_flight += 1;

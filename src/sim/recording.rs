@@ -11,7 +11,7 @@ use serde::{Serialize, Serializer};
 
 use crate::ring::Member;
 use crate::topology::{Stage, Topology};
-use crate::types::{Key, Stamp, Time, Value, escape};
+use crate::types::{Key, Time, Value, Version, escape};
 
 /// A session, or the present state of real nodes.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -122,7 +122,7 @@ pub enum RecordedEvent {
         outcome: &'static str,
         acks: Vec<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        version: Option<AsText<Stamp>>,
+        version: Option<AsText<Version>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<AsText<ShortValue>>,
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -139,7 +139,7 @@ pub enum RecordedEvent {
         #[serde(skip_serializing_if = "Option::is_none")]
         key: Option<AsText<ShortKey>>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        version: Option<AsText<Stamp>>,
+        version: Option<AsText<Version>>,
     },
     /// A message arrives, or is lost.
     Arrive { id: u32, fate: &'static str },
@@ -148,7 +148,7 @@ pub enum RecordedEvent {
         node: Label,
         key: AsText<ShortKey>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        version: Option<AsText<Stamp>>,
+        version: Option<AsText<Version>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<AsText<ShortValue>>,
         cause: &'static str,

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::types::{Key, NodeId, Stamp, Time};
+use crate::types::{Key, NodeId, Time, Version};
 
 /// The trace of one run.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ pub struct TraceEvent {
     /// A hash of the contents.
     pub digest: u64,
     /// The version a message tells of. For people: the digest covers it.
-    pub version: Option<Stamp>,
+    pub version: Option<Version>,
 }
 
 impl TraceEvent {

@@ -2,7 +2,7 @@
 //!
 //! A shard is a slab of values. There is no way in by key: whoever looks up a key in the table finds there the [`CacheIndex`]
 //! that the cache gave its value, so one hash table serves both. Beside each value lies of which version it is, so a
-//! place whose value has gone finds nothing. The key's token and the stamp say that: as stamps are given once, no two
+//! place whose value has gone finds nothing. The key's token and the version say that: as versions are given once, no two
 //! keys have both in common.
 //!
 //! The order of use costs a read nothing but to note the time in the value's own entry, which it has in hand and which
@@ -29,7 +29,7 @@ use std::mem::{self, offset_of};
 
 use super::prefetch::prefetch;
 use crate::sync::{Mutex, MutexGuard, PoisonError};
-use crate::types::{Key, Stamp, Token, Value};
+use crate::types::{Key, Token, Value, Version};
 
 #[cfg(test)]
 mod tests;
@@ -48,7 +48,7 @@ impl CacheIndex {
     }
 }
 
-/// A bounded set of values, each found by its key, stamp and place. Thread-safe; cut into shards when large, one shard
+/// A bounded set of values, each found by its key, version and place. Thread-safe; cut into shards when large, one shard
 /// when small.
 #[derive(Debug)]
 pub struct Cache {
@@ -83,38 +83,38 @@ impl Cache {
     }
 
     /// The value of this version, if it is at `place` still; now the most recently used. Counts a hit or a miss.
-    pub fn get(&self, key: &Key, stamp: Stamp, place: CacheIndex) -> Option<Value> {
-        self.shard(key).get(CacheTag::of(key, stamp), place)
+    pub fn get(&self, key: &Key, version: Version, place: CacheIndex) -> Option<Value> {
+        self.shard(key).get(CacheTag::of(key, version), place)
     }
 
     /// Holds the value of this version of a key of which no other is held, now the most recently used, evicting the least
     /// recently used when full. Returns where it is.
-    pub fn put(&self, key: &Key, stamp: Stamp, value: Value) -> CacheIndex {
+    pub fn put(&self, key: &Key, version: Version, value: Value) -> CacheIndex {
         // What is evicted is freed after the lock is released.
-        let (place, _freed) = self.shard(key).put(CacheTag::of(key, stamp), value);
+        let (place, _freed) = self.shard(key).put(CacheTag::of(key, version), value);
         place
     }
 
     /// Holds the value of this version, now the most recently used, in place of the key's `old` version, if that is at
     /// `place` still. Returns where it is: there, or nowhere.
-    pub fn replace(&self, key: &Key, old: Stamp, place: CacheIndex, stamp: Stamp, value: Value) -> CacheIndex {
+    pub fn replace(&self, key: &Key, old: Version, place: CacheIndex, version: Version, value: Value) -> CacheIndex {
         if place == CacheIndex::NONE {
             return place;
         }
-        let (old, new) = (CacheTag::of(key, old), CacheTag::of(key, stamp));
+        let (old, new) = (CacheTag::of(key, old), CacheTag::of(key, version));
         // What is replaced is freed after the lock is released, and so is the new value where it is not held.
         let freed = self.shard(key).replace(old, place, new, value);
         if freed.is_ok() { place } else { CacheIndex::NONE }
     }
 
     /// Forgets the value of this version, if it is at `place` still.
-    pub fn remove(&self, key: &Key, stamp: Stamp, place: CacheIndex) {
-        let _freed = self.shard(key).remove(CacheTag::of(key, stamp), place);
+    pub fn remove(&self, key: &Key, version: Version, place: CacheIndex) {
+        let _freed = self.shard(key).remove(CacheTag::of(key, version), place);
     }
 
     /// The value, without making it recently used and without counting.
-    pub fn peek(&self, key: &Key, stamp: Stamp, place: CacheIndex) -> Option<Value> {
-        self.shard(key).peek(CacheTag::of(key, stamp), place)
+    pub fn peek(&self, key: &Key, version: Version, place: CacheIndex) -> Option<Value> {
+        self.shard(key).peek(CacheTag::of(key, version), place)
     }
 
     /// Counts a miss without a lookup: for a read known to have no value here.
@@ -222,12 +222,12 @@ impl CacheEntry {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct CacheTag {
     token: Token,
-    stamp: Stamp,
+    version: Version,
 }
 
 impl CacheTag {
-    fn of(key: &Key, stamp: Stamp) -> CacheTag {
-        CacheTag { token: key.token(), stamp }
+    fn of(key: &Key, version: Version) -> CacheTag {
+        CacheTag { token: key.token(), version }
     }
 }
 

@@ -47,7 +47,7 @@ use crate::sync::{Arc, Mutex, PoisonError};
 use crate::types::{NodeId, check_label, named_enum};
 
 named_enum! {
-    /// Where a session's time comes from. Stamps of the two kinds cannot be compared, so a directory keeps to one.
+    /// Where a session's time comes from. Versions of the two kinds cannot be compared, so a directory keeps to one.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum ClockKind {
         /// A simulated clock that moves only through commands.

@@ -23,7 +23,7 @@ use std::fmt;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::types::{Entry, Epoch, Key, MAX_VALUE_CAP, NodeId, Stamp, Time, Token, TokenRange, named_enum};
+use crate::types::{Entry, Epoch, Key, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, Version, named_enum};
 
 pub use header::{FORMAT_VERSION, HEADER_BYTES, HeaderError, SegmentHeader};
 
@@ -37,26 +37,26 @@ pub enum Body {
         /// The version.
         entry: Entry,
     },
-    /// The node dropped what it held of these ranges with a stamp at or below `upto`.
+    /// The node dropped what it held of these ranges with a version at or below `upto`.
     Discard {
         /// Ascending, disjoint.
         ranges: Vec<TokenRange>,
-        /// `Stamp::MAX` for everything.
-        upto: Stamp,
+        /// `Version::MAX` for everything.
+        upto: Version,
     },
-    /// Versions at or below `stamp` of keys that are not held are refused in this range from here on.
+    /// Versions at or below `version` of keys that are not held are refused in this range from here on.
     Floor {
         /// The range.
         range: TokenRange,
         /// The floor.
-        stamp: Stamp,
+        version: Version,
     },
-    /// Puts and hints at or below `stamp` that would change something are refused in this range from here on.
+    /// Puts and hints at or below `version` that would change something are refused in this range from here on.
     Promise {
         /// The range.
         range: TokenRange,
         /// Up to where.
-        stamp: Stamp,
+        version: Version,
     },
     /// The node adopted this topology (its encoding) and with it the record's epoch.
     Topology {
@@ -120,10 +120,10 @@ pub fn encoded_len(body: &Body) -> usize {
         + match body {
             Body::Version { key, entry } => {
                 let expires = if entry.expires.is_some() { 8 } else { 0 };
-                STAMP_BYTES + 1 + expires + 2 + key.bytes().len() + entry.value.as_deref().map_or(0, <[u8]>::len)
+                VERSION_BYTES + 1 + expires + 2 + key.bytes().len() + entry.value.as_deref().map_or(0, <[u8]>::len)
             }
-            Body::Discard { ranges, .. } => STAMP_BYTES + RANGE_BYTES * ranges.len(),
-            Body::Floor { .. } | Body::Promise { .. } => RANGE_BYTES + STAMP_BYTES,
+            Body::Discard { ranges, .. } => VERSION_BYTES + RANGE_BYTES * ranges.len(),
+            Body::Floor { .. } | Body::Promise { .. } => RANGE_BYTES + VERSION_BYTES,
             Body::Topology { encoded } => encoded.len(),
             Body::Clock { .. } => 8,
             Body::Recovering { .. } => 1,
@@ -250,7 +250,7 @@ fn encode_body(buffer: &mut Vec<u8>, body: &Body) {
     match body {
         Body::Version { key, entry } => {
             buffer.push(KIND_VERSION);
-            encode_stamp(buffer, entry.stamp);
+            encode_version(buffer, entry.version);
             let flags = (u8::from(entry.value.is_some()) * HAS_VALUE) | (u8::from(entry.expires.is_some()) * EXPIRES);
             buffer.push(flags);
             if let Some(expires) = entry.expires {
@@ -263,18 +263,18 @@ fn encode_body(buffer: &mut Vec<u8>, body: &Body) {
         }
         Body::Discard { ranges, upto } => {
             buffer.push(KIND_DISCARD);
-            encode_stamp(buffer, *upto);
+            encode_version(buffer, *upto);
             ranges.iter().for_each(|range| encode_range(buffer, *range));
         }
-        Body::Floor { range, stamp } => {
+        Body::Floor { range, version } => {
             buffer.push(KIND_FLOOR);
             encode_range(buffer, *range);
-            encode_stamp(buffer, *stamp);
+            encode_version(buffer, *version);
         }
-        Body::Promise { range, stamp } => {
+        Body::Promise { range, version } => {
             buffer.push(KIND_PROMISE);
             encode_range(buffer, *range);
-            encode_stamp(buffer, *stamp);
+            encode_version(buffer, *version);
         }
         Body::Topology { encoded } => {
             buffer.push(KIND_TOPOLOGY);
@@ -300,10 +300,10 @@ fn encode_body(buffer: &mut Vec<u8>, body: &Body) {
     }
 }
 
-fn encode_stamp(buffer: &mut Vec<u8>, stamp: Stamp) {
-    buffer.extend_from_slice(&stamp.time.0.to_le_bytes());
-    buffer.extend_from_slice(&stamp.coordinator.0.to_le_bytes());
-    buffer.extend_from_slice(&stamp.counter.to_le_bytes());
+fn encode_version(buffer: &mut Vec<u8>, version: Version) {
+    buffer.extend_from_slice(&version.time.0.to_le_bytes());
+    buffer.extend_from_slice(&version.coordinator.0.to_le_bytes());
+    buffer.extend_from_slice(&version.counter.to_le_bytes());
 }
 
 fn encode_range(buffer: &mut Vec<u8>, range: TokenRange) {
@@ -317,15 +317,15 @@ fn decode_body(kind: u8, bytes: &[u8]) -> Option<Body> {
     let body = match kind {
         KIND_VERSION => decode_version(&mut reader)?,
         KIND_DISCARD => {
-            let upto = reader.stamp()?;
+            let upto = reader.version()?;
             let mut ranges = Vec::with_capacity(reader.0.len() / RANGE_BYTES);
             while !reader.0.is_empty() {
                 ranges.push(reader.range()?);
             }
             Body::Discard { ranges, upto }
         }
-        KIND_FLOOR => Body::Floor { range: reader.range()?, stamp: reader.stamp()? },
-        KIND_PROMISE => Body::Promise { range: reader.range()?, stamp: reader.stamp()? },
+        KIND_FLOOR => Body::Floor { range: reader.range()?, version: reader.version()? },
+        KIND_PROMISE => Body::Promise { range: reader.range()?, version: reader.version()? },
         KIND_TOPOLOGY => Body::Topology { encoded: reader.rest().to_vec() },
         KIND_CLOCK => Body::Clock { time: Time(reader.u64()?) },
         KIND_RECOVERING => Body::Recovering { recovering: reader.flag()? },
@@ -340,13 +340,13 @@ fn decode_body(kind: u8, bytes: &[u8]) -> Option<Body> {
 }
 
 fn decode_version(reader: &mut ByteReader<'_>) -> Option<Body> {
-    let stamp = reader.stamp()?;
+    let version = reader.version()?;
     let flags = reader.u8()?;
     let expires = if flags & EXPIRES == 0 { None } else { Some(Time(reader.u64()?)) };
     let length = usize::from(reader.u16()?);
     let key = Key::new(reader.bytes(length)?).ok()?;
     let value = if flags & HAS_VALUE == 0 { None } else { Some(reader.rest().into()) };
-    (flags & !(EXPIRES | HAS_VALUE) == 0).then_some(Body::Version { key, entry: Entry { value, stamp, expires } })
+    (flags & !(EXPIRES | HAS_VALUE) == 0).then_some(Body::Version { key, entry: Entry { value, version, expires } })
 }
 
 /// Takes numbers off the front of bytes; `None` where they run out.
@@ -389,9 +389,9 @@ impl<'a> ByteReader<'a> {
         self.u8().filter(|byte| *byte <= 1).map(|byte| byte == 1)
     }
 
-    fn stamp(&mut self) -> Option<Stamp> {
+    fn version(&mut self) -> Option<Version> {
         let time = Time(self.u64()?);
-        Some(Stamp { time, coordinator: NodeId(self.u32()?), counter: self.u32()? })
+        Some(Version { time, coordinator: NodeId(self.u32()?), counter: self.u32()? })
     }
 
     fn range(&mut self) -> Option<TokenRange> {
@@ -400,7 +400,7 @@ impl<'a> ByteReader<'a> {
 }
 
 const CHECKSUM_BYTES: usize = 8;
-const STAMP_BYTES: usize = 16;
+const VERSION_BYTES: usize = 16;
 const RANGE_BYTES: usize = 16;
 
 const KIND_VERSION: u8 = 1;

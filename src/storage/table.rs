@@ -25,7 +25,7 @@ use super::cache::CacheIndex;
 use super::log::Location;
 use super::prefetch::prefetch;
 use crate::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use crate::types::{Entry, Key, KeyCounts, RangeFloor, Stamp, Time, Token, TokenRange, Value};
+use crate::types::{Entry, Key, KeyCounts, RangeFloor, Time, Token, TokenRange, Value, Version};
 pub(super) use counts::Usage;
 pub(super) use digest::digest_of;
 use floors::Floors;
@@ -45,7 +45,7 @@ mod tests;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Slot {
     /// The version.
-    pub(super) stamp: Stamp,
+    pub(super) version: Version,
     /// When its value stops being visible.
     pub(super) expires: Option<Time>,
     /// Whether it is a delete.
@@ -59,7 +59,7 @@ pub(super) struct Slot {
 impl Slot {
     /// What the table knows of `entry`, whose record is `at`.
     pub(super) fn new(entry: &Entry, at: Location, cached: CacheIndex) -> Slot {
-        Slot { stamp: entry.stamp, expires: entry.expires, tombstone: entry.value.is_none(), at, cached }
+        Slot { version: entry.version, expires: entry.expires, tombstone: entry.value.is_none(), at, cached }
     }
 
     /// Whether it is dead now, or will be.
@@ -74,7 +74,7 @@ impl Slot {
 
     /// The version, with this value.
     pub(super) fn entry(&self, value: Option<Value>) -> Entry {
-        Entry { value, stamp: self.stamp, expires: self.expires }
+        Entry { value, version: self.version, expires: self.expires }
     }
 }
 
@@ -255,7 +255,7 @@ impl Shard {
         // Most values never expire, and need no look at the floors.
         slot.dies() && {
             let floor = self.floor(key.token());
-            slot.stamp <= floor && slot.is_dead(floor.time)
+            slot.version <= floor && slot.is_dead(floor.time)
         }
     }
 
@@ -291,11 +291,11 @@ impl Shard {
         }
     }
 
-    /// Forgets what is held of `range` with a stamp at or below `upto`, and returns it in the order of its keys.
-    /// Everything (`Stamp::MAX`) is what a node does that loses the range: its floors and promises go too, for they were
+    /// Forgets what is held of `range` with a version at or below `upto`, and returns it in the order of its keys.
+    /// Everything (`Version::MAX`) is what a node does that loses the range: its floors and promises go too, for they were
     /// the range's. Less is a clearing: it stays a floor for good.
-    pub(super) fn discard(&mut self, range: TokenRange, upto: Stamp) -> Vec<(Key, Slot)> {
-        let doomed = self.within(range).filter(|(_, slot)| slot.stamp <= upto);
+    pub(super) fn discard(&mut self, range: TokenRange, upto: Version) -> Vec<(Key, Slot)> {
+        let doomed = self.within(range).filter(|(_, slot)| slot.version <= upto);
         let mut doomed: Vec<(Key, Slot)> = doomed.map(|(key, slot)| (key.clone(), slot)).collect();
         doomed.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         for (key, _) in &doomed {
@@ -303,7 +303,7 @@ impl Shard {
         }
         // No tombstone is left whose place among the droppable ones these floors could change.
         match upto {
-            Stamp::MAX => {
+            Version::MAX => {
                 self.floors.forget(range);
                 self.promised.forget(range);
             }
@@ -334,26 +334,26 @@ impl Shard {
     }
 
     /// Versions at or below this are refused for a key of this token that is not held.
-    pub(super) fn floor(&self, token: Token) -> Stamp {
+    pub(super) fn floor(&self, token: Token) -> Version {
         self.floors.at(token).max(self.cleared.at(token))
     }
 
     /// New versions at or below this are refused of those who may bring what no other replica has.
-    pub(super) fn bound(&self, token: Token) -> Stamp {
+    pub(super) fn bound(&self, token: Token) -> Version {
         self.floor(token).max(self.promised.at(token))
     }
 
     /// What was promised in `range`: pieces that cover it, ascending, at zero where a floor covers the promise.
-    pub(super) fn promises(&self, range: TokenRange) -> Vec<(TokenRange, Stamp)> {
-        let above = |(piece, promised): (TokenRange, Stamp)| {
+    pub(super) fn promises(&self, range: TokenRange) -> Vec<(TokenRange, Version)> {
+        let above = |(piece, promised): (TokenRange, Version)| {
             let floors = self.floors.pieces(piece).into_iter();
-            floors.map(move |(part, floor)| (part, if floor >= promised { Stamp::ZERO } else { promised }))
+            floors.map(move |(part, floor)| (part, if floor >= promised { Version::ZERO } else { promised }))
         };
         self.promised.pieces(range).into_iter().flat_map(above).collect()
     }
 
     /// [`Shard::bound`] in `range`: pieces that cover it, ascending.
-    pub(super) fn bounds(&self, range: TokenRange) -> Vec<(TokenRange, Stamp)> {
+    pub(super) fn bounds(&self, range: TokenRange) -> Vec<(TokenRange, Version)> {
         let promised = self.promised.pieces(range).into_iter();
         promised
             .flat_map(|(piece, _)| self.floors.pieces(piece))
@@ -368,21 +368,21 @@ impl Shard {
             let floors = self.floors.pieces(piece).into_iter();
             floors.map(move |(range, floor)| RangeFloor { range, floor, promised: promised.max(floor) })
         });
-        pieces.filter(|piece| piece.promised > Stamp::ZERO).collect()
+        pieces.filter(|piece| piece.promised > Version::ZERO).collect()
     }
 
     /// The floors that were raised in `range`: pieces that cover it, ascending.
-    pub(super) fn floors(&self, range: TokenRange) -> Vec<(TokenRange, Stamp)> {
+    pub(super) fn floors(&self, range: TokenRange) -> Vec<(TokenRange, Version)> {
         self.floors.pieces(range)
     }
 
     /// Up to where `range` was cleared: pieces that cover it, ascending.
-    pub(super) fn cleared(&self, range: TokenRange) -> Vec<(TokenRange, Stamp)> {
+    pub(super) fn cleared(&self, range: TokenRange) -> Vec<(TokenRange, Version)> {
         self.cleared.pieces(range)
     }
 
     /// Raises the floor of `range`, O(keys in it).
-    pub(super) fn raise_floor(&mut self, range: TokenRange, floor: Stamp) {
+    pub(super) fn raise_floor(&mut self, range: TokenRange, floor: Version) {
         // The floor decides what is droppable, so that is counted out before it moves, and in after.
         let mortal = self.within(range).filter(|(_, slot)| slot.dies());
         let mortal: Vec<(Key, Slot)> = mortal.map(|(key, slot)| (key.clone(), slot)).collect();
@@ -396,14 +396,14 @@ impl Shard {
     }
 
     /// Promises `range` up to `upto`, where it is not promised further already.
-    pub(super) fn promise(&mut self, range: TokenRange, upto: Stamp) {
+    pub(super) fn promise(&mut self, range: TokenRange, upto: Version) {
         self.promised.raise(range, upto);
     }
 
     /// Whether [`Shard::discard`] would change anything.
-    pub(super) fn would_discard(&self, range: TokenRange, upto: Stamp) -> bool {
+    pub(super) fn would_discard(&self, range: TokenRange, upto: Version) -> bool {
         match upto {
-            Stamp::MAX => self.within(range).next().is_some() || !self.range_floors(range).is_empty(),
+            Version::MAX => self.within(range).next().is_some() || !self.range_floors(range).is_empty(),
             upto => self.cleared.pieces(range).iter().any(|(_, cleared)| *cleared < upto),
         }
     }

@@ -21,7 +21,7 @@ fn members(nodes: u32) -> Vec<Member> {
 }
 
 fn record(copies: u8, members: Vec<Member>, change: Option<(Stage, Vec<Member>)>) -> TopologyRecord {
-    let cleared_before = Stamp { time: Time(1 << 50), coordinator: NodeId(3), counter: 9 };
+    let cleared_before = Version { time: Time(1 << 50), coordinator: NodeId(3), counter: 9 };
     TopologyRecord {
         epoch: Epoch(41),
         copies,
@@ -176,7 +176,7 @@ fn without_members_there_is_no_plan() {
     assert_eq!(empty.read_plan(Token(1), Level::One), Err(NoPlan::NoNodes));
     assert_eq!((empty.epoch(), empty.stage(), empty.moves()), (Epoch(0), None, &[][..]));
     assert!(empty.nodes().is_empty());
-    assert!(empty.record().next_node > Stamp::ZERO.coordinator, "a stamp could equal zero");
+    assert!(empty.record().next_node > Version::ZERO.coordinator, "a stamp could equal zero");
 }
 
 #[test]
@@ -214,9 +214,9 @@ fn topologies_are_shared_between_threads() {
 fn sound() -> impl Strategy<Value = TopologyRecord> {
     let drawn = || prop::collection::vec(prop::option::of(1..=MAX_VNODES), 6);
     let change = prop::option::of((prop::sample::select(&STAGES[..]), drawn()));
-    let stamp = (any::<u64>(), any::<u32>(), any::<u32>());
+    let version = (any::<u64>(), any::<u32>(), any::<u32>());
     let voters = prop::collection::btree_set(0_u32..16, 0..=MAX_VOTERS);
-    (drawn(), change, 1_u8..=7, 1..=MAX_VNODES, any::<u64>(), 16..=u32::MAX, stamp, voters).prop_map(
+    (drawn(), change, 1_u8..=7, 1..=MAX_VNODES, any::<u64>(), 16..=u32::MAX, version, voters).prop_map(
         |(members, change, copies, vnodes, epoch, next_node, (time, coordinator, counter), voters)| {
             let labels = ["node-1", "A", "b.2", "C_c", "0", "x1234567890"];
             let named = |drawn: Vec<Option<u16>>| -> Vec<Member> {
@@ -233,7 +233,7 @@ fn sound() -> impl Strategy<Value = TopologyRecord> {
                 copies,
                 vnodes,
                 next_node: NodeId(next_node),
-                cleared_before: Stamp { time: Time(time), coordinator: NodeId(coordinator), counter },
+                cleared_before: Version { time: Time(time), coordinator: NodeId(coordinator), counter },
                 voters: voters.into_iter().map(NodeId).collect(),
                 members,
                 change,

@@ -14,7 +14,7 @@ pub struct Limits {
     pub hint_window: usize,
     /// Parts into which a repair cuts a range that differs, at least 2. With 16, three rounds find one version among 250,000.
     pub repair_parts: usize,
-    /// A repair sends the stamps of a part with at most so many versions, and does not cut it further.
+    /// A repair sends the versions of a part with at most so many versions, and does not cut it further.
     pub repair_versions: u64,
     /// Ranges in one request for digests, at least 1. Each takes 16 bytes.
     pub digest_ranges: usize,

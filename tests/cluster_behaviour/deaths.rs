@@ -116,7 +116,7 @@ fn the_clients_of_a_dead_coordinator_wait_until_their_deadline() {
 }
 
 #[test]
-fn a_process_started_at_once_gives_no_stamp_twice() {
+fn a_process_started_at_once_gives_no_version_twice() {
     let mut cluster = cluster_of(1, small(1));
     let first = cluster.start_put(b"k", b"1", &PLAIN).unwrap();
     cluster.kill("node1").unwrap();

@@ -128,10 +128,10 @@ fn a_floor_goes_with_its_range() {
 fn what_was_deleted_at_quorum_stays_deleted() {
     for seed in 1..=8 {
         let mut cluster = cluster_of(4, small(seed));
-        let mut dice = seed;
+        let mut rng = seed;
         let mut roll = move |sides: u64| {
-            dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (dice >> 33) % sides
+            rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (rng >> 33) % sides
         };
         fill(&mut cluster, 40);
         let mut deleted = std::collections::BTreeSet::new();

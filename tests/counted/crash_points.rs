@@ -13,7 +13,7 @@ use kvsim::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition};
 use kvsim::storage::record::{HEADER_BYTES, Record};
 use kvsim::storage::store::{Applied, Restored, Store, StoreOptions, StoreRefusal};
-use kvsim::types::{Entry, Epoch, Key, NodeId, RangeFloor, Stamp, Time, Token, TokenRange};
+use kvsim::types::{Entry, Epoch, Key, NodeId, RangeFloor, Time, Token, TokenRange, Version};
 
 use crate::Row;
 use crate::crashes::{Points, Remains, everywhere};
@@ -296,12 +296,12 @@ fn do_to(store: &Store, deed: Deed) -> Result<bool, StoreRefusal> {
         }
         Deed::Absorb(number, time) => return take(store, store.absorb(epoch, &key(number), &entry(time))),
         Deed::Inherit(time) => {
-            let floor = RangeFloor { range: TokenRange::ALL, floor: stamp(time), promised: stamp(time) };
+            let floor = RangeFloor { range: TokenRange::ALL, floor: version(time), promised: version(time) };
             store.inherit(epoch, &[floor])
         }
-        Deed::Floor(time) => store.raise_floor(epoch, &[TokenRange::ALL], stamp(time)),
-        Deed::Promise(time) => store.promise(epoch, UPPER, stamp(time)),
-        Deed::Raise(to, gone) => store.raise_epoch(Epoch(to), &[to as u8; 30], gone, Stamp::ZERO),
+        Deed::Floor(time) => store.raise_floor(epoch, &[TokenRange::ALL], version(time)),
+        Deed::Promise(time) => store.promise(epoch, UPPER, version(time)),
+        Deed::Raise(to, gone) => store.raise_epoch(Epoch(to), &[to as u8; 30], gone, Version::ZERO),
         Deed::Discard(ranges) => store.discard(epoch, ranges),
         Deed::Ballot(term) => store.note_ballot(&[term; 20]),
         Deed::Incarnation(number) => store.note_incarnation(number),
@@ -349,12 +349,12 @@ fn key(number: u64) -> Key {
     Key::new(format!("key{number}")).unwrap()
 }
 
-fn stamp(time: u64) -> Stamp {
-    Stamp { time: Time(time), coordinator: NodeId(1), counter: 0 }
+fn version(time: u64) -> Version {
+    Version { time: Time(time), coordinator: NodeId(1), counter: 0 }
 }
 
 fn entry(time: u64) -> Entry {
-    Entry { value: Some(vec![time as u8; time as usize % 13].into()), stamp: stamp(time), expires: None }
+    Entry { value: Some(vec![time as u8; time as usize % 13].into()), version: version(time), expires: None }
 }
 
 const LOWER: &[TokenRange] = &[TokenRange { first: Token(0), last: Token((1 << 62) - 1) }];

@@ -113,7 +113,7 @@ fn remains(story: &str, disk: &MemoryDisk, power_was_lost: bool) -> Vec<Remains>
         changes += 1;
         false
     });
-    assert!(changes <= MOST_CHANGES, "{changes} changes of names without a sync have too many subsets");
+    assert!(changes <= MAX_CHANGES, "{changes} changes of names without a sync have too many subsets");
     let of = |how: String, disk, power_lost| Remains { story: format!("{story}, {how}"), disk, power_lost };
     let mut all = vec![of("killed".to_owned(), disk.after_kill(), power_was_lost)];
     let seen = disk.dump();
@@ -177,4 +177,4 @@ fn identity(remains: &Remains) -> (u128, bool) {
 }
 
 const EFFECTS: [CrashEffect; 3] = [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole];
-const MOST_CHANGES: u32 = 6;
+const MAX_CHANGES: u32 = 6;

@@ -23,7 +23,7 @@ const KEYS: u64 = 24;
 const PUTS: u64 = 60;
 const LONG: usize = 40_000;
 /// Turns of a loop, in all a few milliseconds.
-const MOST_TURNS: u64 = 4_000_000;
+const MAX_TURNS: u64 = 4_000_000;
 
 #[derive(Default)]
 struct Tally {
@@ -57,7 +57,7 @@ fn kill_and_recover(seed: u64) -> Tally {
         let puts: Vec<(u64, String)> = (0..PUTS).map(|number| (rng.below(KEYS), value(kill, number))).collect();
         fs::write(folder.path().join("load"), script(&puts, rng.below(3))).unwrap();
         let answers = if kill == 0 { 0 } else { rng.below(PUTS * 3 / 4) };
-        let acknowledged = load_and_kill(folder.path(), answers, rng.below(MOST_TURNS));
+        let acknowledged = load_and_kill(folder.path(), answers, rng.below(MAX_TURNS));
         for (number, (key, value)) in puts.into_iter().enumerate() {
             let values = possible.get_mut(&key).unwrap();
             if (number as u64) < acknowledged {

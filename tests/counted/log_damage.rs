@@ -12,7 +12,7 @@ use kvsim::storage::disk::MemoryDisk;
 use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions};
 use kvsim::storage::record::{Body, HEADER_BYTES, Record, SegmentHeader};
 use kvsim::types::rng::Rng;
-use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
+use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
 use crate::{Row, grouped, is_hour, on_all_cores};
 
@@ -222,18 +222,18 @@ fn written(rng: &mut Rng) -> MemoryDisk {
 }
 
 fn body(rng: &mut Rng) -> Body {
-    let stamp = Stamp { time: Time(rng.next_u64()), coordinator: NodeId(1), counter: 0 };
+    let version = Version { time: Time(rng.next_u64()), coordinator: NodeId(1), counter: 0 };
     let range = TokenRange { first: Token(rng.below(1 << 20)), last: Token(u64::MAX - rng.below(1 << 20)) };
     match rng.below(10) {
-        0 => Body::Discard { ranges: vec![range], upto: stamp },
-        1 => Body::Floor { range, stamp },
-        2 => Body::Promise { range, stamp },
+        0 => Body::Discard { ranges: vec![range], upto: version },
+        1 => Body::Floor { range, version },
+        2 => Body::Promise { range, version },
         3 => Body::Topology { encoded: bytes(rng) },
         4 => Body::Incarnation { incarnation: rng.next_u64() },
         _ => {
             let value = (rng.below(4) > 0).then(|| bytes(rng).into());
             let expires = (rng.below(3) == 0).then_some(Time(rng.next_u64()));
-            Body::Version { key: Key::new(b"key".as_slice()).unwrap(), entry: Entry { value, stamp, expires } }
+            Body::Version { key: Key::new(b"key".as_slice()).unwrap(), entry: Entry { value, version, expires } }
         }
     }
 }

@@ -6,7 +6,7 @@ use kvsim::protocol::agent;
 use kvsim::protocol::envelope::{Body, OperationId, RequestId, RunId, TaskId};
 use kvsim::protocol::message::{Origin, Refusal, Reply, Request};
 use kvsim::topology::Topology;
-use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
+use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 use kvsim::wire::{Envelope, Frame, FrameError, Frames, PeerAddr, PeerList, VERSION};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -120,8 +120,8 @@ fn key(supply: &mut Supply<'_>) -> Key {
 }
 
 fn entry(supply: &mut Supply<'_>) -> Entry {
-    let stamp = Stamp { time: Time(supply.number()), coordinator: NodeId(1), counter: 0 };
-    Entry { value: supply.flag().then(|| supply.chunk().into()), stamp, expires: None }
+    let version = Version { time: Time(supply.number()), coordinator: NodeId(1), counter: 0 };
+    Entry { value: supply.flag().then(|| supply.chunk().into()), version, expires: None }
 }
 
 const KIND_AT: usize = 4;

@@ -8,7 +8,7 @@ use kvsim::storage::disk::MemoryDisk;
 use kvsim::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use kvsim::storage::record::{self, Body, FRAME_BYTES, HEADER_BYTES, Record, SegmentHeader};
 use kvsim::storage::store::{PutResult, Store, StoreOptions};
-use kvsim::types::{Entry, Epoch, Key, NodeId, Stamp, Time, Token, TokenRange};
+use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::supply::{Supply, damaged};
@@ -132,20 +132,20 @@ fn damage(supply: &mut Supply<'_>) {
 
 fn write(store: &Store, supply: &mut Supply<'_>) {
     for time in 1..=1 + supply.below(24) as u64 {
-        let stamp = Stamp { time: Time(time), coordinator: NodeId(1), counter: 0 };
+        let version = Version { time: Time(time), coordinator: NodeId(1), counter: 0 };
         let epoch = store.epoch();
         let position = match supply.below(12) {
             0 => store.discard(epoch, &[range(supply)]),
-            1 => store.raise_floor(epoch, &[range(supply)], Stamp { time: Time(time / 2), ..stamp }),
-            2 => store.promise(epoch, &[range(supply)], Stamp { time: Time(time / 2), ..stamp }),
-            3 => store.raise_epoch(Epoch(epoch.0 + 1), supply.chunk(), &[], Stamp::ZERO),
+            1 => store.raise_floor(epoch, &[range(supply)], Version { time: Time(time / 2), ..version }),
+            2 => store.promise(epoch, &[range(supply)], Version { time: Time(time / 2), ..version }),
+            3 => store.raise_epoch(Epoch(epoch.0 + 1), supply.chunk(), &[], Version::ZERO),
             4 => store.log_ballot(supply.chunk()),
             5 => store.log_incarnation(time),
             6 => store.log_clock(Time(time)),
             kind => {
                 let key = Key::new(vec![b'a' + (supply.byte() & 7)]).expect("one byte");
                 let value = (kind > 7).then(|| supply.chunk().into());
-                let entry = Entry { value, stamp, expires: supply.flag().then_some(Time(time + 5)) };
+                let entry = Entry { value, version, expires: supply.flag().then_some(Time(time + 5)) };
                 match store.put(epoch, &key, &entry) {
                     Ok(PutResult::Applied { position, .. }) => Ok(position),
                     _ => continue,

@@ -8,7 +8,7 @@ use kvsim::protocol::membership::{MAX_MESSAGE_BYTES, Membership, MembershipOptio
 use kvsim::ring::Member;
 use kvsim::topology::{MAX_VOTERS, Need, Stage, Topology, TopologyRecord};
 use kvsim::types::rng::Rng;
-use kvsim::types::{Epoch, MAX_COPIES, NodeId, Stamp, Time, Token};
+use kvsim::types::{Epoch, MAX_COPIES, NodeId, Time, Token, Version};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::frames;
@@ -91,7 +91,7 @@ struct Node {
     number: u32,
     membership: Membership,
     now: Time,
-    dice: Rng,
+    rng: Rng,
 }
 
 impl Node {
@@ -101,13 +101,13 @@ impl Node {
         let (options, now) = (MembershipOptions::default(), Time::SECOND);
         let mut membership = Membership::new(NodeId(number), label(number), 2, known, options, now);
         membership.on_incarnation_durable(3);
-        Node { number, membership, now, dice: Rng::from_seed(number.into()) }
+        Node { number, membership, now, rng: Rng::from_seed(number.into()) }
     }
 
     /// What it says in one round.
     fn speaks(&mut self) -> Vec<Vec<u8>> {
         let mut out = MembershipOutbox::default();
-        self.membership.on_time(self.now, &mut || self.dice.next_u64(), &mut out);
+        self.membership.on_time(self.now, &mut || self.rng.next_u64(), &mut out);
         self.takes_note(&out);
         out.messages.into_iter().map(|(_, bytes)| bytes).collect()
     }
@@ -159,9 +159,9 @@ fn label(node: u32) -> Arc<str> {
 /// Bytes are no topology, or exactly one, by which every key can be planned.
 fn topology(bytes: &[u8]) {
     let Some(record) = TopologyRecord::decode(bytes) else {
-        return assert!(claims(bytes) > MOST_TOKENS || Topology::decode(bytes).is_none());
+        return assert!(claims(bytes) > MAX_TOKENS || Topology::decode(bytes).is_none());
     };
-    if claims(bytes) > MOST_TOKENS {
+    if claims(bytes) > MAX_TOKENS {
         return;
     }
     let topology = Topology::decode(bytes).expect("its record was decoded");
@@ -216,7 +216,7 @@ pub(super) fn record(supply: &mut Supply<'_>) -> TopologyRecord {
         copies: supply.one_of(&[3, 1, 2, 7, 0, 8]),
         vnodes: 8,
         next_node: NodeId(supply.one_of(&[9, 3, u32::MAX])),
-        cleared_before: Stamp::ZERO,
+        cleared_before: Version::ZERO,
         voters: nodes(supply),
         members: members(supply),
         change: supply.flag().then(|| (supply.one_of(&stages), members(supply))),
@@ -251,4 +251,4 @@ fn made_ballot(supply: &mut Supply<'_>) {
 }
 
 /// Tokens of rings that are worth their time here.
-const MOST_TOKENS: usize = 1 << 14;
+const MAX_TOKENS: usize = 1 << 14;

@@ -103,7 +103,7 @@ fn config(supply: &mut Supply<'_>) -> ClusterConfig {
 
 fn script(supply: &mut Supply<'_>) -> String {
     let mut script = String::new();
-    for _ in 0..MOST_COMMANDS {
+    for _ in 0..MAX_COMMANDS {
         if supply.is_empty() {
             break;
         }
@@ -174,4 +174,4 @@ const FORMS: &[&str] = &[
 ];
 
 /// Of one script, so that none takes long.
-const MOST_COMMANDS: usize = 40;
+const MAX_COMMANDS: usize = 40;

@@ -268,11 +268,11 @@ impl<'a> Faults<'a> {
 
     fn disturb(&mut self, node: Node) {
         match self.rng.below(40) {
-            0 if self.nodes.len() < MOST_NODES => {
+            0 if self.nodes.len() < MAX_NODES => {
                 let joiner = self.world.begin_join(node);
                 self.now(joiner, State::Runs, "joins");
             }
-            1 if self.nodes.len() > FEWEST_NODES
+            1 if self.nodes.len() > MIN_NODES
                 && self.world.other_version.as_ref().is_none_or(|old| old.0 != node.first) =>
             {
                 self.tell(node, "is to leave");
@@ -487,5 +487,5 @@ const CALLS_OF_A_KEY: u64 = 200;
 /// Fewer than this.
 const CALLS_BETWEEN_FAULTS: u64 = 150;
 /// Members of the ring, and those that join or leave.
-const FEWEST_NODES: usize = 3;
-const MOST_NODES: usize = 5;
+const MIN_NODES: usize = 3;
+const MAX_NODES: usize = 5;

@@ -53,7 +53,7 @@ impl Request {
 }
 
 pub(crate) struct Generator {
-    pub(crate) dice: Dice,
+    pub(crate) rng: Dice,
     /// Grows, so that no two relative times are so close that it decides how fast one is.
     seconds: i64,
 }
@@ -103,7 +103,7 @@ const BAD_TIME: &[&[u8]] = &[b"0", b"-1", b"abc", b"9223372036854775807", b"-922
 
 impl Generator {
     pub(crate) fn new(seed: u64) -> Generator {
-        Generator { dice: Dice::new(seed), seconds: 1_000 }
+        Generator { rng: Dice::new(seed), seconds: 1_000 }
     }
 
     /// The next request of a connection.
@@ -111,13 +111,13 @@ impl Generator {
         let (line, compare) = self.well_formed(state);
         let mut words = line;
         let is_listed = [&b"cluster"[..], b"command", b"hello", b"info"].contains(&&words[0][..]);
-        if !is_listed && self.dice.chance(8) {
-            if self.dice.chance(50) && words.len() > 1 {
-                let at = 1 + self.dice.below(words.len() - 1);
+        if !is_listed && self.rng.chance(8) {
+            if self.rng.chance(50) && words.len() > 1 {
+                let at = 1 + self.rng.below(words.len() - 1);
                 words.remove(at);
             } else {
-                let word = self.dice.pick(WRONG).to_vec();
-                let at = 1 + self.dice.below(words.len());
+                let word = self.rng.pick(WRONG).to_vec();
+                let at = 1 + self.rng.below(words.len());
                 words.insert(at, word);
             }
         }
@@ -133,10 +133,10 @@ impl Generator {
     }
 
     fn mix_case(&mut self, word: &mut [u8]) {
-        match self.dice.below(4) {
+        match self.rng.below(4) {
             0 => word.make_ascii_lowercase(),
             1 => word.make_ascii_uppercase(),
-            2 => word.iter_mut().filter(|_| self.dice.chance(50)).for_each(|byte| byte.make_ascii_uppercase()),
+            2 => word.iter_mut().filter(|_| self.rng.chance(50)).for_each(|byte| byte.make_ascii_uppercase()),
             _ => {}
         }
     }
@@ -148,40 +148,40 @@ impl Generator {
     }
 
     fn key(&mut self) -> Vec<u8> {
-        self.dice.pick(KEYS).to_vec()
+        self.rng.pick(KEYS).to_vec()
     }
 
     fn value(&mut self) -> Vec<u8> {
-        self.dice.pick(VALUES).to_vec()
+        self.rng.pick(VALUES).to_vec()
     }
 
     fn number(&mut self) -> Vec<u8> {
-        self.dice.pick(NUMBERS).to_vec()
+        self.rng.pick(NUMBERS).to_vec()
     }
 
     fn keys(&mut self) -> Vec<Vec<u8>> {
-        (0..1 + self.dice.below(4)).map(|_| self.key()).collect()
+        (0..1 + self.rng.below(4)).map(|_| self.key()).collect()
     }
 
     /// Seconds or milliseconds from now.
     fn relative(&mut self, factor: i64) -> Vec<u8> {
-        if self.dice.chance(15) {
-            return self.dice.pick(BAD_TIME).to_vec();
+        if self.rng.chance(15) {
+            return self.rng.pick(BAD_TIME).to_vec();
         }
         self.seconds += 200;
         (self.seconds * factor).to_string().into_bytes()
     }
 
     fn absolute(&mut self, far: &[&[u8]]) -> Vec<u8> {
-        match self.dice.below(20) {
-            0..3 => self.dice.pick(PAST).to_vec(),
-            3..5 => self.dice.pick(BAD_TIME).to_vec(),
-            _ => self.dice.pick(far).to_vec(),
+        match self.rng.below(20) {
+            0..3 => self.rng.pick(PAST).to_vec(),
+            3..5 => self.rng.pick(BAD_TIME).to_vec(),
+            _ => self.rng.pick(far).to_vec(),
         }
     }
 
     fn expiry(&mut self) -> Vec<Vec<u8>> {
-        match self.dice.below(4) {
+        match self.rng.below(4) {
             0 => vec![self.option("ex"), self.relative(1)],
             1 => vec![self.option("px"), self.relative(1_000)],
             2 => vec![self.option("exat"), self.absolute(FAR)],
@@ -191,8 +191,8 @@ impl Generator {
 
     fn set(&mut self) -> Vec<Vec<u8>> {
         let mut words = vec![b"set".to_vec(), self.key(), self.value()];
-        while self.dice.chance(45) {
-            match self.dice.below(6) {
+        while self.rng.chance(45) {
+            match self.rng.below(6) {
                 0 => words.push(self.option("nx")),
                 1 => words.push(self.option("xx")),
                 2 => words.push(self.option("get")),
@@ -205,8 +205,8 @@ impl Generator {
 
     fn getex(&mut self) -> Vec<Vec<u8>> {
         let mut words = vec![b"getex".to_vec(), self.key()];
-        while self.dice.chance(45) {
-            if self.dice.chance(30) {
+        while self.rng.chance(45) {
+            if self.rng.chance(30) {
                 words.push(self.option("persist"));
             } else {
                 words.extend(self.expiry());
@@ -216,15 +216,15 @@ impl Generator {
     }
 
     fn expire(&mut self) -> Vec<Vec<u8>> {
-        let (name, time) = match self.dice.below(4) {
+        let (name, time) = match self.rng.below(4) {
             0 => ("expire", self.relative(1)),
             1 => ("pexpire", self.relative(1_000)),
             2 => ("expireat", self.absolute(FAR)),
             _ => ("pexpireat", self.absolute(FAR_MS)),
         };
         let mut words = vec![name.as_bytes().to_vec(), self.key(), time];
-        while self.dice.chance(35) {
-            let option = self.dice.pick(&["nx", "xx", "gt", "lt"]);
+        while self.rng.chance(35) {
+            let option = self.rng.pick(&["nx", "xx", "gt", "lt"]);
             words.push(self.option(option));
         }
         words
@@ -232,15 +232,15 @@ impl Generator {
 
     fn scan(&mut self) -> Vec<Vec<u8>> {
         let mut words = vec![b"scan".to_vec(), b"0".to_vec(), self.option("count"), b"1000".to_vec()];
-        while self.dice.chance(40) {
-            match self.dice.below(8) {
-                0..4 => words.extend([self.option("match"), self.dice.pick(PATTERNS).to_vec()]),
+        while self.rng.chance(40) {
+            match self.rng.below(8) {
+                0..4 => words.extend([self.option("match"), self.rng.pick(PATTERNS).to_vec()]),
                 4 => words.extend([self.option("type"), b"String".to_vec()]),
                 5 => words.extend([self.option("type"), b"list".to_vec()]),
-                6 => words.extend([b"count".to_vec(), self.dice.pick(&[&b"1000"[..], b"0", b"-1", b"abc"]).to_vec()]),
+                6 => words.extend([b"count".to_vec(), self.rng.pick(&[&b"1000"[..], b"0", b"-1", b"abc"]).to_vec()]),
                 _ => {
                     words[1] = self
-                        .dice
+                        .rng
                         .pick(&[&b"0"[..], b"", b"+0", b"-0", b"-1x", b"abc", b" 0", b"99999999999999999999"])
                         .to_vec()
                 }
@@ -255,40 +255,40 @@ impl Generator {
             words.insert(0, name.as_bytes().to_vec());
             words
         };
-        let words = match self.dice.below(24) {
+        let words = match self.rng.below(24) {
             0..4 => self.set(),
             4 => vec![name("setnx"), self.key(), self.value()],
             5 => vec![name("setex"), self.key(), self.relative(1), self.value()],
             6 => vec![name("psetex"), self.key(), self.relative(1_000), self.value()],
-            7..9 => vec![name(self.dice.pick(&["get", "getdel", "strlen", "type", "get"])), self.key()],
+            7..9 => vec![name(self.rng.pick(&["get", "getdel", "strlen", "type", "get"])), self.key()],
             9 => self.getex(),
             10 => vec![name("getset"), self.key(), self.value()],
             11 => {
-                let command = self.dice.pick(&["mset", "msetnx"]);
-                let pairs = (0..1 + self.dice.below(3)).flat_map(|_| [self.key(), self.value()]).collect();
+                let command = self.rng.pick(&["mset", "msetnx"]);
+                let pairs = (0..1 + self.rng.below(3)).flat_map(|_| [self.key(), self.value()]).collect();
                 with(command, pairs)
             }
             12 => with("mget", self.keys()),
             13 => {
-                let command = self.dice.pick(&["del", "unlink", "exists", "exists"]);
+                let command = self.rng.pick(&["del", "unlink", "exists", "exists"]);
                 with(command, self.keys())
             }
             14..17 => self.expire(),
             17 => {
-                let command = self.dice.pick(&["ttl", "pttl", "expiretime", "pexpiretime"]);
+                let command = self.rng.pick(&["ttl", "pttl", "expiretime", "pexpiretime"]);
                 return (vec![name(command), self.key()], Compare::Near);
             }
             18 => vec![name("persist"), self.key()],
             19 => vec![name("append"), self.key(), self.value()],
-            20 => vec![name(self.dice.pick(&["incr", "decr"])), self.key()],
-            21..23 => vec![name(self.dice.pick(&["incrby", "decrby"])), self.key(), self.number()],
+            20 => vec![name(self.rng.pick(&["incr", "decr"])), self.key()],
+            21..23 => vec![name(self.rng.pick(&["incrby", "decrby"])), self.key(), self.number()],
             _ => vec![name("set"), self.key(), self.number()],
         };
         (words, Compare::Exact)
     }
 
     fn well_formed(&mut self, state: &mut State) -> (Vec<Vec<u8>>, Compare) {
-        match self.dice.below(100) {
+        match self.rng.below(100) {
             0..68 => self.on_keys(),
             68..76 => self.on_all(),
             76..88 => (self.on_transaction(state), Compare::Exact),
@@ -297,20 +297,20 @@ impl Generator {
     }
 
     fn on_all(&mut self) -> (Vec<Vec<u8>>, Compare) {
-        match self.dice.below(12) {
+        match self.rng.below(12) {
             0..2 => (line("dbsize"), Compare::AtLeast),
-            2..5 => (vec![b"keys".to_vec(), self.dice.pick(PATTERNS).to_vec()], Compare::Set),
+            2..5 => (vec![b"keys".to_vec(), self.rng.pick(PATTERNS).to_vec()], Compare::Set),
             5..9 => (self.scan(), Compare::Scan),
             9 => (line("randomkey"), Compare::Type),
             _ => (
-                line(self.dice.pick(&["flushall", "flushdb", "flushall async", "FLUSHDB SYNC", "flushdb now"])),
+                line(self.rng.pick(&["flushall", "flushdb", "flushall async", "FLUSHDB SYNC", "flushdb now"])),
                 Compare::Exact,
             ),
         }
     }
 
     fn on_transaction(&mut self, state: &mut State) -> Vec<Vec<u8>> {
-        match self.dice.below(10) {
+        match self.rng.below(10) {
             0..3 => {
                 state.is_queueing = true;
                 line("multi")
@@ -334,14 +334,14 @@ impl Generator {
 
     fn on_connection(&mut self, state: &mut State) -> (Vec<Vec<u8>>, Compare) {
         // What these answer is not known to differ; what they do between MULTI and EXEC is.
-        if !state.is_queueing && self.dice.chance(40) {
-            let wanted = self.dice.below(7);
+        if !state.is_queueing && self.rng.chance(40) {
+            let wanted = self.rng.below(7);
             return match wanted {
-                0 => (line(self.dice.pick(&["hello", "hello 2", "hello 3", "hello 3"])), Compare::Hello),
-                1 => (line(self.dice.pick(HELLOS)), Compare::Hello),
-                2 => (line(self.dice.pick(&["client setname ann", "client setname b\u{e9}"])), Compare::Exact),
+                0 => (line(self.rng.pick(&["hello", "hello 2", "hello 3", "hello 3"])), Compare::Hello),
+                1 => (line(self.rng.pick(HELLOS)), Compare::Hello),
+                2 => (line(self.rng.pick(&["client setname ann", "client setname b\u{e9}"])), Compare::Exact),
                 3 => {
-                    let name = self.dice.pick(VALUES).to_vec();
+                    let name = self.rng.pick(VALUES).to_vec();
                     (vec![b"client".to_vec(), self.option("setname"), name], Compare::Exact)
                 }
                 4 => {
@@ -351,14 +351,14 @@ impl Generator {
                 _ => (line("client getname"), Compare::Exact),
             };
         }
-        let (text, compare) = self.dice.pick(LINES);
+        let (text, compare) = self.rng.pick(LINES);
         let mut words = line(text);
-        if self.dice.chance(20) {
-            let name = self.dice.pick(&["ping", "echo"]);
+        if self.rng.chance(20) {
+            let name = self.rng.pick(&["ping", "echo"]);
             words = vec![self.option(name), self.value()];
         }
         if text == "foo" {
-            words.extend((0..self.dice.below(6)).map(|_| self.dice.pick(UNKNOWN_WORDS).to_vec()));
+            words.extend((0..self.rng.below(6)).map(|_| self.rng.pick(UNKNOWN_WORDS).to_vec()));
         }
         (words, compare)
     }

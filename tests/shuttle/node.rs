@@ -13,7 +13,7 @@ use kvsim::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy};
 use kvsim::storage::record::{Body, Record};
 use kvsim::storage::store::{Applied, Store, StoreOptions, StoreRefusal};
 use kvsim::topology::{Topology, TopologyRecord};
-use kvsim::types::{Entry, Epoch, Key, Level, NodeId, Stamp, Time, TokenRange, Value};
+use kvsim::types::{Entry, Epoch, Key, Level, NodeId, Time, TokenRange, Value, Version};
 use shuttle::rand::{Rng, thread_rng};
 use shuttle::thread;
 
@@ -76,7 +76,7 @@ fn a_store_agrees_with_its_log_and_cache() {
             thread::spawn(move || (1..12).for_each(|second| node.store.maintain(Time(second * 1_000_000)).unwrap()))
         };
         for epoch in [1, 2] {
-            node.store.raise_epoch(Epoch(epoch), b"topology", &[], Stamp::ZERO).unwrap();
+            node.store.raise_epoch(Epoch(epoch), b"topology", &[], Version::ZERO).unwrap();
         }
         writers.into_iter().for_each(|writer| writer.join().unwrap());
         upkeep.join().unwrap();
@@ -109,7 +109,7 @@ fn an_acknowledgement_waits_for_its_epoch() {
             let (replica, disk, fenced) = (Arc::clone(&replica), disk.clone(), Arc::clone(&fenced));
             thread::spawn(move || {
                 for epoch in [1, 2] {
-                    let entry = entry(Stamp { time: Time(1), coordinator: NodeId(number), counter: epoch });
+                    let entry = entry(Version { time: Time(1), coordinator: NodeId(number), counter: epoch });
                     let epoch = Epoch(epoch.into());
                     let was_fenced = fenced.load(Ordering::SeqCst);
                     let put = Request::Put { epoch, key: key(0), entry, origin: Origin::Client };
@@ -144,25 +144,25 @@ fn an_acknowledged_put_is_on_the_disks_of_a_quorum() {
             let (driver, disk) = (Arc::clone(&driver), disk.clone());
             thread::spawn(move || {
                 let put = |number| {
-                    let entry = entry(driver.clock().stamp());
-                    let stamp = entry.stamp;
+                    let entry = entry(driver.clock().version());
+                    let version = entry.version;
                     let mut put = [driver.start_put(key(number), entry, Level::Quorum, None).unwrap()];
                     driver.run(&mut put);
                     let ended = put[0].take_outcome().unwrap();
                     assert!(matches!(ended, Outcome::Stored { .. }), "{ended:?}");
-                    (number, stamp, disk.after_power_loss())
+                    (number, version, disk.after_power_loss())
                 };
                 [put(client), put(0)]
             })
         };
         let clients = [client(0), client(1)];
         driver.fence(&topology(2)).unwrap();
-        for (number, stamp, image) in clients.into_iter().flat_map(|client| client.join().unwrap()) {
+        for (number, version, image) in clients.into_iter().flat_map(|client| client.join().unwrap()) {
             let held = NODES.map(|node| {
                 let replica = open_replica(&image, node, SyncPolicy::Always, &topology(0));
-                replica.store().peek(&key(number)).unwrap().map(|entry| entry.stamp)
+                replica.store().peek(&key(number)).unwrap().map(|entry| entry.version)
             });
-            assert!(held.iter().filter(|held| **held >= Some(stamp)).count() >= 2, "{stamp} of {held:?}");
+            assert!(held.iter().filter(|held| **held >= Some(version)).count() >= 2, "{version} of {held:?}");
         }
     });
 }
@@ -172,8 +172,8 @@ struct Node {
     disk: MemoryDisk,
     store: Store,
     written: AtomicU64,
-    /// Each acknowledged put: its key and stamp, and what a power loss right then would leave.
-    acknowledged: Mutex<Vec<(usize, Stamp, MemoryDisk)>>,
+    /// Each acknowledged put: its key and version, and what a power loss right then would leave.
+    acknowledged: Mutex<Vec<(usize, Version, MemoryDisk)>>,
 }
 
 impl Node {
@@ -186,9 +186,9 @@ impl Node {
     fn step(&self, writer: u32) {
         let number = thread_rng().gen_range(0..KEYS);
         let time = Time(self.written.fetch_add(1, Ordering::SeqCst) + 1);
-        let stamp = Stamp { time, coordinator: NodeId(writer), counter: 0 };
+        let version = Version { time, coordinator: NodeId(writer), counter: 0 };
         let staged = loop {
-            match self.store.put(self.store.epoch(), &key(number), &entry(stamp)) {
+            match self.store.put(self.store.epoch(), &key(number), &entry(version)) {
                 Ok(Applied::Yes { position, .. }) => break Some(position),
                 Ok(Applied::No { staged, .. }) => break staged,
                 Err(StoreRefusal::Epoch(_)) => continue,
@@ -197,7 +197,7 @@ impl Node {
         };
         staged.into_iter().for_each(|position| self.store.commit(position).unwrap());
         let image = self.disk.after_power_loss();
-        self.acknowledged.lock().unwrap().push((number, stamp, image));
+        self.acknowledged.lock().unwrap().push((number, version, image));
         let found = loop {
             match self.store.get(self.store.epoch(), &key(number)) {
                 Ok(found) => break found.found.unwrap(),
@@ -205,15 +205,15 @@ impl Node {
                 Err(refusal) => panic!("{refusal:?}"),
             }
         };
-        assert!(found.stamp >= stamp, "read {} after {stamp}", found.stamp);
-        assert_eq!(found, entry(found.stamp), "the value of another version");
+        assert!(found.version >= version, "read {} after {version}", found.version);
+        assert_eq!(found, entry(found.version), "the value of another version");
     }
 
     fn judge(&self) {
         assert_eq!(self.store.verify().unwrap(), [""; 0]);
-        for (number, stamp, image) in self.acknowledged.lock().unwrap().iter() {
-            let held = open_store(image).peek(&key(*number)).unwrap().map(|entry| entry.stamp);
-            assert!(held >= Some(*stamp), "{held:?} after a power loss, {stamp} was acknowledged");
+        for (number, version, image) in self.acknowledged.lock().unwrap().iter() {
+            let held = open_store(image).peek(&key(*number)).unwrap().map(|entry| entry.version);
+            assert!(held >= Some(*version), "{held:?} after a power loss, {version} was acknowledged");
         }
         // What was taken before a raise lies before it in the log, also when merges have left out the older topologies.
         let mut epoch = Epoch(0);
@@ -268,9 +268,9 @@ fn topology(epoch: u64) -> Arc<Topology> {
     Arc::new(Topology::new(TopologyRecord { epoch: Epoch(epoch), next_node: NodeId(4), members, ..record }))
 }
 
-/// A version whose value tells its stamp.
-fn entry(stamp: Stamp) -> Entry {
-    Entry { value: Some(Value::from(stamp.to_string().into_bytes())), stamp, expires: None }
+/// A version whose value tells its version.
+fn entry(version: Version) -> Entry {
+    Entry { value: Some(Value::from(version.to_string().into_bytes())), version, expires: None }
 }
 
 fn key(number: usize) -> Key {

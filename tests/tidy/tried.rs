@@ -96,7 +96,7 @@ fn a_room_without_a_place_is_found() {
 }
 
 #[test]
-fn clocks_and_dice_are_found_below_the_drivers() {
+fn clocks_and_rng_are_found_below_the_drivers() {
     for path in ["src/node.rs", "src/protocol/x.rs", "src/sim/mod.rs", "src/cluster.rs", "src/command/x.rs"] {
         for text in [
             "\nlet now = Instant::now();",

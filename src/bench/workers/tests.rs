@@ -52,8 +52,8 @@ fn what_fails_is_counted_and_is_no_operation() {
 fn a_thread_gives_up_when_everything_fails() {
     let mut counters = counters(1);
     let measured = measured(&mut counters, 1_000_000, 1, false);
-    assert_eq!((measured.ops, measured.failures.count), (0, 6 * MOST_FAILURES));
-    assert!(counters.iter().all(|counter| counter.calls == 2 * MOST_FAILURES));
+    assert_eq!((measured.ops, measured.failures.count), (0, 6 * MAX_FAILURES));
+    assert!(counters.iter().all(|counter| counter.calls == 2 * MAX_FAILURES));
 }
 
 #[test]

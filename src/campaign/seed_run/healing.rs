@@ -199,7 +199,7 @@ impl SeedRun<'_> {
 
     /// AV-1: each key is written, read and deleted at each of the levels; only written unless the cluster `can_read`.
     fn use_keys(&mut self, keys: &BTreeSet<String>, levels: &[Level], can_read: bool) -> RunResult {
-        // Clocks that were ahead have left stamps, which would hide these writes.
+        // Clocks that were ahead have left versions, which would hide these writes.
         let ahead = self.cluster.newest_version().time.since(self.cluster.now());
         self.wait_until(ahead, |_| false)?;
         let copies = self.copies();

@@ -1,18 +1,18 @@
 //! Acknowledged writes that lost to another: which, to what, and why.
 //!
-//! The newest stamp wins. So of two acknowledged writes of a key one is hidden: mostly the older one, which its client
+//! The newest version wins. So of two acknowledged writes of a key one is hidden: mostly the older one, which its client
 //! or another has overwritten, as was wanted. Two cases are not that, and each is counted and told:
 //!
-//! - lost to clock skew: a write that had completed before this one began has the newer stamp (KV-10); or one whose client
+//! - lost to clock skew: a write that had completed before this one began has the newer version (KV-10); or one whose client
 //!   was told by then that it may or may not take effect, and some replica has it.
 //! - lost to a conflict: neither write could see the other, and they wrote different values. That is, no replica that
 //!   acknowledged the one has acknowledged the other, and none that acknowledged the later one held the other, or a
-//!   newer version, when it began. The lower stamp is lost.
+//!   newer version, when it began. The lower version is lost.
 //!
 //! Acknowledgements of two majorities share a replica, so at quorum there is no conflict.
 //!
 //! Caveats: a write is judged when it is acknowledged, against the newest acknowledged version of then. What that one
-//! had overwritten on its own side is not counted again. Times of what recovery found are those of its stamps.
+//! had overwritten on its own side is not counted again. Times of what recovery found are those of its versions.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{AckHistory, AckedWrite};
 use crate::protocol::operation::NodeList;
-use crate::types::{Entry, Key, NodeId, Stamp, Time};
+use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// A version as its story tells it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cluster) struct TimedWrite {
-    pub(in crate::cluster) stamp: Stamp,
+    pub(in crate::cluster) version: Version,
     /// Of a value: its hash, and itself unless it is long.
     hash: Option<u64>,
     pub(in crate::cluster) value: Option<Arc<[u8]>>,
@@ -66,13 +66,13 @@ pub(in crate::cluster) struct HiddenWrites {
 
 impl TimedWrite {
     pub(super) fn new(entry: &Entry) -> TimedWrite {
-        let (stamp, value) = (entry.stamp, entry.value.as_ref());
+        let (version, value) = (entry.version, entry.value.as_ref());
         TimedWrite {
-            stamp,
+            version,
             hash: value.map(|value| xxh3_64(value)),
             value: value.filter(|value| value.len() <= MAX_VALUE_BYTES).cloned(),
-            began: stamp.time,
-            acknowledged: stamp.time,
+            began: version.time,
+            acknowledged: version.time,
         }
     }
 
@@ -80,9 +80,9 @@ impl TimedWrite {
         self.hash.is_none()
     }
 
-    /// How far the clock that gave the stamp was ahead, in microseconds.
+    /// How far the clock that gave the version was ahead, in microseconds.
     fn ahead(&self) -> i128 {
-        i128::from(self.stamp.time.0) - i128::from(self.began.0)
+        i128::from(self.version.time.0) - i128::from(self.began.0)
     }
 }
 
@@ -92,7 +92,7 @@ impl HiddenWrite {
         self.lost.began.since(self.winner.acknowledged)
     }
 
-    /// By how much the winner's clock was ahead of the lost write's, by their stamps.
+    /// By how much the winner's clock was ahead of the lost write's, by their versions.
     pub(in crate::cluster) fn ahead(&self) -> Time {
         Time(u64::try_from(self.winner.ahead() - self.lost.ahead()).unwrap_or(0))
     }
@@ -114,11 +114,11 @@ impl AckHistory {
     pub(in crate::cluster) fn missed(
         &self,
         key: &Key,
-        (version, has_value): (Option<Stamp>, bool),
+        (version, has_value): (Option<Version>, bool),
         then: Time,
     ) -> Option<&TimedWrite> {
         let newest = self.keys.get(key)?.acked.as_ref()?;
-        if version >= Some(newest.stamp) || newest.summary.acknowledged > then {
+        if version >= Some(newest.version) || newest.summary.acknowledged > then {
             return None;
         }
         let is_gone = newest.is_tombstone || newest.is_expired(then);
@@ -127,8 +127,8 @@ impl AckHistory {
 
     /// The writes lost to conflicts that the user has not been told of: all of them, or those of a key that a version
     /// `hides`. From now on they are told.
-    pub(in crate::cluster) fn report_conflicts(&mut self, hides: Option<(&Key, Stamp)>) -> Vec<HiddenWrite> {
-        let is_meant = |loss: &HiddenWrite| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.stamp <= by);
+    pub(in crate::cluster) fn report_conflicts(&mut self, hides: Option<(&Key, Version)>) -> Vec<HiddenWrite> {
+        let is_meant = |loss: &HiddenWrite| hides.is_none_or(|(key, by)| loss.key == *key && loss.winner.version <= by);
         let untold = self.lost_to_conflict.newest.iter_mut().filter(|loss| !loss.is_reported && is_meant(loss));
         untold
             .map(|loss| {
@@ -144,11 +144,11 @@ impl AckHistory {
         key: &Key,
         replicas: NodeList,
         now: Time,
-        holds: impl Fn(NodeId, Stamp) -> bool,
+        holds: impl Fn(NodeId, Version) -> bool,
     ) -> WriteStart {
         let account = self.keys.get(key);
         let newest = account.and_then(|account| account.acked.as_ref()).map(|newest| {
-            let has_it = |node: &NodeId| newest.confirmed.contains(*node) || holds(*node, newest.summary.stamp);
+            let has_it = |node: &NodeId| newest.confirmed.contains(*node) || holds(*node, newest.summary.version);
             (newest.summary.clone(), replicas.as_slice().iter().copied().filter(has_it).collect())
         });
         let doubtful = account.and_then(|account| account.indeterminate.as_deref()).cloned();
@@ -159,8 +159,8 @@ impl AckHistory {
     pub(in crate::cluster) fn on_indeterminate(&mut self, key: &Key, entry: &Entry, beginning: &WriteStart, now: Time) {
         let told = TimedWrite { began: beginning.at, acknowledged: now, ..TimedWrite::new(entry) };
         let account = self.keys.entry(key.clone()).or_default();
-        account.settle_deletion(entry.stamp);
-        if account.indeterminate.as_ref().is_none_or(|known| known.stamp < told.stamp) {
+        account.settle_deletion(entry.version);
+        if account.indeterminate.as_ref().is_none_or(|known| known.version < told.version) {
             account.indeterminate = Some(Box::new(told));
         }
     }
@@ -171,7 +171,7 @@ impl AckHistory {
         key: &Key,
         mut acknowledged: AckedWrite,
         beginning: WriteStart,
-        newer: Option<Stamp>,
+        newer: Option<Version>,
         now: Time,
     ) {
         self.writes += 1;
@@ -182,27 +182,27 @@ impl AckHistory {
         self.sweep(now);
     }
 
-    fn detect_loss(&mut self, key: &Key, write: &AckedWrite, beginning: WriteStart, newer: Option<Stamp>) {
+    fn detect_loss(&mut self, key: &Key, write: &AckedWrite, beginning: WriteStart, newer: Option<Version>) {
         let (mine, key) = (&write.summary, key.clone());
-        let known_before = beginning.newest.as_ref().map(|(told, _)| told.stamp);
-        if let Some((winner, _)) = beginning.newest.as_ref().filter(|(newest, _)| newest.stamp > mine.stamp) {
+        let known_before = beginning.newest.as_ref().map(|(told, _)| told.version);
+        if let Some((winner, _)) = beginning.newest.as_ref().filter(|(newest, _)| newest.version > mine.version) {
             self.lost_to_skew.push(HiddenWrite { key, lost: mine.clone(), winner: winner.clone(), is_reported: false });
             return;
         }
-        let is_hiding = |told: &&TimedWrite| told.stamp > mine.stamp && newer >= Some(told.stamp);
+        let is_hiding = |told: &&TimedWrite| told.version > mine.version && newer >= Some(told.version);
         if let Some(winner) = beginning.doubtful.as_ref().filter(is_hiding) {
             self.lost_to_skew.push(HiddenWrite { key, lost: mine.clone(), winner: winner.clone(), is_reported: false });
             return;
         }
         let Some(other) = self.keys.get(&key).and_then(|account| account.acked.as_ref()) else { return };
-        let held = beginning.newest.filter(|_| known_before == Some(other.stamp)).map(|(_, held)| held);
+        let held = beginning.newest.filter(|_| known_before == Some(other.version)).map(|(_, held)| held);
         let has_other =
             |node: &NodeId| other.confirmed.contains(*node) || held.as_ref().is_some_and(|held| held.contains(*node));
         let is_seen = write.confirmed.as_slice().iter().any(has_other);
         if is_seen || other.summary.hash == mine.hash {
             return;
         }
-        let (lost, winner) = if mine.stamp < other.stamp { (mine, &other.summary) } else { (&other.summary, mine) };
+        let (lost, winner) = if mine.version < other.version { (mine, &other.summary) } else { (&other.summary, mine) };
         let loss = HiddenWrite { key, lost: lost.clone(), winner: winner.clone(), is_reported: false };
         self.lost_to_conflict.push(loss);
     }

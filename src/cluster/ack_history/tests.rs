@@ -7,8 +7,8 @@ fn key(name: &str) -> Key {
 }
 
 fn entry(time: u64, value: Option<&str>) -> Entry {
-    let stamp = Stamp { time: Time(time), coordinator: NodeId(1), counter: 0 };
-    Entry { value: value.map(|value| Arc::from(value.as_bytes())), stamp, expires: None }
+    let version = Version { time: Time(time), coordinator: NodeId(1), counter: 0 };
+    Entry { value: value.map(|value| Arc::from(value.as_bytes())), version, expires: None }
 }
 
 fn nodes(numbers: &[u32]) -> NodeList {
@@ -20,7 +20,7 @@ fn replicas(numbers: &[u32]) -> Replicas {
 }
 
 /// With three replicas.
-fn loss(node: u32, had: Stamp, kept: Stamp) -> UnsyncedLoss {
+fn loss(node: u32, had: Version, kept: Version) -> UnsyncedLoss {
     UnsyncedLoss { node: NodeId(node), had, kept, quorum: 2 }
 }
 
@@ -52,17 +52,17 @@ fn the_newest_acknowledgement_counts() {
     ledger.acknowledged(&key("a"), AckedWrite::new(&entry(4, None), nodes(&[1]), nodes(&[1])));
     let due = |ledger: &AckHistory, owners: &[u32]| {
         let account = ledger.get(&key("a")).unwrap();
-        account.acked.as_ref().map(|known| (known.stamp.time.0, known.copies_due(&replicas(owners), |_| true)))
+        account.acked.as_ref().map(|known| (known.version.time.0, known.copies_due(&replicas(owners), |_| true)))
     };
     assert_eq!(due(&ledger, &[1, 2, 3]), Some((5, 2)));
     assert_eq!(due(&ledger, &[2, 3, 4]), Some((5, 1)), "only node 2 is known to have it");
-    ledger.on_confirmed(&key("a"), entry(4, None).stamp, NodeId(3));
+    ledger.on_confirmed(&key("a"), entry(4, None).version, NodeId(3));
     assert_eq!(due(&ledger, &[1, 2, 3]), Some((5, 2)), "a word about an older version");
-    ledger.on_confirmed(&key("a"), entry(5, None).stamp, NodeId(3));
+    ledger.on_confirmed(&key("a"), entry(5, None).version, NodeId(3));
     assert_eq!(due(&ledger, &[2, 3, 4]), Some((5, 3)), "all had it, so whoever takes over has it");
-    ledger.on_cleared(entry(4, None).stamp);
+    ledger.on_cleared(entry(4, None).version);
     assert!(due(&ledger, &[1]).is_some());
-    ledger.on_cleared(entry(5, None).stamp);
+    ledger.on_cleared(entry(5, None).version);
     assert!(due(&ledger, &[1]).is_none());
     ledger.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1]), nodes(&[1])));
     assert!(due(&ledger, &[1]).is_none(), "its client hears of it after the clearing");
@@ -80,8 +80,8 @@ fn what_went_with_a_node_is_named_once() {
     ledger.acknowledged(&key("expired"), AckedWrite::new(&expired, nodes(&[1]), nodes(&[1])));
     // Another node's power loss took this one.
     ledger.acknowledged(&key("destroyed"), AckedWrite::new(&entry(5, Some("5")), nodes(&[2]), nodes(&[2])));
-    ledger.on_power_loss(key("destroyed"), loss(2, entry(5, None).stamp, Stamp::ZERO));
-    let held = BTreeMap::from([(key("kept"), entry(5, None).stamp), (key("older"), entry(4, None).stamp)]);
+    ledger.on_power_loss(key("destroyed"), loss(2, entry(5, None).version, Version::ZERO));
+    let held = BTreeMap::from([(key("kept"), entry(5, None).version), (key("older"), entry(4, None).version)]);
     let mut lost = ledger.destroyed(NodeId(1), &held, Time(9));
     lost.sort_by(|one, other| one.bytes().cmp(other.bytes()));
     assert_eq!(lost, [key("gone"), key("older")]);
@@ -93,19 +93,19 @@ fn what_went_with_a_node_is_named_once() {
 #[test]
 fn a_write_is_destroyed_when_everyone_who_confirmed_it_has_lost_it() {
     let mut ledger = AckHistory::default();
-    let stamp = |time| entry(time, None).stamp;
+    let version = |time| entry(time, None).version;
     let known = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2, 3]));
     assert!(!ledger.is_destroyed(&key("a"), &known));
-    ledger.on_power_loss(key("a"), loss(1, stamp(7), stamp(4)));
-    ledger.on_power_loss(key("a"), loss(3, stamp(7), Stamp::ZERO));
-    ledger.on_power_loss(key("b"), loss(2, stamp(7), Stamp::ZERO));
+    ledger.on_power_loss(key("a"), loss(1, version(7), version(4)));
+    ledger.on_power_loss(key("a"), loss(3, version(7), Version::ZERO));
+    ledger.on_power_loss(key("b"), loss(2, version(7), Version::ZERO));
     assert!(!ledger.is_destroyed(&key("a"), &known), "node 2 has it");
-    assert_eq!(known.copies_due(&replicas(&[1, 2, 3]), |node| !ledger.has_lost(node, &key("a"), known.stamp)), 1);
-    let lost = [3, 4, 5, 7, 8].map(|time| ledger.has_lost(NodeId(1), &key("a"), stamp(time)));
+    assert_eq!(known.copies_due(&replicas(&[1, 2, 3]), |node| !ledger.has_lost(node, &key("a"), known.version)), 1);
+    let lost = [3, 4, 5, 7, 8].map(|time| ledger.has_lost(NodeId(1), &key("a"), version(time)));
     assert_eq!(lost, [false, false, true, true, false], "what it kept, what it had, what it never had");
-    ledger.on_power_loss(key("a"), loss(2, stamp(5), stamp(5)));
+    ledger.on_power_loss(key("a"), loss(2, version(5), version(5)));
     assert!(!ledger.is_destroyed(&key("a"), &known), "nothing was lost");
-    ledger.on_power_loss(key("a"), loss(2, stamp(5), Stamp::ZERO));
+    ledger.on_power_loss(key("a"), loss(2, version(5), Version::ZERO));
     assert!(ledger.is_destroyed(&key("a"), &known));
     let nobody = AckedWrite::new(&entry(5, None), NodeList::NONE, nodes(&[1]));
     assert!(!ledger.is_destroyed(&key("c"), &nobody), "no excuse for what nobody confirmed");
@@ -114,14 +114,14 @@ fn a_write_is_destroyed_when_everyone_who_confirmed_it_has_lost_it() {
 /// Replicas that the key has gained or lost since do not change what a power loss took.
 #[test]
 fn a_majority_is_one_of_the_ring_at_the_loss() {
-    let stamp = |time| entry(time, None).stamp;
+    let version = |time| entry(time, None).version;
     let has_lost = |losses: &[UnsyncedLoss], confirmed: &[u32], wanted| {
         let mut ledger = AckHistory::default();
         losses.iter().for_each(|loss| ledger.on_power_loss(key("a"), *loss));
         let newest = AckedWrite::new(&entry(5, Some("5")), nodes(confirmed), nodes(&[1, 2, 3]));
-        ledger.has_lost_majority(&key("a"), &newest, stamp(wanted), |node| node == NodeId(9))
+        ledger.has_lost_majority(&key("a"), &newest, version(wanted), |node| node == NodeId(9))
     };
-    let lost = |node, quorum| UnsyncedLoss { quorum, ..loss(node, stamp(5), Stamp::ZERO) };
+    let lost = |node, quorum| UnsyncedLoss { quorum, ..loss(node, version(5), Version::ZERO) };
     assert!(has_lost(&[lost(1, 1)], &[1], 5), "it was the only replica");
     assert!(!has_lost(&[lost(1, 2)], &[1], 5), "there were more, which had it by then");
     assert!(!has_lost(&[lost(1, 2), lost(1, 2)], &[1, 2], 5), "the same node twice");
@@ -135,9 +135,9 @@ fn a_majority_is_one_of_the_ring_at_the_loss() {
 #[test]
 fn who_was_to_gain_a_key_has_it_no_more_when_the_change_is_called_off() {
     let mut ledger = AckHistory::default();
-    let stamp = entry(5, None).stamp;
+    let version = entry(5, None).version;
     ledger.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 4]), nodes(&[1, 2, 4])));
-    ledger.on_power_loss(key("a"), loss(1, stamp, Stamp::ZERO));
+    ledger.on_power_loss(key("a"), loss(1, version, Version::ZERO));
     let is_destroyed = |ledger: &AckHistory| {
         let account = ledger.get(&key("a")).unwrap();
         ledger.is_destroyed(&key("a"), account.acked.as_ref().unwrap())
@@ -156,9 +156,9 @@ fn a_deletion_that_failed_does_not_answer_for_another() {
     ledger.on_write(&key("a"), &newer);
     ledger.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1]), nodes(&[1])));
     let may_be_gone = |ledger: &AckHistory| ledger.get(&key("a")).unwrap().may_be_gone(Time(0));
-    ledger.on_failed(&key("a"), newer.stamp);
+    ledger.on_failed(&key("a"), newer.version);
     assert!(may_be_gone(&ledger));
-    ledger.on_failed(&key("a"), older.stamp);
+    ledger.on_failed(&key("a"), older.version);
     assert!(!may_be_gone(&ledger));
 }
 

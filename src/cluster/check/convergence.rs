@@ -85,7 +85,7 @@ impl Simulation {
         bytes > young && bytes > young + 2 * live()
     }
 
-    /// Describes a version of `node` that another replica does not hold just so: with that stamp, value and expiry.
+    /// Describes a version of `node` that another replica does not hold just so: with that version, value and expiry.
     fn difference(&self, node: NodeId, present: &[NodeId]) -> Option<String> {
         let store = |node: NodeId| Some(self.process(node)?.replica().store());
         let (entries, _) = store(node)?.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).ok()?;

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CheckResults, Checkers, Cluster, Host, NodeId, Simulation};
 use crate::sim::checkers::shown;
-use crate::types::{Entry, Key, Level, Stamp};
+use crate::types::{Entry, Key, Level, Version};
 
 /// Who holds which version of a key.
-pub(super) type Holders = Vec<(NodeId, Stamp)>;
+pub(super) type Holders = Vec<(NodeId, Version)>;
 
 impl Cluster {
     pub(super) fn check_copies(&self, findings: &mut CheckResults) {
@@ -20,15 +20,15 @@ impl Cluster {
             let cleared = self.topology_at(*id).map(|known| known.record().cleared_before);
             let read = self.each_version(*id, &mut |key, entry| {
                 values += 1;
-                if self.checkers.values.failed.contains(&entry.stamp) {
+                if self.checkers.values.failed.contains(&entry.version) {
                     let (label, key) = (&node.label, shown(&key));
-                    failed.push(format!("KV-6 {label} holds version {} of {key}, whose put failed", entry.stamp));
+                    failed.push(format!("KV-6 {label} holds version {} of {key}, whose put failed", entry.version));
                 }
-                if Some(entry.stamp) <= cleared {
+                if Some(entry.version) <= cleared {
                     findings.violations.push(format!("KV-7 {} holds {} from before a clear", node.label, shown(&key)));
                 }
                 unwritten.extend(self.checkers.unwritten(&node.label, &key, &entry));
-                held.entry(key).or_default().push((*id, entry.stamp));
+                held.entry(key).or_default().push((*id, entry.version));
             });
             if let Err(error) = read {
                 findings.add("MOVE-6", 0, vec![format!("MOVE-6 {} cannot be read: {error}", node.label)]);
@@ -64,9 +64,10 @@ impl Checkers {
         let mut violations = Vec::new();
         for (key, holders) in held.iter().filter(|_| is_judged) {
             let replicas = sim.topology.replicas(key.token());
-            let of_replica = |node: &NodeId| holders.iter().find(|(holder, _)| holder == node).map(|(_, stamp)| *stamp);
+            let of_replica =
+                |node: &NodeId| holders.iter().find(|(holder, _)| holder == node).map(|(_, version)| *version);
             let sound = replicas.as_slice().iter().filter(|node| !unreadable.contains(node));
-            let versions: BTreeSet<Option<Stamp>> = sound.map(of_replica).collect();
+            let versions: BTreeSet<Option<Version>> = sound.map(of_replica).collect();
             if versions.len() > 1 {
                 violations.push(format!("REP-2 {}: its replicas differ after a repair", shown(key)));
             }
@@ -92,11 +93,11 @@ impl Checkers {
             keys += 1;
             let replicas = sim.topology.replicas(key.token());
             let silent = replicas.as_slice().iter().filter(|id| unreadable.contains(id)).count();
-            let keeps = |node| !self.acks.has_lost(node, key, acknowledged.stamp);
+            let keeps = |node| !self.acks.has_lost(node, key, acknowledged.version);
             let due = acknowledged.copies_due(replicas, keeps).saturating_sub(silent);
-            let holds = |id: &NodeId, stamp: &Stamp| replicas.contains(*id) && *stamp >= acknowledged.stamp;
+            let holds = |id: &NodeId, version: &Version| replicas.contains(*id) && *version >= acknowledged.version;
             let copies =
-                held.get(key).map_or(0, |holders| holders.iter().filter(|(id, stamp)| holds(id, stamp)).count());
+                held.get(key).map_or(0, |holders| holders.iter().filter(|(id, version)| holds(id, version)).count());
             if copies < due {
                 violations.push(format!("MOVE-6 {} is on {copies} replicas, not {due}", shown(key)));
             }
@@ -118,7 +119,7 @@ impl Checkers {
             let Some(acknowledged) = &account.acked else { continue };
             keys += 1;
             let newest = newest(held.get(key));
-            if newest.is_some_and(|newest| newest >= acknowledged.stamp) {
+            if newest.is_some_and(|newest| newest >= acknowledged.version) {
                 continue;
             }
             // A tombstone does its work as long as nothing older is left.
@@ -136,9 +137,9 @@ impl Checkers {
                 destroyed += 1;
                 continue;
             }
-            let (key, stamp) = (shown(key), acknowledged.stamp);
+            let (key, version) = (shown(key), acknowledged.version);
             let having = sim.labels_of(acknowledged.confirmed.as_slice()).join(" ");
-            violations.push(format!("KV-1 {key}: acknowledged version {stamp} is gone, which {having} had"));
+            violations.push(format!("KV-1 {key}: acknowledged version {version} is gone, which {having} had"));
         }
         if unseen > 0 {
             findings.notes.push(format!("{unseen} acknowledged versions are only on nodes that are down or failed"));
@@ -170,14 +171,14 @@ impl Checkers {
         for (key, account) in self.acks.keys() {
             let Some(deleted) = account.acked.as_ref().filter(|told| told.is_tombstone) else { continue };
             let is_quorum = deleted.guarantee.is_some_and(|(_, level)| matches!(level, Level::Quorum | Level::All));
-            let has_lost = |node: &NodeId| self.acks.has_lost(*node, key, deleted.stamp);
+            let has_lost = |node: &NodeId| self.acks.has_lost(*node, key, deleted.version);
             if !is_quorum || deleted.confirmed.as_slice().iter().any(has_lost) {
                 continue;
             }
             keys += 1;
             let replicas = sim.topology.replicas(key.token());
             let mut holders = held.get(key).into_iter().flatten();
-            let holds = |id: &NodeId| holders.clone().any(|(holder, at)| holder == id && *at >= deleted.stamp);
+            let holds = |id: &NodeId| holders.clone().any(|(holder, at)| holder == id && *at >= deleted.version);
             let is_read = |id: &NodeId| {
                 !unreadable.contains(id) && !sim.nodes.get(id).is_some_and(Host::is_recovering) && !holds(id)
             };
@@ -187,7 +188,7 @@ impl Checkers {
             }
             let is_visible = |id: &NodeId| lacking.contains(id) && sim.shows(*id, key);
             if let Some((id, at)) = holders.find(|(id, _)| is_visible(id)) {
-                let (label, deleted) = (sim.label(*id), deleted.stamp);
+                let (label, deleted) = (sim.label(*id), deleted.version);
                 violations.push(format!("KV-7 {}: {label} shows version {at}, deleted at {deleted}", shown(key)));
             }
         }
@@ -200,7 +201,7 @@ impl Checkers {
         (!is_written).then(|| {
             format!(
                 "KV-4 {label} holds version {} of {} with a value or expiry that nobody wrote",
-                entry.stamp,
+                entry.version,
                 shown(key)
             )
         })
@@ -248,6 +249,6 @@ impl Simulation {
     }
 }
 
-fn newest(holders: Option<&Holders>) -> Option<Stamp> {
-    holders?.iter().map(|(_, stamp)| *stamp).max()
+fn newest(holders: Option<&Holders>) -> Option<Version> {
+    holders?.iter().map(|(_, version)| *version).max()
 }

@@ -34,8 +34,8 @@ impl Checkers {
             keys += 1;
             let holders = held.get(key).map_or(&[][..], Vec::as_slice);
             let has = |node: NodeId| {
-                let holds = holders.iter().any(|(holder, stamp)| *holder == node && *stamp >= told.stamp);
-                holds || unreadable.contains(&node) || self.acks.has_lost(node, key, told.stamp)
+                let holds = holders.iter().any(|(holder, version)| *holder == node && *version >= told.version);
+                holds || unreadable.contains(&node) || self.acks.has_lost(node, key, told.version)
             };
             let (old, new) = (sim.topology.ring().owners(key.token()), next.owners(key.token()));
             let wrong = sim.is_short_of_both(told, old, new);
@@ -54,7 +54,7 @@ impl Simulation {
         let is_of_both = epoch >= self.topology.first_epoch() && epoch.0 < self.topology.first_epoch().0 + 3;
         let is_short = |owners: &Replicas| confirmed(told, owners) < needed(level, owners);
         let is_wrong = is_of_both && (is_short(old) || is_short(new));
-        is_wrong.then(|| ("MOVE-1", format!("version {} was acknowledged without enough of both rings", told.stamp)))
+        is_wrong.then(|| ("MOVE-1", format!("version {} was acknowledged without enough of both rings", told.version)))
     }
 }
 
@@ -76,11 +76,11 @@ fn is_misplaced(
     let is_short = |owners: &Replicas| having(owners) < needed(Level::Quorum, owners);
     let due = if in_change { level } else { Level::Quorum };
     if stage >= Stage::ReadBoth && is_short(new) && having(new) < needed(due, new) {
-        return Some(("MOVE-2", format!("{} of the new owners, who are asked, hold {}", having(new), told.stamp)));
+        return Some(("MOVE-2", format!("{} of the new owners, who are asked, hold {}", having(new), told.version)));
     }
     let is_dropped = stage < Stage::Retiring && is_short(old);
     is_dropped
-        .then(|| ("MOVE-3", format!("{} of the old owners, who are still asked, hold {}", having(old), told.stamp)))
+        .then(|| ("MOVE-3", format!("{} of the old owners, who are still asked, hold {}", having(old), told.version)))
 }
 
 fn confirmed(told: &AckedWrite, owners: &Replicas) -> usize {

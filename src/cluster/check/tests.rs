@@ -17,7 +17,7 @@ use crate::storage::directory::LockedDir;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault};
 use crate::storage::store::Store;
 use crate::topology::{Stage, Topology};
-use crate::types::{Entry, Key, Level, Stamp, Time, TokenRange};
+use crate::types::{Entry, Key, Level, Time, TokenRange, Version};
 
 fn cluster() -> Cluster {
     cluster_on(Backing::Memory)
@@ -58,8 +58,8 @@ fn stranger(cluster: &Cluster) -> NodeId {
 }
 
 fn entry(cluster: &Cluster, value: &str) -> Entry {
-    let stamp = Stamp { time: cluster.now.plus(Time(1)), coordinator: NodeId(1), counter: 0 };
-    Entry { value: Some(Arc::from(value.as_bytes())), stamp, expires: None }
+    let version = Version { time: cluster.now.plus(Time(1)), coordinator: NodeId(1), counter: 0 };
+    Entry { value: Some(Arc::from(value.as_bytes())), version, expires: None }
 }
 
 fn forget(cluster: &Cluster, id: NodeId) {
@@ -126,12 +126,12 @@ fn a_value_of_another_version() {
 fn a_deleted_key_that_is_back() {
     let mut cluster = cluster();
     cluster.delete(b"7", &RequestOptions { level: Some(Level::All), ..RequestOptions::default() }).unwrap();
-    let old = Stamp { time: Time(1), coordinator: NodeId(1), counter: 0 };
+    let old = Version { time: Time(1), coordinator: NodeId(1), counter: 0 };
     for at in owners(&cluster) {
         forget(&cluster, at);
     }
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a tombstone may go when nothing older is left");
-    let entry = Entry { stamp: old, ..entry(&cluster, "value") };
+    let entry = Entry { version: old, ..entry(&cluster, "value") };
     cluster.checkers.acks.on_write(&key(), &entry);
     let at = owners(&cluster)[0];
     store(&cluster, at).put(cluster.topology.epoch(), &key(), &entry).unwrap();
@@ -348,7 +348,7 @@ fn a_write_that_only_the_old_ring_confirmed() {
     cluster.checkers.acks.acknowledged(&key, told.clone());
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "of what recovery found nothing is known");
     told.guarantee = Some((cluster.topology.epoch(), Level::Quorum));
-    told.stamp.counter += 1;
+    told.version.counter += 1;
     cluster.checkers.acks.acknowledged(&key, told);
     assert!(found(&mut cluster).contains(&"MOVE-1".to_owned()));
 }
@@ -393,7 +393,7 @@ fn replicas_that_differ_after_a_repair() {
 fn a_version_whose_put_has_failed() {
     let mut cluster = cluster();
     let entry = write_behind(&mut cluster, "failed");
-    cluster.checkers.values.on_failed(NodeId(1), entry.stamp, &[]);
+    cluster.checkers.values.on_failed(NodeId(1), entry.version, &[]);
     assert_eq!(found(&mut cluster), ["KV-6"]);
 }
 

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::types::{Entry, Epoch, Stamp};
+use crate::types::{Entry, Epoch, Version};
 
 fn members(labels: &[&str]) -> Vec<Member> {
     let member =
@@ -18,8 +18,8 @@ fn keys(count: u32) -> Vec<Key> {
 }
 
 fn absorb(keys: &[Key], value: Option<&[u8]>) -> Request {
-    let stamp = Stamp { time: Time(1), coordinator: NodeId(1), counter: 0 };
-    let entry = Entry { value: value.map(Arc::from), stamp, expires: None };
+    let version = Version { time: Time(1), coordinator: NodeId(1), counter: 0 };
+    let entry = Entry { value: value.map(Arc::from), version, expires: None };
     Request::Absorb {
         epoch: Epoch(1),
         floors: Vec::new(),

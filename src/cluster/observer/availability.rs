@@ -2,7 +2,7 @@
 //!
 //! Caveats: a coordinator refuses at once what it believes hopeless (KV-6), so such a refusal is wrong only when gossip has had
 //! time to tell it better. A write may stay in doubt if a clear, or a repair that collects tombstones, overtakes it: replicas
-//! then refuse its stamp, and it cannot take a new one because somebody may have read it.
+//! then refuse its version, and it cannot take a new one because somebody may have read it.
 
 use super::super::{Checkers, NodeId, Probe, Simulation};
 use super::Observer;
@@ -27,7 +27,7 @@ impl Checkers {
                 return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
             }
             Ok(Outcome::Indeterminate(_))
-                if answer.written.as_ref().is_some_and(|entry| watch.overtaken.contains(&entry.stamp)) =>
+                if answer.written.as_ref().is_some_and(|entry| watch.overtaken.contains(&entry.version)) =>
             {
                 return;
             }

@@ -8,7 +8,7 @@ use super::super::{NodeId, Simulation};
 use crate::protocol::election::HardState;
 use crate::sim::checkers::election::VoterPromises;
 use crate::storage::store::Store;
-use crate::types::{Key, Stamp, TokenRange};
+use crate::types::{Key, TokenRange, Version};
 
 /// Where in its log a store has the end of something: the file, and the offset.
 type RecordEnd = fn(&Store) -> Option<(Arc<str>, u64)>;
@@ -16,7 +16,7 @@ type RecordEnd = fn(&Store) -> Option<(Arc<str>, u64)>;
 /// What nodes' disks would have after a power loss: of each key its newest version. Each is read when it is first asked for.
 pub(super) struct DurableVersions<'a> {
     pub(super) simulation: &'a Simulation,
-    pub(super) read: RefCell<BTreeMap<NodeId, BTreeMap<Key, Stamp>>>,
+    pub(super) read: RefCell<BTreeMap<NodeId, BTreeMap<Key, Version>>>,
 }
 
 impl DurableVersions<'_> {
@@ -25,7 +25,7 @@ impl DurableVersions<'_> {
     }
 
     /// The version of `key` on the disk of `node`.
-    pub(super) fn version(&self, node: NodeId, key: &Key) -> Option<Stamp> {
+    pub(super) fn version(&self, node: NodeId, key: &Key) -> Option<Version> {
         let mut read = self.read.borrow_mut();
         let versions = read.entry(node).or_insert_with(|| {
             let store = self.simulation.on_disk(node).map(|(store, ..)| store);

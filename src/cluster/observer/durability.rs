@@ -16,7 +16,7 @@ use crate::protocol::envelope::{Body, Envelope, RequestId};
 use crate::protocol::message::{Refusal, Reply};
 use crate::sim::checkers::{Finding, shown};
 use crate::storage::log::SyncPolicy;
-use crate::types::{Epoch, Key, Level, Stamp, Time};
+use crate::types::{Epoch, Key, Level, Time, Version};
 
 /// The versions that one node has held and confirmed.
 #[derive(Debug, Default)]
@@ -32,12 +32,12 @@ pub(super) struct Confirmations {
 }
 
 /// A version, and the epoch at which the node took it.
-type Confirmation = (Stamp, Epoch);
+type Confirmation = (Version, Epoch);
 
 #[derive(Debug, Default)]
 struct KeyConfirmations {
     /// The newest version that the node ever held, or that a floor of its covered.
-    ever: Option<Stamp>,
+    ever: Option<Version>,
     /// The newest that it must have now.
     due: Option<Confirmation>,
     /// The newest that must survive a power loss.
@@ -46,9 +46,9 @@ struct KeyConfirmations {
 
 impl Confirmations {
     /// The node holds this version.
-    pub(super) fn on_held(&mut self, key: &Key, stamp: Option<Stamp>) {
+    pub(super) fn on_held(&mut self, key: &Key, version: Option<Version>) {
         let known = self.keys.entry(key.clone()).or_default();
-        known.ever = known.ever.max(stamp);
+        known.ever = known.ever.max(version);
     }
 
     /// The node was sent this version. Its answer to the `request` may confirm it.
@@ -83,9 +83,9 @@ impl Checkers {
     }
 
     /// Returns whether `node` ever held this version of `key`, or a newer one.
-    pub(super) fn has_held(&self, node: NodeId, key: &Key, stamp: Stamp) -> bool {
+    pub(super) fn has_held(&self, node: NodeId, key: &Key, version: Version) -> bool {
         let known = self.observer.as_ref().and_then(|watch| watch.confirmed.get(&node)?.keys.get(key));
-        known.is_some_and(|known| known.ever >= Some(stamp))
+        known.is_some_and(|known| known.ever >= Some(version))
     }
 
     /// A message leaves a node, also one to itself.
@@ -120,17 +120,17 @@ impl Checkers {
     }
 
     /// Returns whether a node lacks a version without a good reason: that it was deleted, or has moved to another node.
-    fn lacks(&self, sim: &Simulation, node: NodeId, key: &Key, (stamp, epoch): Confirmation) -> bool {
+    fn lacks(&self, sim: &Simulation, node: NodeId, key: &Key, (version, epoch): Confirmation) -> bool {
         let held = sim.held_of(node, key).map(|(held, _)| held);
-        let Some(watch) = self.observer.as_ref().filter(|_| held < Some(stamp)) else { return false };
+        let Some(watch) = self.observer.as_ref().filter(|_| held < Some(version)) else { return false };
         let is_deleted =
-            self.acks.get(key).is_some_and(|account| account.may_be_deleted_since(stamp, sim.latest_clock()));
+            self.acks.get(key).is_some_and(|account| account.may_be_deleted_since(version, sim.latest_clock()));
         let is_gone = held.is_none() && is_deleted
             || sim
                 .topology_at(node)
                 .into_iter()
                 .chain([sim.topology.clone()])
-                .any(|known| stamp <= known.record().cleared_before);
+                .any(|known| version <= known.record().cleared_before);
         !is_gone && watch.moves.owners_since(epoch, key.token()).all(|owners| owners.contains(node))
     }
 
@@ -171,9 +171,9 @@ impl Checkers {
             found.push(Finding::new("WAL-6", &[node], "has stopped its log, and its disk had no fault"));
         }
         for (key, known) in watch.confirmed.get(&node).into_iter().flat_map(|confirmations| &confirmations.keys) {
-            if let Some((stamp, _)) = known.due.filter(|due| self.lacks(sim, node, key, *due)) {
+            if let Some((version, _)) = known.due.filter(|due| self.lacks(sim, node, key, *due)) {
                 let what =
-                    format!("confirmed {stamp} of {}, and has lost it though no fault could take it", shown(key));
+                    format!("confirmed {version} of {}, and has lost it though no fault could take it", shown(key));
                 found.push(Finding::new("KV-2", &[node], what));
             }
         }
@@ -192,8 +192,8 @@ impl Checkers {
             };
             let Some((epoch, Level::Quorum | Level::All)) = write.guarantee else { return false };
             let owners = sim.topology.replicas(key.token());
-            let keeps = |other: &NodeId| *other == node || !self.had_lost(sim, *other, key, write.stamp);
-            self.lacks(sim, node, key, (write.stamp, epoch))
+            let keeps = |other: &NodeId| *other == node || !self.had_lost(sim, *other, key, write.version);
+            self.lacks(sim, node, key, (write.version, epoch))
                 && owners.len() > 1
                 && owners.as_slice().iter().all(keeps)
                 && watch.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
@@ -209,13 +209,13 @@ impl Checkers {
         &mut self,
         sim: &Simulation,
         dead: &[NodeId],
-        held: &BTreeMap<Key, Stamp>,
+        held: &BTreeMap<Key, Version>,
     ) {
         let missing = self.acks.keys().filter(|_| self.observer.is_some()).find(|(key, account)| {
-            let Some(stamp) = self.acks.due(key).filter(|due| held.get(*key) < Some(due)) else { return false };
+            let Some(version) = self.acks.due(key).filter(|due| held.get(*key) < Some(due)) else { return false };
             let explains = |node: &NodeId| {
-                (dead.contains(node) || sim.sound(*node).is_none()) && self.has_held(*node, key, stamp)
-                    || self.had_lost(sim, *node, key, stamp)
+                (dead.contains(node) || sim.sound(*node).is_none()) && self.has_held(*node, key, version)
+                    || self.had_lost(sim, *node, key, version)
             };
             !account.may_be_gone(sim.latest_clock()) && !sim.labels.keys().any(explains)
         });
@@ -229,11 +229,11 @@ impl Checkers {
         &mut self,
         sim: &Simulation,
         keeper: NodeId,
-        hint: (NodeId, Key, Stamp),
+        hint: (NodeId, Key, Version),
     ) {
         self.hit(Probe::HintDelivered, 1);
-        let (target, key, stamp) = hint;
-        if !self.has_held(target, &key, stamp) {
+        let (target, key, version) = hint;
+        if !self.has_held(target, &key, version) {
             let what = format!("a hint for {} counts as delivered, and the replica never had it", shown(&key));
             self.report(sim, [Finding::new("HINT-1", &[keeper, target], what)]);
         }

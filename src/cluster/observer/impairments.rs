@@ -30,7 +30,7 @@ pub(super) enum Impairment {
 #[derive(Debug, Default)]
 pub(super) struct Impairments {
     ended: BTreeMap<Impairment, Time>,
-    /// The most that any clock was ahead, in microseconds. Its stamps outlive the fault.
+    /// The most that any clock was ahead, in microseconds. Its versions outlive the fault.
     max_skew: i64,
 }
 

@@ -8,7 +8,7 @@ use crate::protocol::message::Request;
 use crate::sim::checkers::Finding;
 use crate::sim::checkers::moves::{DroppedCopy, MovingWrite, RebalanceChecker};
 use crate::topology::{Stage, Topology};
-use crate::types::{Key, Level, Stamp};
+use crate::types::{Key, Level, Version};
 
 /// A node that had a version when the copying began, and the number of its process then.
 pub(super) type Holder = (NodeId, Option<u64>);
@@ -21,21 +21,21 @@ impl Checkers {
         let life = |node| sim.nodes.get(&node).map(|host| host.generation);
         match topology.stage().filter(|_| record.dead.is_empty()) {
             Some(Stage::Copying) => {
-                let told = self.acks.keys().filter_map(|(key, account)| Some((key, account.acked.as_ref()?.stamp)));
-                let due = told.filter(|(key, stamp)| {
-                    let holds = |node| sim.sound(node).is_some_and(|store| holds(store, key, *stamp));
+                let told = self.acks.keys().filter_map(|(key, account)| Some((key, account.acked.as_ref()?.version)));
+                let due = told.filter(|(key, version)| {
+                    let holds = |node| sim.sound(node).is_some_and(|store| holds(store, key, *version));
                     watch.moves.is_to_be_copied(epoch, key.token(), holds)
                 });
-                let holders = |key: &Key, stamp| {
-                    let has_it = |node: &NodeId| sim.sound(*node).is_some_and(|store| holds(store, key, stamp));
+                let holders = |key: &Key, version| {
+                    let has_it = |node: &NodeId| sim.sound(*node).is_some_and(|store| holds(store, key, version));
                     sim.nodes.keys().copied().filter(has_it).map(|node| (node, life(node))).collect()
                 };
-                watch.to_copy = due.map(|(key, stamp)| (key.clone(), stamp, holders(key, stamp))).collect();
+                watch.to_copy = due.map(|(key, version)| (key.clone(), version, holders(key, version))).collect();
             }
             Some(Stage::ReadBoth) => {
                 let mut found = Vec::new();
                 let on_disks = DurableVersions::of(sim);
-                for (key, stamp, holders) in std::mem::take(&mut watch.to_copy) {
+                for (key, version, holders) in std::mem::take(&mut watch.to_copy) {
                     let told = self.acks.get(&key).and_then(|account| account.acked.as_ref());
                     let Some(told) = told.filter(|told| !told.is_tombstone && !told.is_expired(sim.now)) else {
                         continue;
@@ -44,19 +44,19 @@ impl Checkers {
                     // disk, or lost with its power.
                     let has_it = |node: NodeId| {
                         let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
-                        process.is_some_and(|process| holds(process.replica().store(), &key, stamp))
+                        process.is_some_and(|process| holds(process.replica().store(), &key, version))
                             || sim.sound(node).is_none()
                                 && (told.confirmed.contains(node)
                                     || holders.iter().any(|(holder, _)| *holder == node)
-                                    || self.had_lost(sim, node, &key, stamp))
-                            || sim.is_down(node) && on_disks.version(node, &key).is_some_and(|at| at >= stamp)
+                                    || self.had_lost(sim, node, &key, version))
+                            || sim.is_down(node) && on_disks.version(node, &key).is_some_and(|at| at >= version)
                     };
                     // A version that was never committed ends with its process. KV-2 judges what a restart may take.
                     let has_kept = |node| {
                         holders.iter().any(|(holder, then)| *holder == node && (*then == life(node) || has_it(node)))
                     };
                     if watch.moves.is_to_be_copied(epoch, key.token(), has_kept) {
-                        found.extend(watch.moves.on_copied(epoch, key.token(), stamp, has_it));
+                        found.extend(watch.moves.on_copied(epoch, key.token(), version, has_it));
                     }
                 }
                 self.observer = Some(watch);
@@ -69,7 +69,7 @@ impl Checkers {
 
     /// A coordinator is about to tell its client that a write is stored.
     pub(in crate::cluster) fn on_acknowledged(&mut self, sim: &Simulation, coordinator: NodeId, answer: &ClientAnswer) {
-        let Some(stamp) = answer.written.as_ref().map(|entry| entry.stamp) else { return };
+        let Some(version) = answer.written.as_ref().map(|entry| entry.version) else { return };
         let Some(mut watch) = self.observer.take() else { return };
         let (level, epoch) = (answer.level, answer.planned.epoch);
         let (key, token) = (&answer.key, answer.key.token());
@@ -81,11 +81,11 @@ impl Checkers {
             let here = process.filter(|process| is_here(process.replica()));
             // A clear or a repair may have deleted it since the node confirmed it.
             let is_deleted =
-                |replica: &Replica| Some(stamp) <= watch.floor && replica.knows_deleted(key, stamp).is_some();
-            here.is_none_or(|process| holds(process.replica().store(), key, stamp) || is_deleted(process.replica()))
-                || self.had_lost(sim, node, key, stamp)
+                |replica: &Replica| Some(version) <= watch.floor && replica.knows_deleted(key, version).is_some();
+            here.is_none_or(|process| holds(process.replica().store(), key, version) || is_deleted(process.replica()))
+                || self.had_lost(sim, node, key, version)
         };
-        let write = MovingWrite { coordinator, epoch, token, level, stamp };
+        let write = MovingWrite { coordinator, epoch, token, level, version };
         let found = watch.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && has_it(node));
         self.observer = Some(watch);
         self.report(sim, found);
@@ -93,8 +93,8 @@ impl Checkers {
 
     /// A replica is about to be asked.
     pub(in crate::cluster) fn before_request(&mut self, sim: &Simulation, node: NodeId, request: &Request) {
-        if let (Some(watch), Request::Promise { stamp, .. }) = (&mut self.observer, request) {
-            watch.floor = watch.floor.max(Some(*stamp));
+        if let (Some(watch), Request::Promise { version, .. }) = (&mut self.observer, request) {
+            watch.floor = watch.floor.max(Some(*version));
         }
         let Request::Discard { epoch, ranges } = request else { return };
         let is_taken = sim.topology_at(node).is_some_and(|topology| topology.epoch() == *epoch);
@@ -109,8 +109,8 @@ impl Checkers {
         let Some(mut watch) = self.observer.take() else { return };
         let on_disks = DurableVersions::of(sim);
         let mut found = Vec::new();
-        for (key, stamp) in versions {
-            let dropped = DroppedCopy { donor: node, epoch: *epoch, token: key.token(), stamp };
+        for (key, version) in versions {
+            let dropped = DroppedCopy { donor: node, epoch: *epoch, token: key.token(), version };
             found.extend(self.judge_dropped(sim, &mut watch.moves, &key, dropped, &on_disks));
         }
         self.observer = Some(watch);
@@ -118,10 +118,10 @@ impl Checkers {
     }
 
     /// Whether a node had it, and a loss of power or a damaged disk took it; of the latter before it is started again.
-    pub(super) fn had_lost(&self, sim: &Simulation, node: NodeId, key: &Key, stamp: Stamp) -> bool {
+    pub(super) fn had_lost(&self, sim: &Simulation, node: NodeId, key: &Key, version: Version) -> bool {
         let damaged = sim.nodes.get(&node).filter(|node| node.was_disk_damaged);
         let held = damaged.and_then(|node| node.held_at_power_loss.as_ref()?.1.get(key).copied());
-        held.is_some_and(|held| held >= stamp) || self.acks.has_lost(node, key, stamp)
+        held.is_some_and(|held| held >= version) || self.acks.has_lost(node, key, version)
     }
 
     pub(super) fn judge_dropped(
@@ -138,13 +138,13 @@ impl Checkers {
             // Who has confirmed it to a client holds it as its policy promises; who was given it by others, synced; and what
             // a power loss took from an owner it had had.
             let is_confirmed = |node| {
-                acknowledged.is_some_and(|told| told.stamp == dropped.stamp && told.confirmed.contains(node))
-                    && sim.sound(node).is_some_and(|store| holds(store, key, dropped.stamp))
+                acknowledged.is_some_and(|told| told.version == dropped.version && told.confirmed.contains(node))
+                    && sim.sound(node).is_some_and(|store| holds(store, key, dropped.version))
             };
             let has_it = |node| {
                 is_confirmed(node)
-                    || self.had_lost(sim, node, key, dropped.stamp)
-                    || on_disk(node).is_some_and(|at| at >= dropped.stamp)
+                    || self.had_lost(sim, node, key, dropped.version)
+                    || on_disk(node).is_some_and(|at| at >= dropped.version)
             };
             return moves.on_dropped(&dropped, Level::Quorum, has_it);
         }
@@ -155,14 +155,14 @@ impl Checkers {
         if is_gone || self.acks.is_destroyed(key, acknowledged) || acknowledged.confirmed.is_empty() {
             return None;
         }
-        let stamp = acknowledged.stamp;
+        let version = acknowledged.version;
         let has_it = |node: NodeId| {
             let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
-            process.is_some_and(|process| holds(process.replica().store(), key, stamp))
-                || self.had_lost(sim, node, key, stamp)
+            process.is_some_and(|process| holds(process.replica().store(), key, version))
+                || self.had_lost(sim, node, key, version)
                 || process.is_none() && acknowledged.confirmed.contains(node)
-                || on_disk(node).is_some_and(|at| at >= stamp)
+                || on_disk(node).is_some_and(|at| at >= version)
         };
-        moves.on_dropped(&DroppedCopy { stamp, ..dropped }, Level::One, has_it)
+        moves.on_dropped(&DroppedCopy { version, ..dropped }, Level::One, has_it)
     }
 }

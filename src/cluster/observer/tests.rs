@@ -149,9 +149,10 @@ fn who_is_out_of_the_ring_is_told_of_no_deaths() {
 fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
     let mut cluster = cluster();
     let owned_by_founders = |key: &Key| cluster.topology.replicas(key.token()).as_slice().iter().all(|node| *node <= B);
-    let keys = cluster.checkers.acks.keys().map(|(key, account)| (key.clone(), account.acked.as_ref().unwrap().stamp));
-    let (key, stamp) = keys.into_iter().find(|(key, _)| owned_by_founders(key)).unwrap();
-    let dropped = DroppedCopy { donor: NodeId(9), epoch: cluster.topology.epoch(), token: key.token(), stamp };
+    let keys =
+        cluster.checkers.acks.keys().map(|(key, account)| (key.clone(), account.acked.as_ref().unwrap().version));
+    let (key, version) = keys.into_iter().find(|(key, _)| owned_by_founders(key)).unwrap();
+    let dropped = DroppedCopy { donor: NodeId(9), epoch: cluster.topology.epoch(), token: key.token(), version };
     let judge = |cluster: &Cluster| {
         let mut moves = RebalanceChecker::default();
         moves.begin(cluster.topology.record());
@@ -169,7 +170,7 @@ fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
     cluster
         .checkers
         .acks
-        .on_power_loss(key.clone(), UnsyncedLoss { node: B, had: stamp, kept: Stamp::ZERO, quorum: 2 });
+        .on_power_loss(key.clone(), UnsyncedLoss { node: B, had: version, kept: Version::ZERO, quorum: 2 });
     assert_eq!(judge(&cluster), None, "what a power loss took it had had");
 }
 
@@ -264,10 +265,10 @@ fn a_read_that_finds_less_than_a_majority_has_is_found() {
         cluster.checkers.on_request(&cluster.simulation, crate::cluster::OperationId(9_999), &key, Level::Quorum);
         cluster.checkers.on_found(&cluster.simulation, crate::cluster::OperationId(9_999), A, &key, found);
     };
-    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().stamp;
+    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
     ask(&mut cluster, Some(held));
     assert_eq!(caught(&cluster), Vec::<&str>::new());
-    ask(&mut cluster, Some(Stamp { time: Time(held.time.0 - 1), ..held }));
+    ask(&mut cluster, Some(Version { time: Time(held.time.0 - 1), ..held }));
     ask(&mut cluster, None);
     assert_eq!(caught(&cluster), ["KV-3", "KV-3"]);
     cluster.delete(b"3", &RequestOptions::default()).unwrap();
@@ -285,8 +286,8 @@ fn a_version_that_falls_is_found() {
     let mut cluster = cluster();
     let key = Key::new(&b"3"[..]).unwrap();
     let epoch = cluster.topology.epoch();
-    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().stamp;
-    let entry = crate::types::Entry { value: None, stamp: held, expires: None };
+    let held = cluster.checkers.acks.get(&key).and_then(|account| account.acked.as_ref()).unwrap().version;
+    let entry = crate::types::Entry { value: None, version: held, expires: None };
     let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
     let node = *cluster.topology.replicas(key.token()).as_slice().first().unwrap();
     let envelope = Envelope { from: A, to: node, request_id: RequestId::Agent, body: Body::Request(request) };
@@ -370,7 +371,7 @@ fn what_was_deleted_for_good_is_not_asked_of_a_disk() {
             .as_ref()
             .unwrap()
             .replica()
-            .knows_deleted(&key(b"a"), deleted.stamp)
+            .knows_deleted(&key(b"a"), deleted.version)
             .is_some()
     );
     cluster.checkers.on_restart(&cluster.simulation, A, false);
@@ -395,7 +396,7 @@ fn a_read_that_no_quorum_has_held_is_found_also_where_the_replicas_are_down() {
     let written = cluster.checkers.acks.due(&answer.key).unwrap();
     cluster.checkers.on_returned(&cluster.simulation, A, &answer, written);
     assert_eq!(caught(&cluster), [""; 0]);
-    cluster.checkers.on_returned(&cluster.simulation, A, &answer, Stamp::MAX);
+    cluster.checkers.on_returned(&cluster.simulation, A, &answer, Version::MAX);
     assert_eq!(caught(&cluster), ["KV-5"]);
 }
 

@@ -8,32 +8,32 @@ use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::message::Request;
 use crate::sim::checkers::values::{ReportedVersion, ValueChecker};
 use crate::sim::checkers::{Finding, shown};
-use crate::types::{Entry, Epoch, Key, Level, Stamp, Time};
+use crate::types::{Entry, Epoch, Key, Level, Time, Version};
 
 /// A version that a replica is given, and the one that it held before.
 pub(in crate::cluster) struct IncomingVersion {
     key: Key,
-    stamp: Stamp,
+    version: Version,
     epoch: Epoch,
     is_put: bool,
-    before: Option<Stamp>,
+    before: Option<Version>,
 }
 
 impl Cluster {
-    /// A coordinator gives a write of `key` its stamp.
-    pub(in crate::cluster) fn check_new_version(&mut self, node: NodeId, key: &Key, stamp: Stamp) {
+    /// A coordinator gives a write of `key` its version.
+    pub(in crate::cluster) fn check_new_version(&mut self, node: NodeId, key: &Key, version: Version) {
         if self.is_watched() {
             let now = self.clients_now_at(node);
             let held = self.held_of(node, key).map(|(held, _)| held).filter(|held| held.time.since(now) <= MAX_AHEAD);
-            self.checkers.judge(&self.simulation, |_, values| values.on_stamped(node, stamp, held));
+            self.checkers.judge(&self.simulation, |_, values| values.on_stamped(node, version, held));
         }
     }
 
     /// A put has failed, for good.
     pub(in crate::cluster) fn check_failed_put(&mut self, node: NodeId, answer: &ClientAnswer) {
-        let Some(stamp) = answer.written.as_ref().map(|entry| entry.stamp) else { return };
+        let Some(version) = answer.written.as_ref().map(|entry| entry.version) else { return };
         let key = &answer.key;
-        self.checkers.acks.on_failed(key, stamp);
+        self.checkers.acks.on_failed(key, version);
         // A network that repeats messages leaves one case open: see the operation's page.
         if self.simulation.network.counts().duplicated > 0 {
             return;
@@ -41,10 +41,10 @@ impl Cluster {
         let simulation = &self.simulation;
         self.checkers.judge(simulation, |checkers, values| {
             let holds = |node: &&NodeId| {
-                checkers.observer.is_some() && simulation.held_of(**node, key).is_some_and(|held| held.0 == stamp)
+                checkers.observer.is_some() && simulation.held_of(**node, key).is_some_and(|held| held.0 == version)
             };
             let holders: Vec<NodeId> = simulation.nodes.keys().filter(holds).copied().collect();
-            values.on_failed(node, stamp, &holders)
+            values.on_failed(node, version, &holders)
         });
     }
 }
@@ -63,14 +63,15 @@ impl Checkers {
 
     /// A coordinator is about to tell its client that a write is stored.
     pub(in crate::cluster) fn on_stored(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer) {
-        let Some(stamp) = answer.written.as_ref().map(|entry| entry.stamp) else { return };
+        let Some(version) = answer.written.as_ref().map(|entry| entry.version) else { return };
         let (level, epoch, key, confirmed) = (answer.level, answer.planned.epoch, &answer.key, answer.confirmed);
         self.judge(sim, |checkers, values| {
-            let write = ReportedVersion { coordinator: node, key, stamp, level };
+            let write = ReportedVersion { coordinator: node, key, version, level };
             // Where a newer version has come since, the record of this one was in the log before it.
-            let is_durable = |(held, is_written)| held > stamp || held == stamp && is_written;
-            let holds =
-                |node: NodeId| confirmed.contains(node) && checkers.may_hold(sim, node, key, stamp, epoch, is_durable);
+            let is_durable = |(held, is_written)| held > version || held == version && is_written;
+            let holds = |node: NodeId| {
+                confirmed.contains(node) && checkers.may_hold(sim, node, key, version, epoch, is_durable)
+            };
             let owners = checkers.observer.as_ref().and_then(|watch| watch.moves.owners(epoch, key.token()));
             values.on_stored(&write, owners.as_ref(), holds)
         });
@@ -82,12 +83,12 @@ impl Checkers {
         sim: &Simulation,
         node: NodeId,
         answer: &ClientAnswer,
-        stamp: Stamp,
+        version: Version,
     ) {
         let (level, epoch, key) = (answer.level, answer.planned.epoch, &answer.key);
         let Some(watch) = &self.observer else { return };
-        let read = ReportedVersion { coordinator: node, key, stamp, level };
-        let holds = |node: NodeId| self.has_held(node, key, stamp);
+        let read = ReportedVersion { coordinator: node, key, version, level };
+        let holds = |node: NodeId| self.has_held(node, key, version);
         let sets = || watch.moves.write_sets(epoch, key.token());
         let found = sets().find_map(|owners| ValueChecker::on_returned(&read, &owners, holds));
         // ONE is a majority of a single replica, and none of the two that it takes over from.
@@ -102,24 +103,24 @@ impl Checkers {
         sim: &Simulation,
         node: NodeId,
         key: &Key,
-        stamp: Stamp,
+        version: Version,
         epoch: Epoch,
-        is_it: impl FnOnce((Stamp, bool)) -> bool,
+        is_it: impl FnOnce((Version, bool)) -> bool,
     ) -> bool {
         let up = sim.nodes.get(&node).and_then(|node| node.process.as_ref()).map(|up| up.replica());
         let Some(replica) = up.filter(|replica| replica.topology().epoch() == epoch && !replica.is_recovering()) else {
-            return self.has_held(node, key, stamp);
+            return self.has_held(node, key, version);
         };
         // A tombstone may have been collected meanwhile: the floor does its work.
         sim.held_of(node, key).is_some_and(is_it)
-            || replica.knows_deleted(key, stamp).is_some()
-            || self.acks.has_lost(node, key, stamp)
+            || replica.knows_deleted(key, version).is_some()
+            || self.acks.has_lost(node, key, version)
     }
 
     /// A client asks for a key.
     pub(in crate::cluster) fn on_request(&mut self, sim: &Simulation, operation: OperationId, key: &Key, level: Level) {
         let told = self.acks.get(key).and_then(|account| account.acked.as_ref());
-        let told = told.map(|told| told.stamp);
+        let told = told.map(|told| told.version);
         self.judge(sim, |_, values| {
             values.on_asked(operation.0, key, level, told);
             None
@@ -133,7 +134,7 @@ impl Checkers {
         operation: OperationId,
         node: NodeId,
         key: &Key,
-        found: Option<Stamp>,
+        found: Option<Version>,
     ) {
         self.judge(sim, |checkers, values| {
             values.on_found(operation.0, key, node, found, |bound| checkers.is_excused(sim, key, bound, found))
@@ -142,7 +143,7 @@ impl Checkers {
 
     /// Whether nobody has to find a version that was acknowledged: it was cleared, lost with its nodes, deleted for good, or
     /// past what is promised of power losses.
-    fn is_excused(&self, sim: &Simulation, key: &Key, bound: Stamp, found: Option<Stamp>) -> bool {
+    fn is_excused(&self, sim: &Simulation, key: &Key, bound: Version, found: Option<Version>) -> bool {
         let account = self.acks.get(key);
         let is_gone = account.is_some_and(|account| {
             account.may_be_gone(sim.latest_clock()) || account.may_be_deleted_since(bound, sim.latest_clock())
@@ -161,7 +162,7 @@ impl Checkers {
         let mut incoming = |epoch: Epoch, key: &Key, entry: &Entry, is_put: bool| {
             self.check_entry(sim, envelope.from, key, entry);
             let before = sim.held_of(envelope.to, key).map(|(held, _)| held);
-            IncomingVersion { key: key.clone(), stamp: entry.stamp, epoch, is_put, before }
+            IncomingVersion { key: key.clone(), version: entry.version, epoch, is_put, before }
         };
         match &envelope.body {
             Body::Request(Request::Put { epoch, key, entry, .. }) => vec![incoming(*epoch, key, entry, true)],
@@ -176,7 +177,7 @@ impl Checkers {
     pub(in crate::cluster) fn check_entry(&mut self, sim: &Simulation, node: NodeId, key: &Key, entry: &Entry) {
         if self.observer.is_some() && !self.acks.is_written(key, entry) {
             let what =
-                format!("sends version {} of {} with a value or expiry that nobody wrote", entry.stamp, shown(key));
+                format!("sends version {} of {} with a value or expiry that nobody wrote", entry.version, shown(key));
             self.report(sim, [Finding::new("KV-4", &[node], what)]);
         }
     }
@@ -189,7 +190,7 @@ impl Checkers {
         request: (NodeId, RequestId),
         versions: Vec<IncomingVersion>,
     ) {
-        for IncomingVersion { key, stamp, epoch, is_put, before } in versions {
+        for IncomingVersion { key, version, epoch, is_put, before } in versions {
             let (Some(watch), Some(process)) = (&mut self.observer, sim.process(node)) else { return };
             let after = sim.held_of(node, &key).map(|(held, _)| held);
             let confirmations = watch.confirmed.entry(node).or_default();
@@ -199,8 +200,8 @@ impl Checkers {
                 misplaced = watch.moves.on_taken(node, process.replica().topology_epoch(), key.token());
             }
             // The answer to a page does not say which of its versions a floor has refused.
-            if is_put || after.is_some() || Some(stamp) > watch.floor {
-                confirmations.on_given(request, key, (stamp, epoch));
+            if is_put || after.is_some() || Some(version) > watch.floor {
+                confirmations.on_given(request, key, (version, epoch));
             }
             let fallen = self.values.on_merged(node, before, after);
             self.report(sim, fallen.into_iter().chain(misplaced));
@@ -223,7 +224,7 @@ impl Checkers {
 
 impl Simulation {
     /// The version of a key that a node holds, and whether it is in its log.
-    pub(in crate::cluster) fn held_of(&self, node: NodeId, key: &Key) -> Option<(Stamp, bool)> {
+    pub(in crate::cluster) fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
         let store = self.nodes.get(&node)?.process.as_ref()?.replica().store();
         let version = store.version(store.epoch(), key).ok()?;
         Some((version.found?, version.staged.is_none()))

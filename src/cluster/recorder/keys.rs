@@ -9,7 +9,7 @@ use crate::cluster::Simulation;
 use crate::protocol::envelope::{Body, Envelope};
 use crate::protocol::message::Request;
 use crate::sim::recording::{AsText, RecordedEvent, ShortValue, TimedEvent};
-use crate::types::{Entry, Key, NodeId, Stamp, Value};
+use crate::types::{Entry, Key, NodeId, Value, Version};
 
 #[derive(Debug, Default)]
 pub(super) struct TypedKeys {
@@ -20,7 +20,7 @@ pub(super) struct TypedKeys {
     unrecorded: BTreeMap<(NodeId, Key), Entry>,
 }
 
-type RecordedVersions = BTreeMap<NodeId, (Stamp, u64)>;
+type RecordedVersions = BTreeMap<NodeId, (Version, u64)>;
 
 /// A request that is about to be served, and may change what a node holds.
 pub(in crate::cluster) enum PendingWrite {
@@ -52,7 +52,7 @@ impl Recorder {
     ) -> Option<PendingWrite> {
         let Body::Request(request) = &envelope.body else { return None };
         Some(match request {
-            Request::Put { key, entry, .. } if simulation.version_at(envelope.to, key) < Some(entry.stamp) => {
+            Request::Put { key, entry, .. } if simulation.version_at(envelope.to, key) < Some(entry.version) => {
                 let (op, cause) = (operation_of(envelope), envelope.name());
                 PendingWrite::Put { op, key: key.clone(), entry: entry.clone(), cause }
             }
@@ -71,7 +71,7 @@ impl Recorder {
         match write {
             PendingWrite::Removal { cause } => self.record_keys(simulation, node, cause),
             PendingWrite::Put { op: Some(op), key, entry, cause } if !self.tape.is_typed(op) => {
-                if simulation.version_at(node, &key) == Some(entry.stamp) {
+                if simulation.version_at(node, &key) == Some(entry.version) {
                     self.push(simulation, Some(op), store_event(simulation, node, &key, Some(&entry), cause));
                     if self.follows(&key) {
                         self.typed.unrecorded.insert((node, key), entry);
@@ -118,11 +118,11 @@ impl Recorder {
             Some((_, sequence)) if *sequence < oldest => "earlier",
             _ => return,
         };
-        let arrived = arrived.filter(|entry| Some(entry.stamp) == held);
+        let arrived = arrived.filter(|entry| Some(entry.version) == held);
         let Some(entry) = arrived.map(Some).or_else(|| simulation.entry_at(node, key)) else { return };
         let event = self.tape.timed(simulation.now, store_event(simulation, node, key, entry.as_ref(), cause));
         match entry {
-            Some(entry) => versions.insert(node, (entry.stamp, event.sequence)),
+            Some(entry) => versions.insert(node, (entry.version, event.sequence)),
             None => versions.remove(&node),
         };
         events.push_back(event);
@@ -133,7 +133,7 @@ impl Recorder {
 }
 
 impl Simulation {
-    fn version_at(&self, node: NodeId, key: &Key) -> Option<Stamp> {
+    fn version_at(&self, node: NodeId, key: &Key) -> Option<Version> {
         self.held_of(node, key).map(|(version, _)| version)
     }
 
@@ -161,7 +161,7 @@ fn store_event(
     entry: Option<&Entry>,
     cause: &'static str,
 ) -> RecordedEvent {
-    let version = entry.map(|entry| AsText(entry.stamp));
+    let version = entry.map(|entry| AsText(entry.version));
     let value = entry.and_then(|entry| entry.value.as_ref()).map(ShortValue::text);
     RecordedEvent::Store { node: simulation.shared_label(node), key: text(key), version, value, cause }
 }

@@ -110,11 +110,11 @@ fn describe(simulation: &Simulation, Record { sequence, epoch, body, .. }: Recor
         Body::Version { key, entry } => {
             let kind = if entry.value.is_some() { "put" } else { "delete" };
             let value = entry.value.map(|value| ShortValue::text(&value).0.to_string()).unwrap_or_default();
-            return LogRecord::Write(sequence, kind, value, ShortKey(key).to_string(), entry.stamp.to_string());
+            return LogRecord::Write(sequence, kind, value, ShortKey(key).to_string(), entry.version.to_string());
         }
         Body::Discard { ranges, .. } => ("discard", format!("ranges: {}", ranges.len())),
-        Body::Floor { stamp, .. } => ("floor", format!("up to version {stamp}")),
-        Body::Promise { stamp, .. } => ("promise", format!("up to version {stamp}")),
+        Body::Floor { version, .. } => ("floor", format!("up to version {version}")),
+        Body::Promise { version, .. } => ("promise", format!("up to version {version}")),
         Body::Topology { .. } => ("ring", format!("epoch {}", epoch.0)),
         Body::Clock { time } => ("clock", format!("{} ms", time.0 / 1_000)),
         Body::Recovering { recovering } => ("recovery", if recovering { "begins" } else { "ends" }.to_owned()),

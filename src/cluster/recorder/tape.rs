@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::state::json_len;
 use super::traffic::TrafficCounter;
 use crate::sim::recording::{Activity, RecordedEvent, TimedEvent};
-use crate::types::{Stamp, Time};
+use crate::types::{Time, Version};
 
 #[derive(Debug, Default)]
 pub(super) struct Tape {
@@ -54,7 +54,7 @@ struct EventGroup {
     is_typed: bool,
     is_recent: bool,
     /// The version that an acknowledged write gave its key.
-    version: Option<Stamp>,
+    version: Option<Version>,
 }
 
 /// The samples. An operation that qualifies for two goes to the later one.
@@ -229,7 +229,7 @@ impl Tape {
         }
     }
 
-    pub(super) fn end_operation(&mut self, op: u64, written: Option<Stamp>) {
+    pub(super) fn end_operation(&mut self, op: u64, written: Option<Version>) {
         self.change(op, |group| group.version = written);
         self.recent.push_back(op);
         if self.recent.len() > RECENT_OPERATIONS
@@ -252,7 +252,7 @@ impl Tape {
     }
 
     /// Finds the operation that wrote a version, if it is still there.
-    pub(super) fn writer_of(&self, version: Stamp) -> Option<u64> {
+    pub(super) fn writer_of(&self, version: Version) -> Option<u64> {
         self.groups.iter().rev().find_map(|(id, group)| match id {
             GroupId::Operation(op) if group.version == Some(version) => Some(*op),
             _ => None,

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::RepairCounts;
 use crate::protocol::hints::HintCounts;
 use crate::sim::network::MessageCounts;
-use crate::types::{Level, Stamp, Time};
+use crate::types::{Level, Time, Version};
 
 /// What simulated clients are to do.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -82,7 +82,7 @@ pub struct LostWrite {
     pub winner: WriteSummary,
     /// How long before the lost write began the winner had been acknowledged; zero if it had not.
     pub before: Time,
-    /// By how much the winner's clock was ahead of the lost write's, by their stamps; zero if it was not.
+    /// By how much the winner's clock was ahead of the lost write's, by their versions; zero if it was not.
     pub ahead: Time,
 }
 
@@ -93,12 +93,12 @@ pub struct WriteSummary {
     pub value: Option<Vec<u8>>,
     /// Whether it deleted the key.
     pub is_deletion: bool,
-    /// Who gave it its stamp.
+    /// Who gave it its version.
     pub through: String,
     /// When it was acknowledged.
     pub at: Time,
-    /// Its stamp.
-    pub version: Stamp,
+    /// Its version.
+    pub version: Version,
 }
 
 /// The operations that one node has coordinated, in figures.

@@ -7,7 +7,7 @@ use crate::protocol::operation::Outcome;
 
 impl Cluster {
     pub(super) fn write_report(&self, node: NodeId, answer: &node::ClientAnswer) -> Option<WriteReport> {
-        let Ok(Outcome::Stored { stamp, acks, newer }) = &answer.outcome else { return None };
+        let Ok(Outcome::Stored { version, acks, newer }) = &answer.outcome else { return None };
         let replicas = answer.planned.replicas;
         let missing = replicas.as_slice().iter().filter(|replica| !acks.contains(**replica));
         let why =
@@ -22,7 +22,7 @@ impl Cluster {
             acks: self.labels_of(acks.as_slice()),
             unreachable,
             needed: usize::from(answer.planned.needed),
-            version: *stamp,
+            version: *version,
             newer: *newer,
             existed: answer.existed,
             took: self.simulation.now.since(client.started),
@@ -34,7 +34,7 @@ impl Cluster {
         if let Some(entry) = entry {
             self.checkers.acks.on_read(&answer.key, entry);
         }
-        let version = entry.as_ref().map(|entry| entry.stamp);
+        let version = entry.as_ref().map(|entry| entry.version);
         self.checkers.on_found(&self.simulation, answer.operation, node, &answer.key, version);
         version.into_iter().for_each(|version| self.checkers.on_returned(&self.simulation, node, answer, version));
         // Only where a person sees it: what was told is not told again.

@@ -1,11 +1,11 @@
 //! What other rooms' tests want to know.
 
 use crate::cluster::Cluster;
-use crate::types::Stamp;
+use crate::types::Version;
 
 impl Cluster {
-    /// The newest stamp of all.
-    pub(crate) fn newest_stamp(&self) -> Stamp {
+    /// The newest version of all.
+    pub(crate) fn newest_version(&self) -> Version {
         self.newest
     }
 

@@ -156,7 +156,7 @@ fn get(object: Object, read: &ReadReport, by: TimeBase) -> Object {
     let object = object.bytes("key", &read.key).value(read.value.as_deref());
     let node = read.acks.first().map(String::as_str);
     let object = request(object.with("node", node), &read.replicas, &read.acks, read.needed);
-    let object = object.with("version", read.version.map(|stamp| stamp.to_string())).time(by.field(), read.took);
+    let object = object.with("version", read.version.map(|version| version.to_string())).time(by.field(), read.took);
     let object =
         read.missed.iter().fold(object, |object, missed| object.with("stale", look::told_write(&missed.write)));
     if read.lost.is_empty() { object } else { object.list("lost", &read.lost, look::lost_write) }

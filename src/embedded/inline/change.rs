@@ -76,7 +76,7 @@ impl InlineDriver {
                     on_progress(&change);
                 }
             }
-            if let Some(node) = silent.filter(|_| fruitless > MOST_FRUITLESS_WAITS) {
+            if let Some(node) = silent.filter(|_| fruitless > MAX_FRUITLESS_WAITS) {
                 return Err(node);
             }
         }
@@ -147,4 +147,4 @@ fn leader<T>(round: &CommitRound<T>) -> NodeId {
 
 /// Replicas in one process answer at once, so a change that waited so often without an answer but refusals waits for
 /// logs that have failed, or for nodes that are silent. Beyond ten times its patience with one.
-const MOST_FRUITLESS_WAITS: u32 = 100;
+const MAX_FRUITLESS_WAITS: u32 = 100;

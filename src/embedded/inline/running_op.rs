@@ -4,7 +4,7 @@ use crate::clock::time::ProcessClock;
 use crate::protocol::message::{Refusal, Reply};
 use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
 use crate::topology::{ReadPlan, Topology, WritePlan};
-use crate::types::{Entry, Key, Level, NodeId, Stamp, Time, Token};
+use crate::types::{Entry, Key, Level, NodeId, Time, Token, Version};
 
 /// A put or a get between its plan and its outcome. Made by [`InlineDriver::start_put`](super::InlineDriver::start_put) and
 /// [`InlineDriver::start_get`](super::InlineDriver::start_get), ended by [`InlineDriver::run`](super::InlineDriver::run).
@@ -16,7 +16,7 @@ pub struct RunningOp {
     level: Level,
     begun: Time,
     /// Of a put: what its version has now.
-    stamp: Stamp,
+    version: Version,
     /// Replies that are held back until their log is committed.
     awaited: u32,
     /// Where its requests come from.
@@ -35,7 +35,7 @@ enum RunningOpKind {
 }
 
 impl RunningOp {
-    /// Begun at the time of its stamp.
+    /// Begun at the time of its version.
     #[inline]
     pub(super) fn put(
         plan: WritePlan,
@@ -44,8 +44,8 @@ impl RunningOp {
         level: Level,
         (coordinator, absent): Outlook,
     ) -> RunningOp {
-        let (token, stamp) = (key.token(), entry.stamp);
-        let begun = stamp.time;
+        let (token, version) = (key.token(), entry.version);
+        let begun = version.time;
         let (absent, ended) = begin(absent);
         RunningOp {
             operation: Operation::put(plan, key, entry, absent, begun, begun.plus(TIMEOUT)),
@@ -53,7 +53,7 @@ impl RunningOp {
             token,
             level,
             begun,
-            stamp,
+            version,
             awaited: 0,
             coordinator,
             drained: ended.is_some(),
@@ -77,7 +77,7 @@ impl RunningOp {
             token,
             level,
             begun,
-            stamp: Stamp::ZERO,
+            version: Version::ZERO,
             awaited: 0,
             coordinator,
             drained: ended.is_some(),
@@ -106,7 +106,7 @@ impl RunningOp {
         self.ended.take().unwrap_or_else(unrun)
     }
 
-    /// Of a put when it took its stamp: the time at which replicas judge that. Of a get the beginning of time.
+    /// Of a put when it took its version: the time at which replicas judge that. Of a get the beginning of time.
     pub(super) fn begun(&self) -> Time {
         self.begun
     }
@@ -140,18 +140,18 @@ impl RunningOp {
         self.operation.on_reply(from, answer);
     }
 
-    pub(super) fn restamp(&mut self, stamp: Stamp) {
-        self.take(stamp);
-        self.operation.set_version(stamp);
+    pub(super) fn restamp(&mut self, version: Version) {
+        self.take(version);
+        self.operation.set_version(version);
     }
 
-    fn take(&mut self, stamp: Stamp) {
-        (self.stamp, self.begun) = (stamp, stamp.time);
+    fn take(&mut self, version: Version) {
+        (self.version, self.begun) = (version, version.time);
     }
 
     /// Goes on under `topology`, or ends where no member is left. An operation that could have its level when it began
     /// is not failed by a ring that shrinks: where the level has become too high, all the replicas there are must answer.
-    /// A put whose stamp the topology has cleared takes one of `clock`'s that it has not: some replicas may have taken
+    /// A put whose version the topology has cleared takes one of `clock`'s that it has not: some replicas may have taken
     /// the old one and dropped it again, and the others will not take it. No reply is held back then: it came with one
     /// that told of the topology.
     pub(super) fn replan(&mut self, topology: &Topology, clock: &ProcessClock) {
@@ -160,11 +160,11 @@ impl RunningOp {
             RunningOpKind::Put => {
                 let plan = topology.write_plan(token, level).or_else(|_| topology.write_plan(token, Level::All));
                 plan.map(|plan| {
-                    if self.awaited > 0 || !is_cleared(self.stamp, topology) {
+                    if self.awaited > 0 || !is_cleared(self.version, topology) {
                         return self.operation.replan_put(plan);
                     }
-                    self.take(stamp_above(topology, clock));
-                    self.operation.replan_put_above(plan, self.stamp);
+                    self.take(version_above(topology, clock));
+                    self.operation.replan_put_above(plan, self.version);
                 })
             }
             RunningOpKind::Get => {
@@ -202,15 +202,15 @@ fn begin(absent: Result<NodeList, Unavailable>) -> (NodeList, Option<Result<Outc
     }
 }
 
-/// Whether `topology` has cleared a version of this stamp.
-pub(super) fn is_cleared(stamp: Stamp, topology: &Topology) -> bool {
-    stamp <= topology.record().cleared_before
+/// Whether `topology` has cleared a version of this version.
+pub(super) fn is_cleared(version: Version, topology: &Topology) -> bool {
+    version <= topology.record().cleared_before
 }
 
-/// A stamp that `topology` has not cleared.
-pub(super) fn stamp_above(topology: &Topology, clock: &ProcessClock) -> Stamp {
+/// A version that `topology` has not cleared.
+pub(super) fn version_above(topology: &Topology, clock: &ProcessClock) -> Version {
     clock.observe(topology.record().cleared_before);
-    clock.stamp()
+    clock.version()
 }
 
 /// What an operation has, as everywhere else. Replicas in the same process answer at once or not at all.

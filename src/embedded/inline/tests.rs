@@ -11,7 +11,7 @@ use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
 use crate::topology::{Stage, TopologyRecord};
-use crate::types::{Stamp, Value};
+use crate::types::{Value, Version};
 
 /// Nodes 1, 2 and so on, each on a disk of its own.
 struct Cluster {
@@ -74,7 +74,7 @@ impl Cluster {
     }
 
     fn entry(&self) -> Entry {
-        Entry { value: Some(Value::from(&b"value"[..])), stamp: self.inline.clock().stamp(), expires: None }
+        Entry { value: Some(Value::from(&b"value"[..])), version: self.inline.clock().version(), expires: None }
     }
 
     fn reads(&self, name: &str, level: Level) -> bool {
@@ -199,7 +199,7 @@ fn a_get_writes_the_newest_version_back() {
     let cluster = Cluster::of(3);
     let epoch = cluster.inline.topology().epoch();
     let entry = cluster.entry();
-    let newest = entry.stamp.time;
+    let newest = entry.version.time;
     let request = Request::Put { epoch, key: key("key"), entry, origin: Origin::Client };
     cluster.inline.nodes().get(NodeId(1)).unwrap().stage(newest, &request).unwrap();
     let outcome = cluster.get("key", Level::All).unwrap();
@@ -257,7 +257,7 @@ fn clear_elsewhere(cluster: &Cluster) {
     let topology = cluster.inline.topology().clone();
     let record = topology.record().clone();
     let epoch = record.epoch.next();
-    let cleared_before = cluster.inline.clock().stamp();
+    let cleared_before = cluster.inline.clock().version();
     let next = Arc::new(Topology::new(TopologyRecord { epoch, cleared_before, ..record }));
     for replica in cluster.inline.nodes().iter().skip(1) {
         let staged = replica.stage(cluster.inline.clock().now(), &Request::Fence { topology: Arc::clone(&next) });
@@ -278,12 +278,12 @@ fn a_put_that_a_clearing_overtook_begins_again() {
 }
 
 #[test]
-fn a_put_that_stood_still_is_judged_by_the_time_of_its_new_stamp() {
+fn a_put_that_stood_still_is_judged_by_the_time_of_its_new_version() {
     let cluster = Cluster::of(3);
     let old = cluster.inline.clock().now().since(Time(2_000_000));
-    let entry = Entry { stamp: Stamp { time: old, ..Stamp::ZERO }, ..cluster.entry() };
+    let entry = Entry { version: Version { time: old, ..Version::ZERO }, ..cluster.entry() };
     let mut flights = [cluster.inline.start_put(key("key"), entry.clone(), Level::Quorum, None).unwrap()];
-    let clear = cluster.change(Change::Clear(cluster.inline.clock().stamp()));
+    let clear = cluster.change(Change::Clear(cluster.inline.clock().version()));
     assert!(matches!(clear, Ok(ChangeOutcome::Complete(_))));
     cluster.inline.run(&mut flights);
     let [flight] = flights;

@@ -418,12 +418,13 @@ fn a_store_on_a_full_disk_can_be_read() {
 }
 
 #[test]
-fn the_clock_starts_above_every_stamp_found() {
+fn the_clock_starts_above_every_version_found() {
     let memory = MemoryDisk::new();
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Never);
     store.add_server("a").unwrap();
-    let future = Stamp { time: store.shared().inline.clock().now().plus(crate::types::Time(400_000)), ..Stamp::ZERO };
-    let entry = crate::types::Entry { value: Some(Arc::from(&b"old"[..])), stamp: future, expires: None };
+    let future =
+        Version { time: store.shared().inline.clock().now().plus(crate::types::Time(400_000)), ..Version::ZERO };
+    let entry = crate::types::Entry { value: Some(Arc::from(&b"old"[..])), version: future, expires: None };
     store.shared().put(crate::types::Key::new(*b"key").unwrap(), entry).unwrap();
     drop(store);
     let store = reopen(Arc::new(memory.after_kill()), SyncPolicy::Never).unwrap();

@@ -30,13 +30,13 @@ fn owner() -> Replica {
     replica
 }
 
-fn stamp(time: u64) -> Stamp {
-    Stamp { time: Time(time), ..Stamp::ZERO }
+fn version_at(time: u64) -> Version {
+    Version { time: Time(time), ..Version::ZERO }
 }
 
-fn version(key: &str, value: Option<&str>, time: u64) -> (Key, Entry) {
+fn keyed_entry(key: &str, value: Option<&str>, time: u64) -> (Key, Entry) {
     let value = value.map(|value| value.as_bytes().into());
-    (Key::new(key).unwrap(), Entry { value, stamp: stamp(time), expires: None })
+    (Key::new(key).unwrap(), Entry { value, version: version_at(time), expires: None })
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn a_sync_vouches_only_for_a_raise_that_was_staged_before_it() {
 
 #[test]
 fn a_replica_that_lost_data_takes_floors_only_from_a_copy_that_began_afterwards() {
-    let (replica, epoch, floor) = (replica(), Epoch(0), Stamp { time: Time(5), ..Stamp::ZERO });
+    let (replica, epoch, floor) = (replica(), Epoch(0), Version { time: Time(5), ..Version::ZERO });
     let floors = [RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
     replica.recovering.store(true, Ordering::Release);
     replica.sync(epoch, &floors).unwrap();
@@ -73,8 +73,8 @@ fn a_new_epoch_needs_one_sync() {
 
 #[test]
 fn every_request_of_an_older_epoch_is_refused() {
-    let (replica, epoch, (key, entry)) = (owner(), Epoch(0), version("apple", None, 1));
-    let (ranges, stamp) = (|| Arc::from([TokenRange::ALL]), entry.stamp);
+    let (replica, epoch, (key, entry)) = (owner(), Epoch(0), keyed_entry("apple", None, 1));
+    let (ranges, version) = (|| Arc::from([TokenRange::ALL]), entry.version);
     for request in [
         Request::Put { epoch, key: key.clone(), entry: entry.clone(), origin: Origin::Client },
         Request::Get { epoch, key: key.clone() },
@@ -83,11 +83,11 @@ fn every_request_of_an_older_epoch_is_refused() {
         Request::Entries { epoch, keys: Vec::new() },
         Request::Drop { epoch, deleted: Vec::new() },
         Request::Absorb { epoch, floors: Vec::new(), entries: vec![(key.clone(), entry)] },
-        Request::Confirm { epoch, versions: vec![(key, stamp)] },
+        Request::Confirm { epoch, versions: vec![(key, version)] },
         Request::Sync { epoch, floors: Vec::new() },
         Request::Digest { epoch, groups: Vec::new() },
-        Request::Promise { epoch, ranges: ranges(), stamp },
-        Request::RaiseFloor { epoch, ranges: ranges(), stamp },
+        Request::Promise { epoch, ranges: ranges(), version },
+        Request::RaiseFloor { epoch, ranges: ranges(), version },
         Request::Restored { epoch },
         Request::Discard { epoch, ranges: ranges() },
     ] {
@@ -106,8 +106,9 @@ fn a_read_of_a_foreign_key_is_refused() {
 #[test]
 fn a_page_counts_its_values_and_the_new_ones() {
     let replica = owner();
-    replica.absorb(Epoch(1), &[], &[version("apple", Some("red"), 1)]).unwrap();
-    let page = [version("apple", Some("red"), 2), version("fig", Some("blue"), 2), version("pear", None, 2)];
+    replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 1)]).unwrap();
+    let page =
+        [keyed_entry("apple", Some("red"), 2), keyed_entry("fig", Some("blue"), 2), keyed_entry("pear", None, 2)];
     let (reply, _) = replica.absorb(Epoch(1), &[], &page).unwrap();
     assert!(
         matches!(reply, Reply::Absorbed { arrived: 2, fresh: 1, bytes: 15, fresh_bytes: 7, applied: 3 }),
@@ -117,9 +118,9 @@ fn a_page_counts_its_values_and_the_new_ones() {
 
 #[test]
 fn a_new_owner_keeps_the_promise_of_its_donor() {
-    let (replica, (key, entry)) = (owner(), version("apple", Some("red"), 4));
+    let (replica, (key, entry)) = (owner(), keyed_entry("apple", Some("red"), 4));
     replica
-        .absorb(Epoch(1), &[RangeFloor { range: TokenRange::ALL, floor: stamp(2), promised: stamp(5) }], &[])
+        .absorb(Epoch(1), &[RangeFloor { range: TokenRange::ALL, floor: version_at(2), promised: version_at(5) }], &[])
         .unwrap();
     assert!(matches!(replica.put(Time(9), Epoch(1), &key, &entry, Origin::Hint), Err(Refusal::BelowFloor { .. })));
 }
@@ -127,16 +128,16 @@ fn a_new_owner_keeps_the_promise_of_its_donor() {
 #[test]
 fn a_replica_that_lost_data_calls_no_missing_key_deleted() {
     let (replica, key) = (owner(), Key::new("apple").unwrap());
-    replica.raise_floor(Epoch(1), &[TokenRange::ALL], stamp(5)).unwrap();
-    assert_eq!([5, 6].map(|time| replica.knows_deleted(&key, stamp(time))), [Some(stamp(5)), None]);
+    replica.raise_floor(Epoch(1), &[TokenRange::ALL], version_at(5)).unwrap();
+    assert_eq!([5, 6].map(|time| replica.knows_deleted(&key, version_at(time))), [Some(version_at(5)), None]);
     replica.mark_recovering().unwrap();
-    assert_eq!(replica.knows_deleted(&key, stamp(5)), None);
+    assert_eq!(replica.knows_deleted(&key, version_at(5)), None);
 }
 
 #[test]
 fn foreign_data_is_kept_and_reported_until_it_is_discarded() {
     let replica = owner();
-    replica.absorb(Epoch(1), &[], &[version("apple", Some("red"), 1)]).unwrap();
+    replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 1)]).unwrap();
     for (epoch, stage) in [(2, None), (3, Some(Stage::Fencing)), (4, None)] {
         replica.fence(&topology(epoch, 2, stage)).unwrap();
         assert!(replica.has_foreign_data() && replica.store.stats().keys == 1, "epoch {epoch}");

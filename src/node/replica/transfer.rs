@@ -9,7 +9,7 @@ use crate::protocol::message::{Refusal, Reply};
 use crate::storage::store::{PutResult, StoreRefusal};
 use crate::sync::atomic::Ordering;
 use crate::sync::{Arc, MutexGuard, PoisonError};
-use crate::types::{Entry, Epoch, Key, RangeFloor, Stamp, Time, TokenRange};
+use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 
 impl Replica {
     pub(super) fn page(
@@ -90,15 +90,15 @@ impl Replica {
         Ok((Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied }, durability))
     }
 
-    pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Stamp)]) -> Result<(Reply, Durability), Refusal> {
+    pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Version)]) -> Result<(Reply, Durability), Refusal> {
         let (mut keys, mut deleted) = (Vec::new(), Vec::new());
         let mut durability = Durability::None;
-        for (key, stamp) in versions {
-            let lacks = self.store.lacks(epoch, key, *stamp).map_err(|refusal| self.refusal(epoch, refusal))?;
+        for (key, version) in versions {
+            let lacks = self.store.lacks(epoch, key, *version).map_err(|refusal| self.refusal(epoch, refusal))?;
             durability = durability.max(lacks.staged.map_or(Durability::None, Durability::Policy));
             if lacks.found {
                 keys.push(key.clone());
-            } else if *stamp <= lacks.floor && !self.is_recovering() {
+            } else if *version <= lacks.floor && !self.is_recovering() {
                 deleted.push((key.clone(), lacks.floor));
             }
         }
@@ -106,12 +106,16 @@ impl Replica {
     }
 
     /// The floor that says that this version of `key` was deleted, if there is one, and the data is sound.
-    pub fn knows_deleted(&self, key: &Key, stamp: Stamp) -> Option<Stamp> {
+    pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
         let found = self.store.version(self.store.epoch(), key).ok().filter(|_| !self.is_recovering())?;
-        Some(found.floor).filter(|floor| stamp <= *floor)
+        Some(found.floor).filter(|floor| version <= *floor)
     }
 
-    pub(super) fn drop_deleted(&self, epoch: Epoch, deleted: &[(Key, Stamp)]) -> Result<(Reply, Durability), Refusal> {
+    pub(super) fn drop_deleted(
+        &self,
+        epoch: Epoch,
+        deleted: &[(Key, Version)],
+    ) -> Result<(Reply, Durability), Refusal> {
         self.check_epoch(epoch)?;
         let mut dropped = 0;
         for (key, floor) in deleted {
@@ -152,7 +156,7 @@ impl Replica {
         Ok((Reply::Done, Durability::Synced))
     }
 
-    fn copies_begun(&self) -> MutexGuard<'_, BTreeSet<(TokenRange, Stamp)>> {
+    fn copies_begun(&self) -> MutexGuard<'_, BTreeSet<(TokenRange, Version)>> {
         self.copies_begun.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -171,13 +175,13 @@ impl Replica {
         &self,
         epoch: Epoch,
         ranges: &[TokenRange],
-        stamp: Stamp,
+        version: Version,
     ) -> Result<(Reply, Durability), Refusal> {
         self.check_epoch(epoch)?;
         if self.is_recovering() {
             return Err(Refusal::Recovering);
         }
-        self.store.promise(epoch, ranges, stamp).map_err(|refusal| self.refusal(epoch, refusal))?;
+        self.store.promise(epoch, ranges, version).map_err(|refusal| self.refusal(epoch, refusal))?;
         Ok((Reply::Done, Durability::Synced))
     }
 
@@ -186,13 +190,13 @@ impl Replica {
         &self,
         epoch: Epoch,
         ranges: &[TokenRange],
-        stamp: Stamp,
+        version: Version,
     ) -> Result<(Reply, Durability), Refusal> {
         self.check_epoch(epoch)?;
         if self.is_recovering() {
             return Err(Refusal::Recovering);
         }
-        self.store.raise_floor(epoch, ranges, stamp).map_err(|refusal| self.refusal(epoch, refusal))?;
+        self.store.raise_floor(epoch, ranges, version).map_err(|refusal| self.refusal(epoch, refusal))?;
         Ok((Reply::Done, Durability::Synced))
     }
 }

@@ -19,7 +19,7 @@ struct World {
     agents: BTreeMap<NodeId, Agent>,
     mail: VecDeque<(NodeId, NodeId, Mail)>,
     events: Vec<(NodeId, AgentEvent)>,
-    dice: u64,
+    rng: u64,
     /// Who neither hears nor is heard.
     cut: Option<NodeId>,
 }
@@ -39,7 +39,7 @@ impl World {
             agents: BTreeMap::new(),
             mail: VecDeque::new(),
             events: Vec::new(),
-            dice: 1,
+            rng: 1,
             cut: None,
         };
         for node in 1..=nodes {
@@ -49,8 +49,8 @@ impl World {
     }
 
     fn start(&mut self, node: NodeId, topology: &Arc<Topology>) {
-        let (label, mut dice) = (Arc::from(format!("node{}", node.0)), self.dice + u64::from(node.0));
-        let random = &mut || roll(&mut dice);
+        let (label, mut rng) = (Arc::from(format!("node{}", node.0)), self.rng + u64::from(node.0));
+        let random = &mut || roll(&mut rng);
         let new = DurableState { ballot: Some(HardState::default()), incarnation: 0 };
         let options = AgentOptions::default();
         let agent = Agent::new(node, label, new, Arc::clone(topology), None, options, self.now, random);
@@ -59,8 +59,8 @@ impl World {
 
     fn with(&mut self, node: NodeId, call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut AgentOutbox)) {
         let Some(agent) = self.agents.get_mut(&node) else { return };
-        let (mut out, dice) = (AgentOutbox::default(), &mut self.dice);
-        call(agent, self.now, &mut || roll(dice), &mut out);
+        let (mut out, rng) = (AgentOutbox::default(), &mut self.rng);
+        call(agent, self.now, &mut || roll(rng), &mut out);
         // Its disk syncs at once, and its replica adopts at once what is committed.
         let mut seen = 0;
         while !out.writes.is_empty() || seen < out.events.len() {
@@ -69,7 +69,7 @@ impl World {
             }
             for event in out.events.split_off(seen) {
                 if let AgentEvent::Committed(topology) = &event {
-                    agent.on_adopted(self.now, topology, &mut || roll(dice), &mut out);
+                    agent.on_adopted(self.now, topology, &mut || roll(rng), &mut out);
                 }
                 out.events.insert(seen, event);
                 seen += 1;
@@ -88,18 +88,18 @@ impl World {
             let due: Vec<NodeId> = self.agents.keys().copied().collect();
             return due
                 .into_iter()
-                .for_each(|node| self.with(node, |agent, now, dice, out| agent.on_time(now, dice, out)));
+                .for_each(|node| self.with(node, |agent, now, rng, out| agent.on_time(now, rng, out)));
         };
         if from != to && self.cut.is_some_and(|cut| cut == from || cut == to) {
             return;
         }
         match mail {
             Mail::Message(message) => {
-                self.with(to, |agent, now, dice, out| agent.on_message(now, from, message, dice, out));
+                self.with(to, |agent, now, rng, out| agent.on_message(now, from, message, rng, out));
             }
             Mail::Asked(ChangeRequest { change, id, request, .. }) => {
                 if let Request::Fence { topology } = &request {
-                    self.with(to, |agent, now, dice, out| agent.on_adopted(now, topology, dice, out));
+                    self.with(to, |agent, now, rng, out| agent.on_adopted(now, topology, rng, out));
                 }
                 if let Some(condition) = after(&request) {
                     self.with(to, |agent, _, _, _| agent.set_condition(condition));
@@ -151,9 +151,9 @@ impl World {
     }
 }
 
-fn roll(dice: &mut u64) -> u64 {
-    *dice = dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-    *dice >> 16
+fn roll(rng: &mut u64) -> u64 {
+    *rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+    *rng >> 16
 }
 
 fn founded(nodes: u32) -> Topology {
@@ -308,7 +308,7 @@ fn the_farewell_of_a_removed_node_brings_it_into_no_view() {
     let mut world = World::new(3);
     world.leader();
     world.mail.clear();
-    world.with(NodeId(3), |agent, now, dice, out| agent.leave(now, dice, out));
+    world.with(NodeId(3), |agent, now, rng, out| agent.leave(now, rng, out));
     let farewells = std::mem::take(&mut world.mail);
     let farewell = farewells.into_iter().find_map(|(from, _, mail)| match mail {
         Mail::Message(message @ AgentMessage::Gossip { .. }) if from == NodeId(3) => Some(message),
@@ -316,7 +316,7 @@ fn the_farewell_of_a_removed_node_brings_it_into_no_view() {
     });
     world.start(NodeId(1), &after);
     let seen = world.events.len();
-    world.with(NodeId(1), |agent, now, dice, out| agent.on_message(now, NodeId(3), farewell.unwrap(), dice, out));
+    world.with(NodeId(1), |agent, now, rng, out| agent.on_message(now, NodeId(3), farewell.unwrap(), rng, out));
     assert!(world.agents[&NodeId(1)].view(world.now).iter().all(|member| member.node != NodeId(3)));
     assert!(world.agents[&NodeId(1)].membership().is_removed(NodeId(3)));
     let told = |event: &AgentEvent| matches!(event, AgentEvent::Membership(MembershipEvent::Left { .. }));

@@ -19,7 +19,7 @@
 //!   does every election by a node that accepted it and does not know that it is committed (joint consensus, paper,
 //!   section 6). Therefore an accepted topology carries the voters before it.
 //!
-//! Nothing here has a clock, dice, a disk or a network: time and randomness are arguments, effects go into an
+//! Nothing here has a clock, rng, a disk or a network: time and randomness are arguments, effects go into an
 //! [`ElectionOutbox`]. A changed ballot is handed out to be synced under every policy; what rests on it waits inside until
 //! [`Election::on_durable`].
 //!
@@ -106,13 +106,13 @@ pub enum NotReady {
 /// record.epoch = Epoch(1);
 /// record.next_node = NodeId(2);
 /// record.voters = vec![NodeId(1)];
-/// let (mut out, mut dice) = (Outbox::default(), || 4);
+/// let (mut out, mut rng) = (Outbox::default(), || 4);
 /// let topology = Arc::new(Topology::new(record.clone()));
 /// let options = ElectionOptions::default();
-/// let mut sole = Election::new(NodeId(1), Some(Ballot::default()), topology, options, Time(0), &mut dice);
+/// let mut sole = Election::new(NodeId(1), Some(Ballot::default()), topology, options, Time(0), &mut rng);
 ///
 /// // A sole voter elects itself at once, that is, as soon as its disk has its vote; then it proposes.
-/// sole.on_time(sole.wake_at(), &mut dice, &mut out);
+/// sole.on_time(sole.wake_at(), &mut rng, &mut out);
 /// while let Some((serial, _ballot)) = out.persist.take() {
 ///     sole.on_durable(Time(1), serial, &mut out); // after the sync
 /// }

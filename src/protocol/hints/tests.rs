@@ -13,8 +13,8 @@ fn key(key: u8) -> Key {
 }
 
 fn entry(time: u64) -> Entry {
-    let stamp = Stamp { time: Time(time), coordinator: NodeId(9), counter: 0 };
-    Entry { value: Some(time.to_be_bytes().as_slice().into()), stamp, expires: None }
+    let version = Version { time: Time(time), coordinator: NodeId(9), counter: 0 };
+    Entry { value: Some(time.to_be_bytes().as_slice().into()), version, expires: None }
 }
 
 fn hints(most: usize) -> Hints {
@@ -77,7 +77,7 @@ proptest! {
                 }
             }
             let kept: BTreeMap<(u32, u8), u64> =
-                hints.kept.values().map(|kept| ((kept.target.0, kept.key.bytes()[1]), kept.entry.stamp.time.0)).collect();
+                hints.kept.values().map(|kept| ((kept.target.0, kept.key.bytes()[1]), kept.entry.version.time.0)).collect();
             prop_assert_eq!(&kept, &newest);
             let counts = hints.counts();
             prop_assert_eq!(counts.created, counts.ended.values().sum::<u64>() + counts.pending);

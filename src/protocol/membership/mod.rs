@@ -59,7 +59,7 @@ pub struct MemberView {
     pub epoch: Epoch,
 }
 
-/// The gossip of one node. It has no clock, no dice and no socket: time and randomness are arguments, effects go to a
+/// The gossip of one node. It has no clock, no rng and no socket: time and randomness are arguments, effects go to a
 /// [`MembershipOutbox`].
 #[derive(Clone, Debug)]
 pub struct Membership {

@@ -30,12 +30,12 @@ fn a_node_that_knows_one_member_learns_the_rest() {
 /// MEM-1 and MEM-2 over many seeds of small clusters: the dead are seen by all within the bound, the others by nobody.
 fn a_crash_is_seen_within_the_bound(seeds: std::ops::Range<u64>) {
     for seed in seeds {
-        let mut dice = Dice(seed);
-        let count = 2 + dice.below(6) as u32;
+        let mut rng = Dice(seed);
+        let count = 2 + rng.below(6) as u32;
         let mut world = World::settled(seed, count);
-        world.loss_percent = dice.below(11);
-        world.run(dice.below(SECOND));
-        let victim = 1 + dice.below(u64::from(count)) as u32;
+        world.loss_percent = rng.below(11);
+        world.run(rng.below(SECOND));
+        let victim = 1 + rng.below(u64::from(count)) as u32;
         world.kill(victim);
         let bound = world.options.detection_bound(count as usize).0;
         let seen = |world: &World| world.hosts.keys().all(|n| world.standing(*n, victim) == Some(MemberState::Down));
@@ -154,14 +154,14 @@ fn a_one_way_cut_between_two_harms_nobody() {
 #[test]
 fn views_agree_after_healing_within_the_bound() {
     for seed in 0..1_000 {
-        let mut dice = Dice(seed);
-        let count = 2 + dice.below(7) as u32;
-        let side = 1 + dice.below(u64::from(count) - 1) as u32;
+        let mut rng = Dice(seed);
+        let count = 2 + rng.below(7) as u32;
+        let side = 1 + rng.below(u64::from(count) - 1) as u32;
         let mut world = World::settled(seed, count);
-        let dead = (count > 3).then(|| 1 + dice.below(u64::from(count)) as u32);
+        let dead = (count > 3).then(|| 1 + rng.below(u64::from(count)) as u32);
         dead.into_iter().for_each(|node| world.kill(node));
         world.partition(&nodes(1..=side), &nodes(side + 1..=count));
-        world.run(6 * SECOND + dice.below(20 * SECOND));
+        world.run(6 * SECOND + rng.below(20 * SECOND));
         world.cut.clear();
         let bound = world.options.healing_bound(count as usize).0;
         assert!(
@@ -210,13 +210,13 @@ fn a_node_with_an_old_or_empty_disk_rises_above_every_rumour() {
 fn a_node_says_nothing_before_its_incarnation_is_durable() {
     let mut membership =
         Membership::new(NodeId(1), "a".into(), 4, [(NodeId(2), None)], MembershipOptions::default(), Time(0));
-    let (mut dice, mut out) = (Dice(1), MembershipOutbox::default());
+    let (mut rng, mut out) = (Dice(1), MembershipOutbox::default());
     for round in 0..20 {
-        membership.on_time(Time(round * 100 * MS), &mut || dice.next(), &mut out);
+        membership.on_time(Time(round * 100 * MS), &mut || rng.next(), &mut out);
     }
     assert_eq!((out.messages.len(), out.persist_incarnation), (0, Some(5)));
     membership.on_incarnation_durable(5);
-    membership.on_time(Time(2_100 * MS), &mut || dice.next(), &mut out);
+    membership.on_time(Time(2_100 * MS), &mut || rng.next(), &mut out);
     assert_eq!(membership.incarnation(), 5);
     assert!(!out.messages.is_empty());
 }
@@ -224,7 +224,7 @@ fn a_node_says_nothing_before_its_incarnation_is_durable() {
 #[test]
 fn who_left_is_told_from_the_dead_and_forgotten_in_time() {
     let mut world = World::settled(9, 5);
-    world.call(3, |membership, now, dice, out| membership.leave(now, &mut || dice.next(), out));
+    world.call(3, |membership, now, rng, out| membership.leave(now, &mut || rng.next(), out));
     world.run(world.options.dissemination(5).0);
     world.kill(3);
     world.run(20 * SECOND);
@@ -347,21 +347,21 @@ fn a_rumour_of_death_is_believed_of_a_life_that_is_silent_or_was_never_heard() {
 #[test]
 fn views_agree_after_any_faults() {
     for seed in 0..500 {
-        let mut dice = Dice(seed);
-        let mut world = World::settled(seed, 3 + dice.below(4) as u32);
+        let mut rng = Dice(seed);
+        let mut world = World::settled(seed, 3 + rng.below(4) as u32);
         let count = world.disks.len() as u64;
         for _ in 0..10 {
-            let node = 1 + dice.below(count) as u32;
-            let other = 1 + dice.below(count) as u32;
-            match dice.below(6) {
+            let node = 1 + rng.below(count) as u32;
+            let other = 1 + rng.below(count) as u32;
+            match rng.below(6) {
                 0 => world.kill(node),
                 1 if !world.hosts.contains_key(&node) => world.start(node, &nodes(1..=count as u32)),
                 2 if world.hosts.contains_key(&node) => world.pause(node, world.now + 3 * SECOND),
                 3 => world.cut.extend([(node, other)]),
-                4 => world.loss_percent = dice.below(60),
-                _ => world.corrupt_percent = dice.below(30),
+                4 => world.loss_percent = rng.below(60),
+                _ => world.corrupt_percent = rng.below(30),
             }
-            world.run(dice.below(3 * SECOND));
+            world.run(rng.below(3 * SECOND));
         }
         (world.loss_percent, world.corrupt_percent) = (0, 0);
         world.cut.clear();

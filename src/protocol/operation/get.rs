@@ -24,7 +24,7 @@ use super::{Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
 use crate::topology::{ReadPlan, WritePlan};
-use crate::types::{Entry, Key, NodeId, Stamp, Time};
+use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// See the module's page.
 #[derive(Debug)]
@@ -153,7 +153,7 @@ impl Get {
     #[inline]
     fn resolve(&mut self) {
         let newest = self.reading.newest();
-        if newest > self.reading.best.as_ref().map(|best| best.stamp) {
+        if newest > self.reading.best.as_ref().map(|best| best.version) {
             return self.reading.want_value(newest);
         }
         self.winner = self.reading.best.clone();
@@ -181,7 +181,7 @@ impl Get {
     /// All that will answer have: the newest version is sent to whoever lacks it, as soon as its value is here.
     fn compare(&mut self) {
         let newest = self.reading.newest();
-        if newest > self.reading.best.as_ref().map(|best| best.stamp) {
+        if newest > self.reading.best.as_ref().map(|best| best.version) {
             self.reading.want_value(newest);
             if !self.reading.contacts.is_quiet() {
                 return;
@@ -191,7 +191,7 @@ impl Get {
         self.winner = self.reading.best.clone();
         let Some(winner) = self.winner.clone() else { return };
         let mut repair = Box::new(self.new_write(winner));
-        let stamp = repair.stamp;
+        let stamp = repair.version;
         let holders = self.reading.versions().filter(|(_, version)| *version >= Some(stamp));
         holders.for_each(|(node, _)| repair.hold(node));
         self.reading.versions().for_each(|(node, _)| repair.send_to(node));
@@ -205,7 +205,7 @@ impl Get {
     /// Where some replica lacks the winner it is written back: before the answer if the level is a majority and no
     /// write quorum is known to hold it, else behind the answer to those that are known to lack it.
     fn write_back(&mut self, winner: Entry) {
-        let stamp = Some(winner.stamp);
+        let stamp = Some(winner.version);
         // While the key moves, those asked may agree on what the next owners lack: then they are written to as well.
         let may_be_short = self.reading.plan.blocking_repair && self.repair_plan.next.is_some();
         if !may_be_short && self.reading.versions().all(|(_, version)| version == stamp) {
@@ -258,11 +258,11 @@ impl Get {
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
         match answer {
             Ok(Reply::Value { entry, floor, .. }) => {
-                let version = entry.as_ref().map(|entry| entry.stamp);
+                let version = entry.as_ref().map(|entry| entry.version);
                 self.reading.on_value(from, entry, floor);
                 self.on_late_version(from, version);
             }
-            Ok(Reply::Version { stamp, floor, .. }) => {
+            Ok(Reply::Version { version: stamp, floor, .. }) => {
                 self.reading.on_version(from, stamp, floor, false);
                 self.on_late_version(from, stamp);
             }
@@ -283,11 +283,11 @@ impl Get {
     }
 
     /// An answer after the winner is known helps its write-back, or shows one more replica that lacks it.
-    fn on_late_version(&mut self, from: NodeId, version: Option<Stamp>) {
+    fn on_late_version(&mut self, from: NodeId, version: Option<Version>) {
         let Some(winner) = self.winner.as_ref().filter(|_| self.reading.contacts.find_asked(from).is_some()) else {
             return;
         };
-        let holds = version >= Some(winner.stamp);
+        let holds = version >= Some(winner.version);
         match self.phase {
             GetState::Repairing if holds => {
                 if let Some(repair) = &mut self.repair {
@@ -330,7 +330,7 @@ impl Get {
     /// and its tombstone collected since (KV-7). A read counts it as absent, and what is below it is looked at anew.
     fn drop_winner(&mut self) {
         if let Some(winner) = self.winner.take() {
-            self.reading.forget(winner.stamp);
+            self.reading.forget(winner.version);
         }
         self.repair = None;
         self.phase = GetState::Reading;

@@ -22,7 +22,7 @@
 //!
 //! # Caveats
 //! Nothing tells apart the answers to two copies of one request. So a send counts as refused for certain only if it
-//! was the only one to that replica, and a refusal that a later copy might not meet (a stamp of the future, a replica
+//! was the only one to that replica, and a refusal that a later copy might not meet (a version of the future, a replica
 //! behind) leaves the put indeterminate. One case is left: a network that repeats a put may deliver one copy, then
 //! the replica's epoch is raised or its tombstone collected, then the other copy is refused; if the first answer is
 //! lost, and all other replicas refuse too, the put is called failed, or stamped anew, although it was applied.
@@ -48,7 +48,7 @@ use self::get::Get;
 use self::put::Put;
 use super::message::{Refusal, Reply, Request};
 use crate::topology::{ReadPlan, Topology, WritePlan};
-use crate::types::{Entry, Key, NodeId, Stamp, Time};
+use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// How long a replica may be silent until it is sent the request again, in microseconds: 50 ms, about fifty round
 /// trips of a local network, so that loss is met twenty times within the default deadline of a second and a slow
@@ -82,11 +82,11 @@ pub enum Step<'a> {
         /// The replica.
         target: NodeId,
     },
-    /// Every replica that refused the put did so because of a floor: give it a stamp above this one
+    /// Every replica that refused the put did so because of a floor: give it a version above this one
     /// ([`Operation::set_version`]).
     NewVersion {
         /// The highest floor met.
-        above: Stamp,
+        above: Version,
     },
     /// The outcome, given exactly once. Keep feeding replies until `Drained`: they are still repairs and counts.
     Answer(Outcome),
@@ -102,11 +102,11 @@ pub enum Outcome {
     /// A put that enough replicas hold.
     Stored {
         /// Its version.
-        stamp: Stamp,
+        version: Version,
         /// Replicas that acknowledged before the answer, in order of arrival.
         acks: NodeList,
         /// A newer version some replica holds: this write is already invisible.
-        newer: Option<Stamp>,
+        newer: Option<Version>,
     },
     /// A get that enough replicas answered.
     Found {
@@ -145,9 +145,9 @@ pub enum FailureReason {
     Stopped,
     /// It lost data and may not answer reads yet.
     Recovering,
-    /// The stamp is too far ahead of its clock.
+    /// The version is too far ahead of its clock.
     Future,
-    /// It refused the stamp, the key or the epoch.
+    /// It refused the version, the key or the epoch.
     Refused,
 }
 
@@ -247,17 +247,17 @@ impl Operation {
         }
     }
 
-    /// Sends the put again with a new stamp, as [`Step::NewVersion`] asked: no replica has taken the old one. Without
+    /// Sends the put again with a new version, as [`Step::NewVersion`] asked: no replica has taken the old one. Without
     /// that step nothing happens. From here on a driver whose network repeats requests must keep back the answers to
-    /// what was sent before: one made before the floor was raised would be taken for one about the new stamp.
-    pub fn set_version(&mut self, stamp: Stamp) {
+    /// what was sent before: one made before the floor was raised would be taken for one about the new version.
+    pub fn set_version(&mut self, version: Version) {
         match &mut self.machine {
-            Machine::Put(put) => put.restamp(stamp),
+            Machine::Put(put) => put.restamp(version),
             Machine::Get(_) => debug_assert!(false, "a get has no stamp"),
         }
     }
 
-    /// Goes on under a newer plan: same stamp; answers of replicas that are in the new plan stay, if its epoch is the
+    /// Goes on under a newer plan: same version; answers of replicas that are in the new plan stay, if its epoch is the
     /// next one (across a wider gap a replica may have discarded what it acknowledged). An older plan is ignored.
     pub fn replan_put(&mut self, plan: WritePlan) {
         match &mut self.machine {
@@ -266,12 +266,12 @@ impl Operation {
         }
     }
 
-    /// As [`Operation::replan_put`], where the newer topology clears everything at or below the put's stamp: it begins
-    /// again with `stamp`, and no answer stays. As with [`Operation::set_version`], answers to what was sent before must be
+    /// As [`Operation::replan_put`], where the newer topology clears everything at or below the put's version: it begins
+    /// again with `version`, and no answer stays. As with [`Operation::set_version`], answers to what was sent before must be
     /// kept back.
-    pub fn replan_put_above(&mut self, plan: WritePlan, stamp: Stamp) {
+    pub fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
         match &mut self.machine {
-            Machine::Put(put) => put.replan_above(plan, stamp),
+            Machine::Put(put) => put.replan_above(plan, version),
             Machine::Get(_) => debug_assert!(false, "a get has no stamp"),
         }
     }

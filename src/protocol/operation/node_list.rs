@@ -5,23 +5,23 @@ use std::fmt;
 use crate::types::{MAX_COPIES, NodeId};
 
 /// The most distinct nodes one plan names: an old and a new replica set without a common node.
-pub(super) const MOST_NODES: usize = 2 * MAX_COPIES;
+pub(super) const MAX_NODES: usize = 2 * MAX_COPIES;
 
 /// Distinct nodes in order of arrival. At most two replica sets of [`MAX_COPIES`] each, on the stack.
 #[derive(Clone, Copy)]
 pub struct NodeList {
-    nodes: [NodeId; MOST_NODES],
+    nodes: [NodeId; MAX_NODES],
     len: u8,
 }
 
 impl NodeList {
     /// No node at all.
-    pub const NONE: NodeList = NodeList { nodes: [NodeId(u32::MAX); MOST_NODES], len: 0 };
+    pub const NONE: NodeList = NodeList { nodes: [NodeId(u32::MAX); MAX_NODES], len: 0 };
 
     /// Adds `node` at the end. Returns false, changing nothing, when it is there already or the list is full.
     #[inline]
     pub fn push(&mut self, node: NodeId) -> bool {
-        let free = self.len() < MOST_NODES && !self.contains(node);
+        let free = self.len() < MAX_NODES && !self.contains(node);
         if free {
             self.nodes[self.len()] = node;
             self.len += 1;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::FailureReason;
-use super::node_list::{MOST_NODES, NodeList};
+use super::node_list::{MAX_NODES, NodeList};
 use crate::topology::{Need, Topology};
 use crate::types::{Epoch, NodeId};
 
@@ -27,7 +27,7 @@ pub(super) enum ProgressState {
     Done,
     /// It will not.
     Failed(FailureReason),
-    /// It refused a put's stamp because of its floor: a higher one may be taken.
+    /// It refused a put's version because of its floor: a higher one may be taken.
     Floored,
 }
 
@@ -83,14 +83,14 @@ pub(super) enum NextSend {
 /// The replicas of a plan, those of the current set first, each once.
 #[derive(Clone, Debug)]
 pub(super) struct ProgressTracker {
-    list: [ReplicaProgress; MOST_NODES],
+    list: [ReplicaProgress; MAX_NODES],
     len: u8,
 }
 
 impl ProgressTracker {
     #[inline]
     pub(super) fn of(current: &Need, next: Option<&Need>) -> ProgressTracker {
-        let mut contacts = ProgressTracker { list: [ReplicaProgress::new(NodeId(u32::MAX)); MOST_NODES], len: 0 };
+        let mut contacts = ProgressTracker { list: [ReplicaProgress::new(NodeId(u32::MAX)); MAX_NODES], len: 0 };
         for set in std::iter::once(current).chain(next) {
             for node in set.replicas.as_slice() {
                 if contacts.find(*node).is_none() {

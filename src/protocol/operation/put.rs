@@ -6,7 +6,7 @@ use super::{NodeList, Outcome, RETRY_EVERY, Step};
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
 use crate::topology::WritePlan;
-use crate::types::{Entry, Key, NodeId, Stamp, Time};
+use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// See the module's page.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub(super) struct Put {
 enum PutState {
     /// Not answered.
     Open,
-    /// A new stamp was asked for.
+    /// A new version was asked for.
     Restamping,
     /// Stored, and said so; replies still come.
     Answered,
@@ -33,9 +33,9 @@ enum PutState {
     Closed,
 }
 
-/// How many times one put may take a new stamp. Each stamp is above every floor met, so a second refusal needs a
-/// floor raised meanwhile, which takes a whole pass; a replica that refuses every stamp must not keep the driver busy.
-const MOST_RESTAMPS: u8 = 4;
+/// How many times one put may take a new version. Each version is above every floor met, so a second refusal needs a
+/// floor raised meanwhile, which takes a whole pass; a replica that refuses every version must not keep the driver busy.
+const MAX_RESTAMPS: u8 = 4;
 
 impl Put {
     #[inline]
@@ -89,7 +89,7 @@ impl Put {
             }
             self.phase = PutState::Answered;
             return Step::Answer(Outcome::Stored {
-                stamp: self.write.stamp,
+                version: self.write.version,
                 acks: self.write.acks,
                 newer: self.write.newer,
             });
@@ -118,7 +118,7 @@ impl Put {
     }
 
     fn may_restamp(&self) -> bool {
-        !self.ended && self.restamps < MOST_RESTAMPS && self.write.wins_above_floor()
+        !self.ended && self.restamps < MAX_RESTAMPS && self.write.wins_above_floor()
     }
 
     /// What is left to do when nothing is to be sent or said.
@@ -157,8 +157,8 @@ impl Put {
     }
 
     #[cfg(test)]
-    pub(super) fn stamp(&self) -> Stamp {
-        self.write.stamp
+    pub(super) fn version(&self) -> Version {
+        self.write.version
     }
 
     pub(super) fn wake_at(&self) -> Time {
@@ -185,20 +185,20 @@ impl Put {
         }
     }
 
-    pub(super) fn restamp(&mut self, stamp: Stamp) {
+    pub(super) fn restamp(&mut self, version: Version) {
         if self.phase == PutState::Restamping {
-            self.write.restamp(stamp);
+            self.write.restamp(version);
             self.restamps += 1;
             self.phase = PutState::Open;
         }
     }
 
-    pub(super) fn replan_above(&mut self, plan: WritePlan, stamp: Stamp) {
+    pub(super) fn replan_above(&mut self, plan: WritePlan, version: Version) {
         if self.phase != PutState::Open {
             return self.replan(plan);
         }
         if plan.epoch > self.write.plan.epoch {
-            self.write.replan_above(plan, stamp);
+            self.write.replan_above(plan, version);
             self.replans.adopt(plan.epoch);
         }
     }

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use super::node_list::{MOST_NODES, NodeList};
+use super::node_list::{MAX_NODES, NodeList};
 use super::progress::{NextSend, ProgressState, ProgressTracker, ReplicaProgress, answers_stay};
 use super::{FailureReason, MissingReplicas, Step};
 use crate::protocol::message::{Refusal, Request};
 use crate::protocol::quorum::{Tally, Verdict};
 use crate::topology::{Need, ReadPlan, Topology};
-use crate::types::{Entry, Key, NodeId, Stamp};
+use crate::types::{Entry, Key, NodeId, Version};
 
 /// See the module's page.
 #[derive(Debug)]
@@ -23,10 +23,10 @@ pub(super) struct QuorumRead {
     /// Who sent that.
     sender: NodeId,
     /// By the index of the contact.
-    votes: [Vote; MOST_NODES],
+    votes: [Vote; MAX_NODES],
     tally: Tally,
     /// The highest floor of a replica that holds no version: what others have at or below it counts as absent.
-    gone: Stamp,
+    gone: Version,
     /// Who is believed dead: asked last.
     absent: NodeList,
     /// Whether any replica has answered with its value.
@@ -41,18 +41,18 @@ pub(super) struct QuorumRead {
 struct Vote {
     /// Whether it said anything.
     cast: bool,
-    /// Whether it is asked for the value, not only for the stamp.
+    /// Whether it is asked for the value, not only for the version.
     value: bool,
-    /// The newest version it holds; [`Stamp::ZERO`], which is never given, where it holds none. (An `Option` here
+    /// The newest version it holds; [`Version::ZERO`], which is never given, where it holds none. (An `Option` here
     /// would add a third to what an operation takes on the stack.)
-    version: Stamp,
+    version: Version,
 }
 
 impl Vote {
-    const NONE: Vote = Vote { cast: false, value: false, version: Stamp::ZERO };
+    const NONE: Vote = Vote { cast: false, value: false, version: Version::ZERO };
 
-    fn version(&self) -> Option<Stamp> {
-        (self.version != Stamp::ZERO).then_some(self.version)
+    fn version(&self) -> Option<Version> {
+        (self.version != Version::ZERO).then_some(self.version)
     }
 }
 
@@ -65,9 +65,9 @@ impl QuorumRead {
             responders: NodeList::NONE,
             best: None,
             sender: NodeId(u32::MAX),
-            votes: [Vote::NONE; MOST_NODES],
+            votes: [Vote::NONE; MAX_NODES],
             tally: Tally::joint(&plan.current, plan.next.as_ref()),
-            gone: Stamp::ZERO,
+            gone: Version::ZERO,
             absent,
             value_met: false,
             request: Request::Get { epoch: plan.epoch, key: key.clone() },
@@ -199,23 +199,23 @@ impl QuorumRead {
 
     /// The newest version among the answers.
     #[inline]
-    pub(super) fn newest(&self) -> Option<Stamp> {
+    pub(super) fn newest(&self) -> Option<Version> {
         self.cast().filter_map(|(_, vote)| self.version_of(vote)).max()
     }
 
     /// What a replica has, unless it was deleted for good.
-    fn version_of(&self, vote: &Vote) -> Option<Stamp> {
+    fn version_of(&self, vote: &Vote) -> Option<Version> {
         vote.version().filter(|version| *version > self.gone)
     }
 
     /// Each node that answered, with the newest version it holds.
     #[inline]
-    pub(super) fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Stamp>)> {
+    pub(super) fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
         self.cast().map(|(index, vote)| (self.contacts.as_slice()[index].node, self.version_of(vote)))
     }
 
     /// Sees to it that some replica that holds `newest` is being asked for its value.
-    pub(super) fn want_value(&mut self, newest: Option<Stamp>) {
+    pub(super) fn want_value(&mut self, newest: Option<Version>) {
         let comes = self
             .cast()
             .any(|(index, vote)| vote.value && vote.version() == newest && self.contacts.state(index).is_under_way());
@@ -225,7 +225,7 @@ impl QuorumRead {
     }
 
     /// Asks one more replica that holds `newest` for its value. Returns whether there was one.
-    fn fetch(&mut self, newest: Option<Stamp>) -> bool {
+    fn fetch(&mut self, newest: Option<Version>) -> bool {
         let holds = |(index, vote): &(usize, &Vote)| {
             vote.version() == newest && self.contacts.state(*index) == ProgressState::Done
         };
@@ -253,11 +253,11 @@ impl QuorumRead {
     }
 
     /// `from` answered with its value.
-    pub(super) fn on_value(&mut self, from: NodeId, entry: Option<Entry>, floor: Stamp) {
+    pub(super) fn on_value(&mut self, from: NodeId, entry: Option<Entry>, floor: Version) {
         if self.contacts.find_asked(from).is_none() {
             return;
         }
-        let stamp = entry.as_ref().map(|entry| entry.stamp);
+        let version = entry.as_ref().map(|entry| entry.version);
         if let Some(entry) = entry
             && self.best.as_ref().is_none_or(|best| entry.supersedes(best))
         {
@@ -265,23 +265,23 @@ impl QuorumRead {
             self.sender = from;
         }
         self.value_met = true;
-        self.on_version(from, stamp, floor, true);
+        self.on_version(from, version, floor, true);
     }
 
     /// `from` answered with its version, by itself or with the value.
     #[inline]
-    pub(super) fn on_version(&mut self, from: NodeId, version: Option<Stamp>, floor: Stamp, with_value: bool) {
+    pub(super) fn on_version(&mut self, from: NodeId, version: Option<Version>, floor: Version, with_value: bool) {
         let Some(index) = self.contacts.find_asked(from) else { return };
         if version.is_none() {
             self.gone = self.gone.max(floor);
         }
         let gone = self.gone;
-        self.best.take_if(|best| best.stamp <= gone);
+        self.best.take_if(|best| best.version <= gone);
         let vote = &mut self.votes[index];
         // Asked for the value of a version it no longer holds, a replica is believed: this reply too was made after
         // the get began. Otherwise an older reply is a late one.
         let fetched = with_value && vote.cast && vote.value && self.contacts.state(index).is_under_way();
-        let version = version.unwrap_or(Stamp::ZERO);
+        let version = version.unwrap_or(Version::ZERO);
         vote.version = if fetched { version } else { vote.version.max(version) };
         if !vote.cast {
             vote.cast = true;
@@ -325,11 +325,11 @@ impl QuorumRead {
     }
 
     /// The version `gone` counts as absent.
-    pub(super) fn forget(&mut self, gone: Stamp) {
+    pub(super) fn forget(&mut self, gone: Version) {
         for vote in self.votes.iter_mut().filter(|vote| vote.version == gone) {
-            vote.version = Stamp::ZERO;
+            vote.version = Version::ZERO;
         }
-        self.best.take_if(|best| best.stamp == gone);
+        self.best.take_if(|best| best.version == gone);
     }
 
     fn recount(&mut self) {
@@ -348,11 +348,11 @@ impl QuorumRead {
     pub(super) fn replan(&mut self, plan: ReadPlan) {
         let keep = answers_stay(self.plan.epoch, plan.epoch);
         let old = std::mem::replace(&mut self.contacts, ProgressTracker::of(&plan.current, plan.next.as_ref()));
-        let votes = std::mem::replace(&mut self.votes, [Vote::NONE; MOST_NODES]);
+        let votes = std::mem::replace(&mut self.votes, [Vote::NONE; MAX_NODES]);
         self.plan = plan;
         if !keep {
             self.best = None;
-            self.gone = Stamp::ZERO;
+            self.gone = Version::ZERO;
             self.value_met = false;
         }
         for (before, vote) in old.as_slice().iter().zip(votes).filter(|_| keep) {

@@ -25,12 +25,12 @@ fn key() -> Key {
     Key::new(&b"key"[..]).unwrap()
 }
 
-fn stamp(time: u64) -> Stamp {
-    Stamp { time: Time(time), coordinator: n(9), counter: 0 }
+fn version(time: u64) -> Version {
+    Version { time: Time(time), coordinator: n(9), counter: 0 }
 }
 
 fn entry(time: u64) -> Entry {
-    Entry { value: Some(time.to_be_bytes().as_slice().into()), stamp: stamp(time), expires: None }
+    Entry { value: Some(time.to_be_bytes().as_slice().into()), version: version(time), expires: None }
 }
 
 fn need(nodes: &[u32], need: u8) -> Need {
@@ -55,7 +55,7 @@ fn stored() -> Result<Reply, Refusal> {
 }
 
 fn stored_below(newer: u64) -> Result<Reply, Refusal> {
-    Ok(Reply::Stored { token: key().token(), newer: Some(stamp(newer)) })
+    Ok(Reply::Stored { token: key().token(), newer: Some(version(newer)) })
 }
 
 fn fenced(epoch: u64) -> Result<Reply, Refusal> {
@@ -63,16 +63,16 @@ fn fenced(epoch: u64) -> Result<Reply, Refusal> {
 }
 
 fn value(time: u64) -> Result<Reply, Refusal> {
-    Ok(Reply::Value { token: key().token(), entry: (time > 0).then(|| entry(time)), floor: Stamp::ZERO })
+    Ok(Reply::Value { token: key().token(), entry: (time > 0).then(|| entry(time)), floor: Version::ZERO })
 }
 
-fn version(time: u64) -> Result<Reply, Refusal> {
-    Ok(Reply::Version { token: key().token(), stamp: (time > 0).then(|| stamp(time)), floor: Stamp::ZERO })
+fn version_reply(time: u64) -> Result<Reply, Refusal> {
+    Ok(Reply::Version { token: key().token(), version: (time > 0).then(|| version(time)), floor: Version::ZERO })
 }
 
 /// Nothing is held, and whatever was at or below the floor was deleted.
 fn nothing_above(floor: u64) -> Result<Reply, Refusal> {
-    Ok(Reply::Version { token: key().token(), stamp: None, floor: stamp(floor) })
+    Ok(Reply::Version { token: key().token(), version: None, floor: version(floor) })
 }
 
 fn stale(epoch: u64) -> Result<Reply, Refusal> {
@@ -84,11 +84,11 @@ fn behind(epoch: u64) -> Result<Reply, Refusal> {
 }
 
 fn below_floor(floor: u64) -> Result<Reply, Refusal> {
-    Err(Refusal::BelowFloor { floor: stamp(floor) })
+    Err(Refusal::BelowFloor { floor: version(floor) })
 }
 
 fn future() -> Result<Reply, Refusal> {
-    Err(Refusal::FutureStamp { ahead_us: 700_000 })
+    Err(Refusal::FutureVersion { ahead_us: 700_000 })
 }
 
 /// Polls until there is nothing to do, and tells each step in a few words: `put 1 10 e1` sends version 10 to node 1
@@ -109,7 +109,7 @@ fn play(operation: &mut Operation) -> Vec<String> {
 fn tell(step: &Step<'_>) -> String {
     match step {
         Step::Send { to, request: Request::Put { epoch, entry, .. } } => {
-            format!("put {} {} e{}", to.0, entry.stamp.time.0, epoch.0)
+            format!("put {} {} e{}", to.0, entry.version.time.0, epoch.0)
         }
         Step::Send { to, request: Request::Get { epoch, .. } } => format!("get {} e{}", to.0, epoch.0),
         Step::Send { to, request: Request::Version { epoch, .. } } => format!("version {} e{}", to.0, epoch.0),
@@ -126,12 +126,12 @@ fn tell(step: &Step<'_>) -> String {
 
 fn tell_outcome(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Stored { stamp, acks, newer } => {
+        Outcome::Stored { version, acks, newer } => {
             let newer = newer.map_or(String::new(), |newer| format!(" below {}", newer.time.0));
-            format!("stored {} by {}{newer}", stamp.time.0, tell_nodes(acks))
+            format!("stored {} by {}{newer}", version.time.0, tell_nodes(acks))
         }
         Outcome::Found { entry, acks, repaired } => {
-            let found = entry.as_ref().map_or("nothing".to_owned(), |entry| entry.stamp.time.0.to_string());
+            let found = entry.as_ref().map_or("nothing".to_owned(), |entry| entry.version.time.0.to_string());
             let repaired =
                 if repaired.is_empty() { String::new() } else { format!(" repaired {}", tell_nodes(repaired)) };
             format!("found {found} by {}{repaired}", tell_nodes(acks))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Operation, Outcome, Step};
 use crate::protocol::message::Request;
 use crate::topology::Topology;
-use crate::types::{NodeId, Stamp, Time};
+use crate::types::{NodeId, Time, Version};
 
 /// A [`Step`] that borrows nothing.
 #[derive(Debug)]
@@ -15,7 +15,7 @@ pub enum OwnedStep {
     /// [`Step::Replan`].
     Replan(Arc<Topology>),
     /// [`Step::NewVersion`].
-    NewVersion(Stamp),
+    NewVersion(Version),
     /// [`Step::Hint`].
     Hint(NodeId),
     /// [`Step::Answer`].

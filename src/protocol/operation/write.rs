@@ -10,21 +10,21 @@ use super::{FailureReason, MissingReplicas, Step};
 use crate::protocol::message::{Origin, Refusal, Request};
 use crate::protocol::quorum::{Tally, Verdict};
 use crate::topology::{Topology, WritePlan};
-use crate::types::{Entry, Key, NodeId, Stamp};
+use crate::types::{Entry, Key, NodeId, Version};
 
 /// See the module's page.
 #[derive(Debug)]
 pub(super) struct QuorumWrite {
     pub(super) plan: WritePlan,
     pub(super) request: Request,
-    pub(super) stamp: Stamp,
+    pub(super) version: Version,
     pub(super) contacts: ProgressTracker,
     /// Who acknowledged, in order of arrival.
     pub(super) acks: NodeList,
     /// The newest version above this one that some replica holds.
-    pub(super) newer: Option<Stamp>,
-    /// The highest floor that refused this stamp.
-    pub(super) floor: Option<Stamp>,
+    pub(super) newer: Option<Version>,
+    /// The highest floor that refused this version.
+    pub(super) floor: Option<Version>,
     tally: Tally,
     /// Who is believed dead: asked only where the others are silent.
     absent: NodeList,
@@ -38,11 +38,11 @@ impl QuorumWrite {
     /// Sends nothing until [`QuorumWrite::send_to_all`] or [`QuorumWrite::send_to`].
     #[inline]
     pub(super) fn new(plan: WritePlan, key: Key, entry: Entry, origin: Origin, absent: NodeList) -> QuorumWrite {
-        let stamp = entry.stamp;
+        let version = entry.version;
         QuorumWrite {
             plan,
             request: Request::Put { epoch: plan.epoch, key, entry, origin },
-            stamp,
+            version,
             contacts: ProgressTracker::of(&plan.current, plan.next.as_ref()),
             acks: NodeList::NONE,
             newer: None,
@@ -139,13 +139,13 @@ impl QuorumWrite {
 
     /// `from` holds this version or a newer one.
     #[inline]
-    pub(super) fn on_stored(&mut self, from: NodeId, newer: Option<Stamp>) {
+    pub(super) fn on_stored(&mut self, from: NodeId, newer: Option<Version>) {
         let Some(index) = self.contacts.find_asked(from) else { return };
-        // An answer to the stamp this put had before a floor refused that one: it says nothing about this stamp.
-        if newer.is_some_and(|newer| newer < self.stamp) {
+        // An answer to the version this put had before a floor refused that one: it says nothing about this version.
+        if newer.is_some_and(|newer| newer < self.version) {
             return;
         }
-        self.newer = self.newer.max(newer.filter(|newer| *newer > self.stamp));
+        self.newer = self.newer.max(newer.filter(|newer| *newer > self.version));
         if self.contacts.state(index) != ProgressState::Done {
             self.contacts.set(index, ProgressState::Done);
             self.tally.ack(from);
@@ -159,7 +159,7 @@ impl QuorumWrite {
     /// Whether `from` is an owner to be that already has its range's floor, and the version is at or below it: the
     /// owners in force were made equal on it when the floor was raised, so the copy from any of them brings it.
     pub(super) fn is_due_by_copy(&self, from: NodeId, refusal: &Refusal) -> bool {
-        let is_floored = matches!(refusal, Refusal::BelowFloor { floor } if *floor >= self.stamp);
+        let is_floored = matches!(refusal, Refusal::BelowFloor { floor } if *floor >= self.version);
         is_floored && !self.plan.current.replicas.contains(from)
     }
 
@@ -176,21 +176,21 @@ impl QuorumWrite {
                 contact.state = ProgressState::Outdated;
                 return Some(topology);
             }
-            Refusal::BelowFloor { floor } if floor >= self.stamp => {
+            Refusal::BelowFloor { floor } if floor >= self.version => {
                 contact.close_send();
                 contact.state = ProgressState::Floored;
                 self.floor = self.floor.max(Some(floor));
                 self.tally.fail(from);
             }
             Refusal::Behind { epoch } if epoch < self.plan.epoch => self.contacts.on_behind(index),
-            // What was answered to an earlier plan or stamp.
+            // What was answered to an earlier plan or version.
             Refusal::Stale { .. } | Refusal::BelowFloor { .. } | Refusal::Behind { .. } => {}
             Refusal::NotReplica => {
                 contact.close_send();
                 self.fail(index, FailureReason::Refused);
             }
             // The send stays open: a copy of it that comes later, when the clocks have come closer, is applied.
-            Refusal::FutureStamp { .. } => self.fail(index, FailureReason::Future),
+            Refusal::FutureVersion { .. } => self.fail(index, FailureReason::Future),
             Refusal::Recovering => self.fail(index, FailureReason::Recovering),
             Refusal::ReadOnly => self.fail(index, FailureReason::ReadOnly),
             Refusal::Stopped => self.fail(index, FailureReason::Stopped),
@@ -231,9 +231,9 @@ impl QuorumWrite {
         self.send_to_all();
     }
 
-    /// Goes on under `plan`, whose topology clears everything at or below the stamp, with the higher stamp `to`. What
+    /// Goes on under `plan`, whose topology clears everything at or below the version, with the higher version `to`. What
     /// was applied is dropped, so nobody stays counted; but it may have been seen before.
-    pub(super) fn replan_above(&mut self, plan: WritePlan, to: Stamp) {
+    pub(super) fn replan_above(&mut self, plan: WritePlan, to: Version) {
         self.left_behind |= !self.is_untouched();
         self.plan = plan;
         if let Request::Put { epoch, .. } = &mut self.request {
@@ -242,11 +242,11 @@ impl QuorumWrite {
         self.restamp(to);
     }
 
-    /// Takes a higher stamp; nobody has taken the old one.
-    pub(super) fn restamp(&mut self, to: Stamp) {
-        self.stamp = to;
+    /// Takes a higher version; nobody has taken the old one.
+    pub(super) fn restamp(&mut self, to: Version) {
+        self.version = to;
         if let Request::Put { entry, .. } = &mut self.request {
-            entry.stamp = to;
+            entry.version = to;
         }
         self.newer.take_if(|newer| *newer <= to);
         self.floor = None;
@@ -279,7 +279,7 @@ impl QuorumWrite {
         !self.left_behind && self.contacts.as_slice().iter().all(closes)
     }
 
-    /// Whether a stamp above the floors met could still win.
+    /// Whether a version above the floors met could still win.
     pub(super) fn wins_above_floor(&self) -> bool {
         let mut tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
         for contact in self.contacts.as_slice() {

@@ -8,7 +8,7 @@
 //! Of a group that has tombstones the floor is raised to the time at which the pass began, if all members take part, and none
 //! has lost data or has something to hand over: one that is no owner any more may have a write that no owner has. The owners
 //! promise first, durably, to take nothing old any more from those who may bring what no owner has. What is then compared and
-//! streamed is all there can be, so when every owner has synced it, what an owner does not hold at or below that stamp was
+//! streamed is all there can be, so when every owner has synced it, what an owner does not hold at or below that version was
 //! deleted (design: "tombstones have no grace period"). A member that falls silent before costs the pass its floors; the promises
 //! stay, and harm nobody.
 //!
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use super::{ChangePhase, RingChange, plan};
 use crate::protocol::message::Request;
 use crate::topology::Topology;
-use crate::types::{Epoch, Limits, NodeId, RangeDigest, Stamp, Time, Token, TokenRange};
+use crate::types::{Epoch, Limits, NodeId, RangeDigest, Time, Token, TokenRange, Version};
 
 /// What a repair has found out about the owners.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(super) struct Comparison {
     takes_floors: bool,
     /// Whether it is decided which groups get a floor, and their owners have promised.
     is_promised: bool,
-    floor: Stamp,
+    floor: Version,
     limits: Limits,
 }
 
@@ -69,7 +69,7 @@ impl Comparison {
             unequal: Vec::new(),
             takes_floors: false,
             is_promised: false,
-            floor: Stamp::ZERO,
+            floor: Version::ZERO,
             limits: Limits::DEFAULT,
         }
     }
@@ -98,7 +98,7 @@ impl Comparison {
             is_floored: false,
             tombstones: 0,
         };
-        let floor = Stamp { time: quiet, ..Stamp::ZERO };
+        let floor = Version { time: quiet, ..Version::ZERO };
         let groups = sets.into_iter().map(group).collect();
         let mut comparison = Comparison { groups, takes_floors, floor, limits, ..Comparison::none() };
         for group in 0..comparison.groups.len() {
@@ -192,7 +192,7 @@ impl Comparison {
         let floored = if self.is_promised { self.floored() } else { BTreeMap::new() };
         floored
             .into_iter()
-            .map(|(owner, ranges)| (owner, Request::Promise { epoch, ranges, stamp: self.floor }))
+            .map(|(owner, ranges)| (owner, Request::Promise { epoch, ranges, version: self.floor }))
             .collect()
     }
 
@@ -306,13 +306,13 @@ impl RingChange {
 
     /// The owners are equal, and have synced.
     pub(super) fn raise_floors(&mut self) {
-        let (epoch, stamp) = (self.topology.epoch(), self.comparison.floor);
+        let (epoch, version) = (self.topology.epoch(), self.comparison.floor);
         let floored = self.comparison.groups.iter().filter(|group| group.is_floored);
         self.moved.compared.tombstones = floored.map(|group| group.tombstones).sum();
         let floored = self.comparison.floored();
         self.enter(ChangePhase::Raise);
         for (owner, ranges) in floored {
-            self.send(owner, Request::RaiseFloor { epoch, ranges, stamp }, None);
+            self.send(owner, Request::RaiseFloor { epoch, ranges, version }, None);
         }
     }
 }

@@ -11,7 +11,7 @@
 //!
 //! Each stage is a topology with the next epoch: published, then carried to every node by `Fence`, and only then acted
 //! upon. Until ReadBoth is published the change can abort: the old ring is published again. After that it only goes
-//! forward. Copying is a merge by stamp, so it races harmlessly with writes and can be started again at any time.
+//! forward. Copying is a merge by version, so it races harmlessly with writes and can be started again at any time.
 //!
 //! Nodes that are down for good are removed by force, all at once: where they were a majority there is none to fence or
 //! to copy from, so the survivors do. Each new owner merges what any survivor holds, and so do the survivors among each
@@ -47,7 +47,7 @@ use self::stream::Stream;
 use super::message::{Refusal, Reply, Request};
 use crate::ring::Member;
 use crate::topology::{Stage, Topology, TopologyRecord};
-use crate::types::{Limits, NodeId, Stamp, Time};
+use crate::types::{Limits, NodeId, Time, Version};
 
 /// What is to change.
 #[derive(Clone, Debug)]
@@ -58,8 +58,8 @@ pub enum Change {
     Remove(NodeId),
     /// Nodes that are down for good leave the ring together: the survivors copy among themselves.
     ForceRemove(BTreeSet<NodeId>),
-    /// Every version at or below the stamp is dropped everywhere (`clear --data`).
-    Clear(Stamp),
+    /// Every version at or below the version is dropped everywhere (`clear --data`).
+    Clear(Version),
     /// No new ring: a node that was down while it lost ranges hands over what it still holds and discards it.
     HandOff(NodeId),
     /// No new ring: a node that lost data merges its ranges from its fellow replicas and answers reads again. Where too

@@ -202,7 +202,7 @@ fn put_once(agent: &Agent, node: &NodeAddr, question: &NodeRequest) -> Result<No
     }
     let mut answer = agent.run(request.body(body.clone())?)?;
     let (status, headers) = (answer.status().as_u16(), answer.headers().clone());
-    let body = answer.body_mut().with_config().limit(MOST_BYTES).read_to_vec()?;
+    let body = answer.body_mut().with_config().limit(MAX_BYTES).read_to_vec()?;
     Ok(NodeResponse { status, headers, body })
 }
 
@@ -233,4 +233,4 @@ const LOOK_EVERY: Time = Time(20_000);
 /// How long any answer may take: as long as a change of the ring, and more.
 const LONGEST_PATIENCE: Duration = Duration::from_secs(130);
 /// An answer has at most so many bytes: the largest value, or a page of keys, and room.
-const MOST_BYTES: u64 = 64 << 20;
+const MAX_BYTES: u64 = 64 << 20;

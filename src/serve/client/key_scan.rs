@@ -7,13 +7,13 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value as Json;
 
 use super::http::{NoResponse, NodeRequest};
-use super::keys::{percent_encoded, stamp};
+use super::keys::{parse_version, percent_encoded};
 use super::{LiveClient, NodeAddr};
 use crate::error::Error;
-use crate::types::Stamp;
+use crate::types::Version;
 
 /// A version, and whether it is a value.
-type ListedVersion = (Stamp, bool);
+type ListedVersion = (Version, bool);
 
 /// What nodes hold.
 #[derive(Debug, Default)]
@@ -100,7 +100,7 @@ impl NodeCursor {
     /// Takes in a page. Whether there is another.
     fn take_in(&mut self, page: &Json, held: &mut MergedKeys) -> bool {
         for told in page["keys"].as_array().into_iter().flatten() {
-            let version = told["version"].as_str().and_then(stamp);
+            let version = told["version"].as_str().and_then(parse_version);
             if let (Some(key), Some(version)) = (bytes(told, "key"), version) {
                 held.take(&self.node.label, key, (version, told["value"].as_bool().unwrap_or_default()));
             }
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn the_newest_version_of_all_nodes_says_whether_there_is_a_value() {
-        let version = |time| Stamp { time: crate::types::Time(time), ..Stamp::ZERO };
+        let version = |time| Version { time: crate::types::Time(time), ..Version::ZERO };
         let mut held = MergedKeys::default();
         held.take("a", b"kept".to_vec(), (version(1), true));
         held.take("a", b"gone".to_vec(), (version(1), true));

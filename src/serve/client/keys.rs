@@ -6,7 +6,7 @@ use super::http::{NoResponse, NodeRequest, NodeResponse};
 use super::{LiveClient, NodeAddr, of_a_ring};
 use crate::cluster::{ReadReport, RequestOptions, WriteReport};
 use crate::error::{Error, unchanged};
-use crate::types::{Key, NodeId, Stamp, Time};
+use crate::types::{Key, NodeId, Time, Version};
 
 /// An answer for a key, and whose it is.
 struct KeyResponse {
@@ -27,7 +27,7 @@ impl LiveClient {
         let KeyResponse { answer, took, .. } = heard;
         Ok(ReadReport {
             key: key.bytes().to_vec(),
-            version: version(&answer),
+            version: etag_version(&answer),
             expires: None,
             value: (!is_absent).then(|| answer.body.into()),
             replicas,
@@ -61,7 +61,7 @@ impl LiveClient {
             acks,
             unreachable,
             needed,
-            version: version(&heard.answer).unwrap_or(Stamp::ZERO),
+            version: etag_version(&heard.answer).unwrap_or(Version::ZERO),
             newer: None,
             existed: method == "PUT" || heard.answer.json()["existed"] != false,
             hinted: Vec::new(),
@@ -185,15 +185,15 @@ fn is_of_no_use(answer: &NodeResponse) -> bool {
 }
 
 /// The version that an answer names: `"time.coordinator.counter"`.
-fn version(answer: &NodeResponse) -> Option<Stamp> {
-    stamp(answer.header("etag")?.trim_matches('"'))
+fn etag_version(answer: &NodeResponse) -> Option<Version> {
+    parse_version(answer.header("etag")?.trim_matches('"'))
 }
 
 /// A version as it is printed.
-pub(super) fn stamp(text: &str) -> Option<Stamp> {
+pub(super) fn parse_version(text: &str) -> Option<Version> {
     let mut parts = text.splitn(3, '.');
     let (time, coordinator) = (Time(parts.next()?.parse().ok()?), NodeId(parts.next()?.parse().ok()?));
-    Some(Stamp { time, coordinator, counter: parts.next()?.parse().ok()? })
+    Some(Version { time, coordinator, counter: parts.next()?.parse().ok()? })
 }
 
 /// Bytes as they can stand in a path or a query.

@@ -266,7 +266,7 @@ impl LiveClient {
         let others: Vec<NodeAddr> = self.settings.peers.iter().filter(is_new).cloned().collect();
         all.extend(others);
         all.sort_by_key(|node| self.silent.contains_key(&node.address));
-        for node in all.iter().take(MOST_ASKED) {
+        for node in all.iter().take(MAX_ASKED) {
             let Ok(answer) = self.http.ask(node, NodeRequest::get("/ring"), SHORT_PATIENCE) else { continue };
             let is_newer =
                 |chart: &RoutingTable| chart.cluster == self.routing.cluster && chart.epoch >= self.routing.epoch;
@@ -343,7 +343,7 @@ const REFRESHED_EVERY: Time = Time::SECOND;
 /// How long a node is waited for that did not answer last time, or that is only to tell the ring.
 const SHORT_PATIENCE: Time = Time(250_000);
 /// Nodes that are asked for the ring at one time.
-const MOST_ASKED: usize = 3;
+const MAX_ASKED: usize = 3;
 /// How long a node that did not answer is asked last.
 const SILENT_FOR: Time = Time(5_000_000);
 /// Nodes that are named one by one.

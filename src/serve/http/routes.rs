@@ -20,7 +20,7 @@ use crate::command::render::json::Object;
 use crate::error::Error;
 use crate::page::{LiveState, PageData, html};
 use crate::serve::service::{AdminChange, KeyListing, PeerService, QuorumInfo, Service, StatusView};
-use crate::types::{LimitError, Stamp, Value};
+use crate::types::{LimitError, Value, Version};
 
 /// What every handler has at hand.
 struct AppState<S> {
@@ -141,7 +141,7 @@ async fn keys<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Respo
 }
 
 fn told(listed: &KeyListing) -> Object {
-    let version = listed.stamp.to_string();
+    let version = listed.version.to_string();
     Object::new().bytes("key", listed.key.bytes()).with("version", version).with("value", listed.visible)
 }
 
@@ -207,11 +207,11 @@ pub(super) fn pattern<'a>(path: &'a str, response: &Response) -> Option<&'a str>
     })
 }
 
-fn etag(version: Stamp) -> String {
+fn etag(version: Version) -> String {
     format!("\"{version}\"")
 }
 
-fn acknowledged(told: Object, version: Stamp, votes: &QuorumInfo) -> Response {
+fn acknowledged(told: Object, version: Version, votes: &QuorumInfo) -> Response {
     let body = told.with("version", version.to_string()).line();
     (voted(votes), [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(version))], body).into_response()
 }

@@ -13,17 +13,17 @@ pub(super) type BytePermit = OwnedSemaphorePermit;
 
 impl ByteBudget {
     pub(super) fn new() -> ByteBudget {
-        ByteBudget(Arc::new(Semaphore::new(MOST_BYTES)))
+        ByteBudget(Arc::new(Semaphore::new(MAX_BYTES)))
     }
 
     /// A place for so many bytes; `None` where too many wait. What is larger than all places together has one alone.
     pub(super) fn enter(&self, bytes: usize) -> Option<BytePermit> {
-        Arc::clone(&self.0).try_acquire_many_owned(bytes.min(MOST_BYTES) as u32).ok()
+        Arc::clone(&self.0).try_acquire_many_owned(bytes.min(MAX_BYTES) as u32).ok()
     }
 }
 
 /// Bytes of keys, values and frames that wait in one queue.
-const MOST_BYTES: usize = 64 << 20;
+const MAX_BYTES: usize = 64 << 20;
 
 #[cfg(test)]
 mod tests {
@@ -32,13 +32,13 @@ mod tests {
     #[test]
     fn so_many_bytes_wait_and_no_more() {
         let backlog = ByteBudget::new();
-        let first = backlog.enter(MOST_BYTES - 10).unwrap();
+        let first = backlog.enter(MAX_BYTES - 10).unwrap();
         let second = backlog.enter(10).unwrap();
         assert!(backlog.enter(1).is_none());
         drop(second);
         assert!(backlog.enter(11).is_none());
         assert!(backlog.enter(10).is_some());
         drop(first);
-        assert!(backlog.enter(MOST_BYTES + 1).is_some(), "alone");
+        assert!(backlog.enter(MAX_BYTES + 1).is_some(), "alone");
     }
 }

@@ -91,7 +91,7 @@ impl NodeLoop {
             Ok((change, wish)) => self.asked = Some(AwaitedChange { change, wish, reply: call.reply }),
             // The leader sees to something of its own accord: that is over soon, and nobody's concern.
             Err(Error::ChangeInProgress { .. })
-                if self.asked.is_none() && self.calls.len() < MOST_CALLS && self.now().monotonic < call.until =>
+                if self.asked.is_none() && self.calls.len() < MAX_CALLS && self.now().monotonic < call.until =>
             {
                 self.calls.push_back(call);
             }
@@ -140,7 +140,7 @@ impl NodeLoop {
                 self.node.removal(&now, &leavers, *force).map_err(|rejection| self.rejected(rejection))?
             }
             service::AdminChange::Repair => Change::Repair,
-            service::AdminChange::Clear => Change::Clear(self.node.stamp(&now)),
+            service::AdminChange::Clear => Change::Clear(self.node.version(&now)),
         };
         self.begin(change)
     }
@@ -184,7 +184,7 @@ pub(super) struct QueuedRpc {
 /// How long a wish waits for its turn.
 const TURN_PATIENCE: Time = Time(10_000_000);
 /// Wishes that wait at once.
-const MOST_CALLS: usize = 16;
+const MAX_CALLS: usize = 16;
 
 fn no_leader() -> Error {
     let why = "nobody is elected, as far as this node knows".to_owned();

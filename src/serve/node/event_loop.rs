@@ -253,7 +253,7 @@ impl NodeLoop {
             Err(RecvTimeoutError::Timeout) => return,
             Err(RecvTimeoutError::Disconnected) => return self.stop(),
         }
-        for _ in 0..MOST_AT_ONCE {
+        for _ in 0..MAX_AT_ONCE {
             let Ok(input) = self.inputs.try_recv() else { return };
             self.on_input(input);
         }
@@ -409,7 +409,7 @@ impl NodeLoop {
 }
 
 /// Inputs that share a commit.
-const MOST_AT_ONCE: usize = 1_024;
+const MAX_AT_ONCE: usize = 1_024;
 /// How often the others are told where this node is.
 const ANNOUNCED_EVERY: Time = Time(5_000_000);
 /// How long a node that is out of the ring still listens.

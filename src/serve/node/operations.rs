@@ -83,7 +83,7 @@ impl NodeLoop {
             needed: answer.planned.needed,
         };
         let told = match answer.outcome {
-            Ok(Outcome::Stored { stamp: version, acks, .. }) => {
+            Ok(Outcome::Stored { version, acks, .. }) => {
                 Ok((KeyOutcome::Stored(WriteResult { version, existed: answer.existed }), votes(acks)))
             }
             Ok(Outcome::Found { entry, acks, .. }) => {
@@ -104,9 +104,9 @@ impl NodeLoop {
     }
 
     fn visible(&self, entry: Entry) -> Option<FoundValue> {
-        let Entry { value, stamp, expires } = entry;
+        let Entry { value, version, expires } = entry;
         let value = value.filter(|_| expires.is_none_or(|expires| self.now().wall < expires))?;
-        Some(FoundValue { value, version: stamp, expires })
+        Some(FoundValue { value, version, expires })
     }
 }
 

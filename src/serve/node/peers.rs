@@ -51,7 +51,7 @@ impl Peers {
         if self.links.get(node).is_some_and(|link| link.address == *address) {
             return;
         }
-        let (queue, waiting) = sync_channel(MOST_WAITING);
+        let (queue, waiting) = sync_channel(MAX_WAITING);
         let courier = PeerConnection::new(address, Identity { cluster: self.cluster, node: Some(*node) }, PATIENCE);
         let (listing, notes) = (listing.clone(), self.notes.clone());
         let thread = thread::spawn(move || carry(&waiting, courier, &listing, &notes));
@@ -126,7 +126,7 @@ fn refusal(status: u16) -> Option<&'static str> {
 }
 
 /// Batches that wait for a peer.
-const MOST_WAITING: usize = 4_096;
+const MAX_WAITING: usize = 4_096;
 /// A batch takes no more frames from here on.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// How long a peer may take for a step of a batch: as long as an operation has by default.

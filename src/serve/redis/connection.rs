@@ -126,7 +126,7 @@ impl Connection {
         self.stalled.take_if(|stalled| *stalled == request);
         let place = usize::try_from(request.saturating_sub(self.first)).unwrap_or(usize::MAX);
         match self.owed.get_mut(place) {
-            Some(owed) if place == 0 && self.output.len() < MOST_UNSENT => {
+            Some(owed) if place == 0 && self.output.len() < MAX_UNSENT => {
                 let written = owed.write(&reply, &mut self.output);
                 self.go_on(written);
                 self.write_out_answered();
@@ -153,7 +153,7 @@ impl Connection {
 
     /// Values are copied no sooner than the client takes what is in front of them.
     fn write_out_answered(&mut self) {
-        while self.output.len() < MOST_UNSENT
+        while self.output.len() < MAX_UNSENT
             && let Some(owed @ ReplySlot { reply: Some(reply), .. }) = self.owed.front()
         {
             let written = owed.write(reply, &mut self.output);
@@ -221,7 +221,7 @@ impl Connection {
                 }
             }
         }
-        if self.output.capacity() > MOST_KEPT {
+        if self.output.capacity() > MAX_KEPT {
             self.output = BytesMut::new();
         }
         sent
@@ -239,8 +239,8 @@ impl Connection {
 }
 
 /// Bytes of answers that a client has not taken: beyond them nothing is written for it, or read from it.
-pub(super) const MOST_UNSENT: usize = 4 << 20;
+pub(super) const MAX_UNSENT: usize = 4 << 20;
 /// What is assumed of a client that has had no answer yet, in bytes: a long value.
 const FIRST_LENGTH: usize = 1 << 20;
 /// The memory of answers that is kept for the next ones, in bytes.
-const MOST_KEPT: usize = 256 << 10;
+const MAX_KEPT: usize = 256 << 10;

@@ -1,9 +1,9 @@
 //! From bytes to jobs: what a client sent is cut into requests, looked up, and answered at once where it concerns the
 //! connection or the server alone; the rest is the engine's.
 //!
-//! A client that does not take its answers is not read from beyond [`MOST_UNSENT`] bytes of them, or [`MOST_WAITING`]
+//! A client that does not take its answers is not read from beyond [`MAX_UNSENT`] bytes of them, or [`MAX_WAITING`]
 //! requests that are not answered. How long a value is, is known once it is read. So the requests for values that are under way
-//! are limited by how long the client's last answers were: to about [`MOST_UNSENT`] bytes, but never to fewer than
+//! are limited by how long the client's last answers were: to about [`MAX_UNSENT`] bytes, but never to fewer than
 //! [`MIN_VALUES`], and never to more than [`MAX_VALUES`], for the next ones may be longer. A client has one request on all keys
 //! under way. One answer may be of any length.
 //!
@@ -13,7 +13,7 @@
 use bytes::Bytes;
 
 use super::commands::{self, Handler};
-use super::connection::{Connection, MOST_UNSENT};
+use super::connection::{Connection, MAX_UNSENT};
 use super::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
 use super::event_loop::RespLoop;
 use super::server::RespCounters;
@@ -24,7 +24,7 @@ impl RespLoop {
     /// Reads from a client, and takes its requests. How many.
     pub(super) fn take_requests(&mut self, place: usize) -> usize {
         self.receive(place);
-        for taken in 0..MOST_REQUESTS {
+        for taken in 0..MAX_REQUESTS {
             let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut) else { return taken };
             if !client.may_ask() {
                 return taken;
@@ -45,7 +45,7 @@ impl RespLoop {
                 }
             }
         }
-        MOST_REQUESTS
+        MAX_REQUESTS
     }
 
     fn take_request(&mut self, place: usize, words: Vec<Bytes>) {
@@ -214,16 +214,16 @@ impl Connection {
 
     /// Whether another request of it is looked at.
     pub(super) fn may_ask(&self) -> bool {
-        let max_values = (MOST_UNSENT / self.recent_length().max(1)).clamp(MIN_VALUES, MAX_VALUES);
+        let max_values = (MAX_UNSENT / self.recent_length().max(1)).clamp(MIN_VALUES, MAX_VALUES);
         let takes_answers =
-            self.unsent() < MOST_UNSENT && self.waiting() < MOST_WAITING && self.values_awaited() < max_values;
+            self.unsent() < MAX_UNSENT && self.waiting() < MAX_WAITING && self.values_awaited() < max_values;
         takes_answers && self.stalled.is_none() && self.put_off.is_none() && !self.is_ending && !self.is_gone
     }
 
     /// Whether it has left so much untaken that it is not read from, and had not when this was last asked.
     pub(super) fn is_newly_held_back(&mut self) -> bool {
         let was_held_back = self.is_held_back;
-        self.is_held_back = self.unsent() >= MOST_UNSENT;
+        self.is_held_back = self.unsent() >= MAX_UNSENT;
         self.is_held_back && !was_held_back
     }
 
@@ -250,9 +250,9 @@ fn is_http(words: &[Bytes]) -> bool {
 const HTTP_METHODS: [&str; 10] =
     ["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "CONNECT", "TRACE", "PATCH", "PRI"];
 /// Requests of one client in one turn.
-const MOST_REQUESTS: usize = 1_024;
+const MAX_REQUESTS: usize = 1_024;
 /// Requests of one client that are not answered yet.
-const MOST_WAITING: usize = 10_000;
+const MAX_WAITING: usize = 10_000;
 /// Requests for values that one client may have under way, however long its last answers were.
 const MIN_VALUES: usize = 4;
 /// And however short they were: 256 MiB, if all of the next ones are values of 1 MiB.

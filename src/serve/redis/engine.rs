@@ -175,7 +175,7 @@ pub(super) fn has_only(database: u8, held: &KeyCounts, copies: u8, down: usize) 
     down <= usize::from(copies / 2) && held.iter().all(|(other, _)| other == database)
 }
 
-/// Keys with a value, by database. `first` are the first [`MOST_COUNTED`] of the store, and whether there are more. Then it is
+/// Keys with a value, by database. `first` are the first [`MAX_COUNTED`] of the store, and whether there are more. Then it is
 /// an estimate, by what the nodes that are up hold.
 pub(super) fn count_keys(
     first: (Vec<KeyListing>, bool),
@@ -199,4 +199,4 @@ pub(super) fn count_keys(
 }
 
 /// Keys that are counted one by one, which takes no longer than another command.
-pub(super) const MOST_COUNTED: usize = 1_000;
+pub(super) const MAX_COUNTED: usize = 1_000;

@@ -2,7 +2,7 @@
 //! sends the answers.
 //!
 //! # Limits
-//! A turn takes at most [`MOST_REQUESTS`](super::dispatch) requests of a client and [`SCRATCH_BYTES`] of its bytes, so that none
+//! A turn takes at most [`MAX_REQUESTS`](super::dispatch) requests of a client and [`SCRATCH_BYTES`] of its bytes, so that none
 //! waits for another's flood. Clients beyond the most that are served at once are told so and closed, as by Redis.
 
 use std::io::{self, ErrorKind};

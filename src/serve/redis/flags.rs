@@ -22,7 +22,7 @@ pub struct ServeFlags {
     pub fast: bool,
 
     /// Most clients at once
-    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=MOST_CLIENTS))]
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=MAX_CLIENTS))]
     pub max_clients: u32,
 }
 
@@ -39,4 +39,4 @@ fn address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// More need more file descriptors than most systems give a process.
-const MOST_CLIENTS: i64 = 10_000;
+const MAX_CLIENTS: i64 = 10_000;

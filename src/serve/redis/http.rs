@@ -144,7 +144,7 @@ fn error(refused: CommandError) -> Error {
 }
 
 /// File descriptors that clients of HTTP take: those that are served, and those that are turned away.
-pub(super) const MOST_CONNECTIONS: usize = 320;
+pub(super) const MAX_CONNECTIONS: usize = 320;
 
 /// What a request says for itself alone has to be nothing.
 fn check(terms: CallOptions) -> Result<(), Error> {

@@ -27,7 +27,7 @@ pub(super) struct LoopSender {
 impl LoopSender {
     /// A slot, and where it leads.
     pub(super) fn new(bell: LoopHandle) -> (LoopSender, Receiver<LoopMessage>) {
-        let (letters, mailbox) = sync_channel(MOST_LETTERS);
+        let (letters, mailbox) = sync_channel(MAX_LETTERS);
         (LoopSender { letters, bell }, mailbox)
     }
 
@@ -44,7 +44,7 @@ impl LoopSender {
     async fn put<T>(&self, letter: impl FnOnce(Sender<T>) -> LoopMessage) -> Result<Option<T>, Error> {
         let (reply, answer) = oneshot::channel();
         self.letters.try_send(letter(reply)).map_err(|refused| match refused {
-            TrySendError::Full(_) => Error::Busy { in_flight: MOST_LETTERS },
+            TrySendError::Full(_) => Error::Busy { in_flight: MAX_LETTERS },
             TrySendError::Disconnected(_) => ENDED,
         })?;
         self.bell.ring();
@@ -55,7 +55,7 @@ impl LoopSender {
 impl RespLoop {
     /// Takes what is in the mailbox. Who puts something there later rings again.
     pub(super) fn take_letters(&mut self) {
-        for _ in 0..MOST_LETTERS {
+        for _ in 0..MAX_LETTERS {
             match self.mailbox.try_recv() {
                 Ok(LoopMessage::Question(question)) => self.engine.ask(question),
                 Ok(LoopMessage::Server(reply)) => {
@@ -72,4 +72,4 @@ impl RespLoop {
 /// Nothing was done.
 pub(super) const ENDED: Error = Error::NotServing { why: "the server ends" };
 /// Letters that nobody has taken yet: more than HTTP has connections.
-const MOST_LETTERS: usize = 1_024;
+const MAX_LETTERS: usize = 1_024;

@@ -128,7 +128,7 @@ pub fn run(settings: &ServeSettings, say: &mut dyn FnMut(&str)) -> Result<(), Se
         size(nodes, engine.facts().copies),
         urls.into_iter().flatten().collect::<Vec<_>>().join(", ")
     ));
-    let by_http = if settings.http.is_some() { http::MOST_CONNECTIONS } else { 0 };
+    let by_http = if settings.http.is_some() { http::MAX_CONNECTIONS } else { 0 };
     let max_clients = descriptors::room_for(settings.max_clients + by_http).saturating_sub(by_http).max(1);
     if max_clients < settings.max_clients {
         say(&format!("note: the system has file descriptors for {max_clients} clients (see ulimit -n)"));

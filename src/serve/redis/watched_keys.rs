@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::types::{ByToken, Key, Stamp};
+use crate::types::{ByToken, Key, Version};
 
 /// See the module's page. A key is in it while a client watches it: without one a write costs no more than a look at an
 /// empty table.
@@ -27,14 +27,14 @@ struct WatchCounts {
 pub(super) struct KeyWatch {
     pub(super) key: Key,
     /// Of the value that clients could see.
-    version: Option<Stamp>,
+    version: Option<Version>,
     writes: u64,
     all: WatchedKeys,
 }
 
 impl WatchedKeys {
     /// Watches a key whose visible value has this version.
-    pub(super) fn watch(&self, key: &Key, version: Option<Stamp>) -> KeyWatch {
+    pub(super) fn watch(&self, key: &Key, version: Option<Version>) -> KeyWatch {
         let mut keys = self.lock();
         let watched = keys.entry(key.clone()).or_default();
         watched.watches += 1;
@@ -61,7 +61,7 @@ impl WatchedKeys {
 
 impl KeyWatch {
     /// Whether the key has changed, if its visible value has this version now.
-    pub(super) fn has_changed(&self, version: Option<Stamp>) -> bool {
+    pub(super) fn has_changed(&self, version: Option<Version>) -> bool {
         let writes = self.all.lock().get(&self.key).map_or(0, |watched| watched.writes);
         version != self.version || writes != self.writes
     }

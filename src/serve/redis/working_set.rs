@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry as Slot;
 
-use crate::types::{ByToken, Entry, Key, LimitError, Stamp, Time, Value};
+use crate::types::{ByToken, Entry, Key, LimitError, Time, Value, Version};
 
 /// See the module's page.
 #[derive(Debug, Default)]
@@ -108,12 +108,12 @@ impl WorkingSet {
     }
 
     /// The version of what a client sees of `key`.
-    pub(super) fn version(&self, key: &Key) -> Result<Option<Stamp>, String> {
+    pub(super) fn version(&self, key: &Key) -> Result<Option<Version>, String> {
         match self.known.get(key) {
-            Some(KeyState::Entry(Some(entry))) => Ok(entry.visible(self.now).map(|_| entry.stamp)),
+            Some(KeyState::Entry(Some(entry))) => Ok(entry.visible(self.now).map(|_| entry.version)),
             Some(KeyState::Unread(error)) => Err(error.clone()),
             // Whatever was written in this turn has no version that anybody could have seen.
-            Some(KeyState::Written { .. }) => Ok(Some(Stamp::MAX)),
+            Some(KeyState::Written { .. }) => Ok(Some(Version::MAX)),
             Some(KeyState::Entry(None)) | None => Ok(None),
         }
     }

@@ -10,7 +10,7 @@ use super::Finding;
 use crate::ring::Member;
 use crate::ring::naive::NaiveRing;
 use crate::topology::{Stage, TopologyRecord};
-use crate::types::{Epoch, Level, NodeId, Replicas, Stamp, Token};
+use crate::types::{Epoch, Level, NodeId, Replicas, Token, Version};
 
 /// Every topology that was agreed on while the judge looked, and the two rings of each.
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ pub struct MovingWrite {
     /// How many must have it.
     pub level: Level,
     /// Its version.
-    pub stamp: Stamp,
+    pub version: Version,
 }
 
 /// A copy that is being dropped.
@@ -54,7 +54,7 @@ pub struct DroppedCopy {
     /// Where its key is.
     pub token: Token,
     /// Its version.
-    pub stamp: Stamp,
+    pub version: Version,
 }
 
 impl RebalanceChecker {
@@ -171,7 +171,7 @@ impl RebalanceChecker {
             if having < needed {
                 let what = format!(
                     "acknowledges {} at epoch {}, which {having} of the {which} owners hold, not {needed}",
-                    write.stamp, write.epoch.0
+                    write.version, write.epoch.0
                 );
                 findings.push(Finding::new("MOVE-1", &[write.coordinator], what));
             }
@@ -192,14 +192,14 @@ impl RebalanceChecker {
         &mut self,
         epoch: Epoch,
         token: Token,
-        stamp: Stamp,
+        version: Version,
         holds: impl Fn(NodeId) -> bool,
     ) -> Option<Finding> {
         let Some((_, _, Some(next))) = self.chain.get(&epoch) else { return None };
         let new = next.owners(token);
         self.copied += 1;
         let having = new.as_slice().iter().filter(|node| holds(**node)).count();
-        let what = || format!("are asked from epoch {} on, and {having} of them hold {stamp}", epoch.0);
+        let what = || format!("are asked from epoch {} on, and {having} of them hold {version}", epoch.0);
         (having < needed(Level::Quorum, &new)).then(|| Finding::new("MOVE-2", new.as_slice(), what()))
     }
 
@@ -222,7 +222,7 @@ impl RebalanceChecker {
         };
         let enough = needed(level, &owners);
         let having = owners.as_slice().iter().filter(|node| holds(**node)).take(enough).count();
-        let what = || format!("drops {} at epoch {epoch}: {having} of {} owners hold it", copy.stamp, owners.len());
+        let what = || format!("drops {} at epoch {epoch}: {having} of {} owners hold it", copy.version, owners.len());
         (having < enough).then(|| Finding::new("MOVE-3", &[donor], what()))
     }
 }

@@ -6,19 +6,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::moves::needed;
 use super::{Finding, shown};
-use crate::types::{ByToken, Key, Level, NodeId, Replicas, Stamp, Time};
+use crate::types::{ByToken, Key, Level, NodeId, Replicas, Time, Version};
 
 /// What was promised so far.
 #[derive(Debug, Default)]
 pub struct ValueChecker {
     /// The newest version of each key that a majority was said to have.
-    settled: HashMap<Key, Stamp, ByToken<0>>,
+    settled: HashMap<Key, Version, ByToken<0>>,
     /// Reads under way: what they must find at least, or, below a majority, would find on a good day.
     bounds: BTreeMap<u64, FreshnessBound>,
     /// The newest version that the log of each node had when it started.
-    logged: BTreeMap<NodeId, Stamp>,
+    logged: BTreeMap<NodeId, Version>,
     /// Versions that no replica may have: of puts that have failed.
-    pub failed: BTreeSet<Stamp>,
+    pub failed: BTreeSet<Version>,
     /// Acknowledged writes judged (KV-2).
     pub writes: u64,
     /// Reads judged (KV-3).
@@ -34,7 +34,7 @@ pub struct ValueChecker {
 /// What a read has to find, if that is promised.
 #[derive(Clone, Copy, Debug)]
 struct FreshnessBound {
-    stamp: Stamp,
+    version: Version,
     is_promised: bool,
 }
 
@@ -46,7 +46,7 @@ pub struct ReportedVersion<'a> {
     /// Its key.
     pub key: &'a Key,
     /// Its version.
-    pub stamp: Stamp,
+    pub version: Version,
     /// How many must have it.
     pub level: Level,
 }
@@ -59,15 +59,15 @@ impl ValueChecker {
     }
 
     /// A node starts, and its log has versions up to this one.
-    pub fn on_started(&mut self, node: NodeId, newest: Stamp) {
+    pub fn on_started(&mut self, node: NodeId, newest: Version) {
         self.logged.insert(node, newest);
     }
 
-    /// KV-10, as far as it holds with wrong clocks too: a coordinator gives a stamp above the version that it `held` itself,
+    /// KV-10, as far as it holds with wrong clocks too: a coordinator gives a version above the version that it `held` itself,
     /// and above all that its log had when it started.
-    pub fn on_stamped(&self, coordinator: NodeId, stamp: Stamp, held: Option<Stamp>) -> Option<Finding> {
-        let held = held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= stamp)?;
-        Some(Finding::new("KV-10", &[coordinator], format!("gives the stamp {stamp}, and holds version {held}")))
+    pub fn on_stamped(&self, coordinator: NodeId, version: Version, held: Option<Version>) -> Option<Finding> {
+        let held = held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= version)?;
+        Some(Finding::new("KV-10", &[coordinator], format!("gives the stamp {version}, and holds version {held}")))
     }
 
     /// KV-2: enough of the key's `owners` hold the write as durably as was promised. `holds` says who does. Without owners it
@@ -79,13 +79,13 @@ impl ValueChecker {
         holds: impl Fn(NodeId) -> bool,
     ) -> Option<Finding> {
         if is_majority(write.level) {
-            let settled = self.settled.entry(write.key.clone()).or_insert(write.stamp);
-            *settled = write.stamp.max(*settled);
+            let settled = self.settled.entry(write.key.clone()).or_insert(write.version);
+            *settled = write.version.max(*settled);
         }
         self.writes += u64::from(owners.is_some());
         let (having, needed) = too_few(write, owners?, holds)?;
-        let (key, stamp) = (shown(write.key), write.stamp);
-        let what = format!("acknowledges {stamp} of {key}, which {having} of its owners hold durably, not {needed}");
+        let (key, version) = (shown(write.key), write.version);
+        let what = format!("acknowledges {version} of {key}, which {having} of its owners hold durably, not {needed}");
         Some(Finding::new("KV-2", &[write.coordinator], what))
     }
 
@@ -98,17 +98,17 @@ impl ValueChecker {
         let of_majority = ReportedVersion { level: Level::Quorum, ..*read };
         let (having, needed) =
             too_few(&of_majority, owners, holds).filter(|_| 2 * needed(read.level, owners) > owners.len())?;
-        let (key, stamp) = (shown(read.key), read.stamp);
-        let what = format!("returns {stamp} of {key}, which {having} of its owners hold, not {needed}");
+        let (key, version) = (shown(read.key), read.version);
+        let what = format!("returns {version} of {key}, which {having} of its owners hold, not {needed}");
         Some(Finding::new("KV-5", &[read.coordinator], what))
     }
 
     /// A read begins, of this number. `acknowledged` is the newest version that any client was told is stored.
-    pub fn on_asked(&mut self, operation: u64, key: &Key, level: Level, acknowledged: Option<Stamp>) {
+    pub fn on_asked(&mut self, operation: u64, key: &Key, level: Level, acknowledged: Option<Version>) {
         let is_promised = is_majority(level);
-        let stamp = if is_promised { self.settled.get(key).copied() } else { acknowledged };
-        if let Some(stamp) = stamp {
-            self.bounds.insert(operation, FreshnessBound { stamp, is_promised });
+        let version = if is_promised { self.settled.get(key).copied() } else { acknowledged };
+        if let Some(version) = version {
+            self.bounds.insert(operation, FreshnessBound { version, is_promised });
         }
     }
 
@@ -119,11 +119,11 @@ impl ValueChecker {
         operation: u64,
         key: &Key,
         coordinator: NodeId,
-        found: Option<Stamp>,
-        excuses: impl FnOnce(Stamp) -> bool,
+        found: Option<Version>,
+        excuses: impl FnOnce(Version) -> bool,
     ) -> Option<Finding> {
-        let FreshnessBound { stamp: bound, is_promised } = self.bounds.remove(&operation)?;
-        let found = found.unwrap_or(Stamp::ZERO);
+        let FreshnessBound { version: bound, is_promised } = self.bounds.remove(&operation)?;
+        let found = found.unwrap_or(Version::ZERO);
         let misses = found < bound && !excuses(bound);
         if !is_promised {
             self.stale += u64::from(misses);
@@ -136,14 +136,14 @@ impl ValueChecker {
     }
 
     /// KV-6: a put of this version has failed, so nobody has it; `holders` do.
-    pub fn on_failed(&mut self, coordinator: NodeId, stamp: Stamp, holders: &[NodeId]) -> Option<Finding> {
-        self.failed.insert(stamp);
-        let what = || format!("calls a put of {stamp} failed, which is held");
+    pub fn on_failed(&mut self, coordinator: NodeId, version: Version, holders: &[NodeId]) -> Option<Finding> {
+        self.failed.insert(version);
+        let what = || format!("calls a put of {version} failed, which is held");
         (!holders.is_empty()).then(|| Finding::new("KV-6", &[&[coordinator], holders].concat(), what()))
     }
 
     /// KV-9, KV-6 and REP-1: a version was merged into what `node` held of a key.
-    pub fn on_merged(&mut self, node: NodeId, before: Option<Stamp>, after: Option<Stamp>) -> Option<Finding> {
+    pub fn on_merged(&mut self, node: NodeId, before: Option<Version>, after: Option<Version>) -> Option<Finding> {
         self.merges += 1;
         if after < before {
             return Some(Finding::new("KV-9", &[node], "has an older version after a merge than before"));

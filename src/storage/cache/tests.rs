@@ -15,14 +15,14 @@ fn value(number: u64) -> Value {
     Arc::from(number.to_be_bytes().as_slice())
 }
 
-fn stamp(time: u64) -> Stamp {
-    Stamp { time: Time(time), ..Stamp::ZERO }
+fn version(time: u64) -> Version {
+    Version { time: Time(time), ..Version::ZERO }
 }
 
 /// A cache, and the places it gave: what the table keeps beside the keys.
 struct Placed {
     cache: Cache,
-    places: BTreeMap<Key, (Stamp, CacheIndex)>,
+    places: BTreeMap<Key, (Version, CacheIndex)>,
 }
 
 impl Placed {
@@ -30,33 +30,33 @@ impl Placed {
         Placed { cache: Cache::new(capacity), places: BTreeMap::new() }
     }
 
-    fn place(&self, key: &Key) -> (Stamp, CacheIndex) {
-        self.places.get(key).copied().unwrap_or((stamp(0), CacheIndex::NONE))
+    fn place(&self, key: &Key) -> (Version, CacheIndex) {
+        self.places.get(key).copied().unwrap_or((version(0), CacheIndex::NONE))
     }
 
     fn get(&self, key: &Key) -> Option<Value> {
-        let (stamp, place) = self.place(key);
-        self.cache.get(key, stamp, place)
+        let (version, place) = self.place(key);
+        self.cache.get(key, version, place)
     }
 
     fn peek(&self, key: &Key) -> Option<Value> {
-        let (stamp, place) = self.place(key);
-        self.cache.peek(key, stamp, place)
+        let (version, place) = self.place(key);
+        self.cache.peek(key, version, place)
     }
 
     /// Replaces the key's value where there is one.
-    fn put(&mut self, key: &Key, stamp: Stamp, value: Value) {
+    fn put(&mut self, key: &Key, version: Version, value: Value) {
         let (old, place) = self.place(key);
-        let place = match self.cache.replace(key, old, place, stamp, value.clone()) {
-            CacheIndex::NONE => self.cache.put(key, stamp, value),
+        let place = match self.cache.replace(key, old, place, version, value.clone()) {
+            CacheIndex::NONE => self.cache.put(key, version, value),
             place => place,
         };
-        self.places.insert(key.clone(), (stamp, place));
+        self.places.insert(key.clone(), (version, place));
     }
 
     fn remove(&mut self, key: &Key) {
-        let (stamp, place) = self.place(key);
-        self.cache.remove(key, stamp, place);
+        let (version, place) = self.place(key);
+        self.cache.remove(key, version, place);
     }
 
     /// The contents of each shard, newest first, each where the table would look for it.
@@ -64,8 +64,8 @@ impl Placed {
         let mut contents = Vec::new();
         for (number, shard) in self.cache.shards.iter().enumerate() {
             let shard = locked(shard);
-            let found = |(key, (stamp, place)): (&Key, &(Stamp, CacheIndex))| {
-                let value = shard.peek(CacheTag::of(key, *stamp), *place)?;
+            let found = |(key, (version, place)): (&Key, &(Version, CacheIndex))| {
+                let value = shard.peek(CacheTag::of(key, *version), *place)?;
                 Some((shard.entries[place.0 as usize].used, key.clone(), value))
             };
             let is_here = |key: &Key| (key.token().0 >> SHARD_BITS_FROM) as usize % self.cache.shards.len() == number;
@@ -124,7 +124,7 @@ fn action(keys: u32) -> impl Strategy<Value = Action> {
     prop_oneof![
         4 => (0..keys).prop_map(Action::Get),
         1 => (0..keys).prop_map(Action::Peek),
-        // Few stamps: other keys have the same, and so have a key's own later values.
+        // Few versions: other keys have the same, and so have a key's own later values.
         4 => (0..keys, 0_u64..3, any::<u64>()).prop_map(|(key, time, value)| Action::Put(key, time, value)),
         1 => (0..keys).prop_map(Action::Remove),
     ]
@@ -145,7 +145,7 @@ proptest! {
                     prop_assert_eq!(cache.peek(&key(k)), held.map(|(_, value)| value.clone()));
                 }
                 Action::Put(k, t, v) => {
-                    cache.put(&key(k), stamp(t), value(v));
+                    cache.put(&key(k), version(t), value(v));
                     naive.put(&key(k), value(v));
                 }
                 Action::Remove(k) => {
@@ -179,7 +179,7 @@ fn each_shard_of_a_large_cache_is_a_naive_one() {
         if step % 3 == 0 {
             assert_eq!(cache.get(&key), naive.get(&key));
         } else {
-            cache.put(&key, stamp(step), value(step));
+            cache.put(&key, version(step), value(step));
             naive.put(&key, value(step));
         }
     }
@@ -208,7 +208,7 @@ fn a_key_spread_over_the_table_spreads_over_the_cache() {
     // Keys of one shard of the table (equal top bits) still use every shard of the cache.
     let mut cache = Placed::new(1 << 20);
     for key in (0..200_000).map(key).filter(|key| key.token().0 >> 56 == 7) {
-        cache.put(&key, stamp(0), value(0));
+        cache.put(&key, version(0), value(0));
     }
     assert!(cache.cache.shards.iter().all(|shard| !locked(shard).entries.is_empty()));
 }
@@ -218,38 +218,38 @@ fn a_removed_value_is_freed() {
     let mut cache = Placed::new(10);
     let first = value(1);
     let second = value(2);
-    cache.put(&key(1), stamp(1), first.clone());
-    cache.put(&key(2), stamp(1), second.clone());
+    cache.put(&key(1), version(1), first.clone());
+    cache.put(&key(2), version(1), second.clone());
     cache.remove(&key(1));
     assert_eq!((Arc::strong_count(&first), Arc::strong_count(&second)), (1, 2));
-    cache.put(&key(2), stamp(2), value(3));
+    cache.put(&key(2), version(2), value(3));
     assert_eq!(Arc::strong_count(&second), 1);
 }
 
 #[test]
 fn a_place_that_another_key_or_version_has_taken_finds_nothing() {
     let cache = Cache::new(1);
-    let place = cache.put(&key(1), stamp(1), value(1));
-    assert_eq!(cache.put(&key(2), stamp(1), value(2)), place, "there is only one");
-    assert_eq!(cache.get(&key(1), stamp(1), place), None);
-    assert_eq!(cache.peek(&key(1), stamp(1), place), None);
-    assert_eq!(cache.replace(&key(1), stamp(1), place, stamp(2), value(4)), CacheIndex::NONE);
-    cache.remove(&key(1), stamp(1), place);
-    assert_eq!(cache.get(&key(2), stamp(1), place), Some(value(2)));
+    let place = cache.put(&key(1), version(1), value(1));
+    assert_eq!(cache.put(&key(2), version(1), value(2)), place, "there is only one");
+    assert_eq!(cache.get(&key(1), version(1), place), None);
+    assert_eq!(cache.peek(&key(1), version(1), place), None);
+    assert_eq!(cache.replace(&key(1), version(1), place, version(2), value(4)), CacheIndex::NONE);
+    cache.remove(&key(1), version(1), place);
+    assert_eq!(cache.get(&key(2), version(1), place), Some(value(2)));
 
-    assert_eq!(cache.replace(&key(2), stamp(1), place, stamp(2), value(3)), place);
-    assert_eq!(cache.get(&key(2), stamp(1), place), None, "the old version is gone");
-    assert_eq!(cache.get(&key(2), stamp(2), place), Some(value(3)));
-    cache.remove(&key(2), stamp(2), place);
-    assert_eq!(cache.get(&key(2), stamp(2), place), None);
-    cache.remove(&key(2), stamp(2), place);
+    assert_eq!(cache.replace(&key(2), version(1), place, version(2), value(3)), place);
+    assert_eq!(cache.get(&key(2), version(1), place), None, "the old version is gone");
+    assert_eq!(cache.get(&key(2), version(2), place), Some(value(3)));
+    cache.remove(&key(2), version(2), place);
+    assert_eq!(cache.get(&key(2), version(2), place), None);
+    cache.remove(&key(2), version(2), place);
     assert_eq!(cache.stats().entries, 0, "freed once");
 }
 
 #[test]
 fn nothing_is_kept_without_capacity_but_misses_count() {
     let mut cache = Placed::new(0);
-    cache.put(&key(1), stamp(1), value(1));
+    cache.put(&key(1), version(1), value(1));
     assert_eq!(cache.get(&key(1)), None);
     cache.cache.count_miss(&key(1));
     assert_eq!(cache.cache.stats(), CacheStats { hits: 0, misses: 2, entries: 0 });
@@ -270,11 +270,11 @@ fn every_lookup_of_every_thread_is_counted_once() {
                         let number = step.wrapping_mul(7_919).wrapping_add(thread) % 300;
                         let (key, at) = (key(number), &places[number as usize]);
                         let place = *at.lock().unwrap();
-                        if let Some(found) = cache.get(&key, stamp(0), place) {
+                        if let Some(found) = cache.get(&key, version(0), place) {
                             assert_eq!(&*found, key.bytes(), "a value of another key");
                             hits.fetch_add(1, Ordering::Relaxed);
                         } else {
-                            let place = cache.put(&key, stamp(0), Arc::from(key.bytes()));
+                            let place = cache.put(&key, version(0), Arc::from(key.bytes()));
                             *at.lock().unwrap() = place;
                         }
                     }

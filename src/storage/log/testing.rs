@@ -7,7 +7,7 @@ use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy};
 use crate::storage::StorageError;
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 use crate::storage::record::{Body, Record};
-use crate::types::{Entry, Key, NodeId, Stamp, Time, Token, TokenRange};
+use crate::types::{Entry, Key, NodeId, Time, Token, TokenRange, Version};
 
 pub(in crate::storage) const UID: u64 = 0x0123_4567_89ab_cdef;
 pub(in crate::storage) const EFFECTS: [CrashEffect; 3] = [CrashEffect::Nothing, CrashEffect::Half, CrashEffect::Whole];
@@ -30,18 +30,18 @@ pub(in crate::storage) fn recover_prefix() -> LogOptions {
 
 /// The `number`th body of a test, of every type, no two alike.
 pub(in crate::storage) fn body(number: u64) -> Body {
-    let stamp = Stamp { time: Time(number), coordinator: NodeId(1), counter: 0 };
+    let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };
     let range = TokenRange { first: Token(number), last: Token(number + 5) };
     match number % 11 {
-        3 => Body::Discard { ranges: vec![range; number as usize % 3], upto: stamp },
-        5 => Body::Floor { range, stamp },
+        3 => Body::Discard { ranges: vec![range; number as usize % 3], upto: version },
+        5 => Body::Floor { range, version },
         7 => Body::Topology { encoded: vec![number as u8; 20] },
         8 => Body::Clock { time: Time(number) },
         9 => Body::Recovering { recovering: number.is_multiple_of(2) },
         _ => {
             let key = Key::new(format!("key{}", number % 7).into_bytes()).unwrap();
             let value = (!number.is_multiple_of(4)).then(|| vec![number as u8; number as usize % 41].into());
-            Body::Version { key, entry: Entry { value, stamp, expires: (number % 3 == 1).then_some(Time(number)) } }
+            Body::Version { key, entry: Entry { value, version, expires: (number % 3 == 1).then_some(Time(number)) } }
         }
     }
 }

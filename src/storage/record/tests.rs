@@ -5,13 +5,13 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn stamp() -> Stamp {
-    Stamp { time: Time(0x0102_0304_0506_0708), coordinator: NodeId(9), counter: 10 }
+fn version() -> Version {
+    Version { time: Time(0x0102_0304_0506_0708), coordinator: NodeId(9), counter: 10 }
 }
 
-fn version(value: Option<&[u8]>, expires: Option<Time>) -> Body {
+fn entry_body(value: Option<&[u8]>, expires: Option<Time>) -> Body {
     let key = Key::new(*b"apple").unwrap();
-    Body::Version { key, entry: Entry { value: value.map(Into::into), stamp: stamp(), expires } }
+    Body::Version { key, entry: Entry { value: value.map(Into::into), version: version(), expires } }
 }
 
 fn range(first: u64, last: u64) -> TokenRange {
@@ -34,12 +34,12 @@ fn shown(body: &Body) -> String {
 /// A change here is a change of the format: raise `FORMAT_VERSION`.
 #[test]
 fn the_bytes_of_every_type_are_pinned() {
-    insta::assert_snapshot!(shown(&version(Some(b"red"), None)), @"224b166b7a5141a3 40000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000105006170706c65726564");
-    insta::assert_snapshot!(shown(&version(Some(b""), Some(Time(77)))), @"419c486d11c388a2 45000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a000000034d0000000000000005006170706c65");
-    insta::assert_snapshot!(shown(&version(None, None)), @"419619926e5bee98 3d000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000005006170706c65");
-    insta::assert_snapshot!(shown(&Body::Discard { ranges: vec![range(1, 2), range(8, 9)], upto: stamp() }), @"dc8e8ca97338a23d 55000000 6500000000000000 6300000000000000 0500000000000000 02 0807060504030201090000000a0000000100000000000000020000000000000008000000000000000900000000000000");
-    insta::assert_snapshot!(shown(&Body::Floor { range: range(3, 4), stamp: stamp() }), @"3f6793f78e1a8e8f 45000000 6500000000000000 6300000000000000 0500000000000000 03 030000000000000004000000000000000807060504030201090000000a000000");
-    insta::assert_snapshot!(shown(&Body::Promise { range: range(3, 4), stamp: stamp() }), @"8fa90edef590aa8a 45000000 6500000000000000 6300000000000000 0500000000000000 0a 030000000000000004000000000000000807060504030201090000000a000000");
+    insta::assert_snapshot!(shown(&entry_body(Some(b"red"), None)), @"224b166b7a5141a3 40000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000105006170706c65726564");
+    insta::assert_snapshot!(shown(&entry_body(Some(b""), Some(Time(77)))), @"419c486d11c388a2 45000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a000000034d0000000000000005006170706c65");
+    insta::assert_snapshot!(shown(&entry_body(None, None)), @"419619926e5bee98 3d000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000005006170706c65");
+    insta::assert_snapshot!(shown(&Body::Discard { ranges: vec![range(1, 2), range(8, 9)], upto: version() }), @"dc8e8ca97338a23d 55000000 6500000000000000 6300000000000000 0500000000000000 02 0807060504030201090000000a0000000100000000000000020000000000000008000000000000000900000000000000");
+    insta::assert_snapshot!(shown(&Body::Floor { range: range(3, 4), version: version() }), @"3f6793f78e1a8e8f 45000000 6500000000000000 6300000000000000 0500000000000000 03 030000000000000004000000000000000807060504030201090000000a000000");
+    insta::assert_snapshot!(shown(&Body::Promise { range: range(3, 4), version: version() }), @"8fa90edef590aa8a 45000000 6500000000000000 6300000000000000 0500000000000000 0a 030000000000000004000000000000000807060504030201090000000a000000");
     insta::assert_snapshot!(shown(&Body::Topology { encoded: vec![1, 2, 3] }), @"921550cf2f1e0108 28000000 6500000000000000 6300000000000000 0500000000000000 04 010203");
     insta::assert_snapshot!(shown(&Body::Clock { time: Time(6) }), @"b15f1c720fe8523f 2d000000 6500000000000000 6300000000000000 0500000000000000 05 0600000000000000");
     insta::assert_snapshot!(shown(&Body::Recovering { recovering: true }), @"ff05d68040d0edeb 26000000 6500000000000000 6300000000000000 0500000000000000 06 01");
@@ -109,7 +109,7 @@ fn a_header_that_contradicts_itself_is_damaged() {
 #[test]
 fn a_record_cut_or_flipped_anywhere_is_none() {
     let mut bytes = Vec::new();
-    encode(&mut bytes, 3, 101, 99, Epoch(5), &version(Some(b"red"), Some(Time(1))));
+    encode(&mut bytes, 3, 101, 99, Epoch(5), &entry_body(Some(b"red"), Some(Time(1))));
     for cut in 0..bytes.len() {
         assert_eq!(decode(&bytes[..cut], 3), Err(RecordError::CutOff), "cut at {cut}");
     }
@@ -136,7 +136,7 @@ fn a_length_is_checked_before_it_is_believed() {
 #[test]
 fn the_largest_value_fits() {
     let key = Key::new(vec![1; Key::MAX_LEN]).unwrap();
-    let entry = Entry { value: Some(vec![2; MAX_VALUE_CAP].into()), stamp: stamp(), expires: Some(Time(3)) };
+    let entry = Entry { value: Some(vec![2; MAX_VALUE_CAP].into()), version: version(), expires: Some(Time(3)) };
     let body = Body::Version { key, entry };
     assert!(encoded_len(&body) <= MAX_RECORD_BYTES);
     let mut bytes = Vec::new();
@@ -151,7 +151,7 @@ fn encoding_allocates_nothing_where_there_is_room() {
     let mut buffer = Vec::with_capacity(10_000);
     let before = buffer.as_ptr();
     for sequence in 1..50 {
-        encode(&mut buffer, 3, sequence, 0, Epoch(0), &version(Some(&[4; 100]), None));
+        encode(&mut buffer, 3, sequence, 0, Epoch(0), &entry_body(Some(&[4; 100]), None));
     }
     assert_eq!((buffer.as_ptr(), buffer.capacity()), (before, 10_000));
 }
@@ -212,8 +212,8 @@ fn a_header_leaves_room_for_more_sequence_numbers() {
     assert_eq!(SegmentHeader::decode(&header.encode()), Err(HeaderError::Damaged));
 }
 
-fn any_stamp() -> impl Strategy<Value = Stamp> {
-    any::<(u64, u32, u32)>().prop_map(|(time, node, counter)| Stamp {
+fn any_version() -> impl Strategy<Value = Version> {
+    any::<(u64, u32, u32)>().prop_map(|(time, node, counter)| Version {
         time: Time(time),
         coordinator: NodeId(node),
         counter,
@@ -225,15 +225,15 @@ fn any_range() -> impl Strategy<Value = TokenRange> {
 }
 
 fn any_body() -> impl Strategy<Value = Body> {
-    let entry = (proptest::option::of(vec(any::<u8>(), 0..300)), any_stamp(), proptest::option::of(any::<u64>()));
+    let entry = (proptest::option::of(vec(any::<u8>(), 0..300)), any_version(), proptest::option::of(any::<u64>()));
     prop_oneof![
-        (vec(any::<u8>(), 1..=Key::MAX_LEN), entry).prop_map(|(key, (value, stamp, expires))| Body::Version {
+        (vec(any::<u8>(), 1..=Key::MAX_LEN), entry).prop_map(|(key, (value, version, expires))| Body::Version {
             key: Key::new(key).unwrap(),
-            entry: Entry { value: value.map(Into::into), stamp, expires: expires.map(Time) },
+            entry: Entry { value: value.map(Into::into), version, expires: expires.map(Time) },
         }),
-        (vec(any_range(), 0..20), any_stamp()).prop_map(|(ranges, upto)| Body::Discard { ranges, upto }),
-        (any_range(), any_stamp()).prop_map(|(range, stamp)| Body::Floor { range, stamp }),
-        (any_range(), any_stamp()).prop_map(|(range, stamp)| Body::Promise { range, stamp }),
+        (vec(any_range(), 0..20), any_version()).prop_map(|(ranges, upto)| Body::Discard { ranges, upto }),
+        (any_range(), any_version()).prop_map(|(range, version)| Body::Floor { range, version }),
+        (any_range(), any_version()).prop_map(|(range, version)| Body::Promise { range, version }),
         vec(any::<u8>(), 0..300).prop_map(|encoded| Body::Topology { encoded }),
         any::<u64>().prop_map(|time| Body::Clock { time: Time(time) }),
         any::<bool>().prop_map(|recovering| Body::Recovering { recovering }),

@@ -164,9 +164,9 @@ impl ControlRecords {
 
     /// Takes note of versions that are discarded.
     pub(super) fn note_discarded(&mut self, dropped: &[(Key, Slot)]) {
-        for (_, Slot { at, stamp, .. }) in dropped {
+        for (_, Slot { at, version, .. }) in dropped {
             let newest = self.discarded.entry(at.segment).or_default();
-            *newest = stamp.time.max(*newest);
+            *newest = version.time.max(*newest);
         }
     }
 
@@ -235,7 +235,7 @@ pub(super) fn is_floor(body: &Body) -> bool {
 fn weight(at: Location, body: &Body) -> Usage {
     let bytes = u64::from(at.length);
     match body {
-        Body::Discard { upto: Stamp::MAX, .. } => Usage { kept: 0, droppable: bytes },
+        Body::Discard { upto: Version::MAX, .. } => Usage { kept: 0, droppable: bytes },
         _ => Usage { kept: bytes, droppable: 0 },
     }
 }

@@ -214,7 +214,7 @@ impl Store {
             let shard = self.table.lock_shard(*asked);
             for (key, slot) in shard.recorded_in(run) {
                 if shard.is_droppable(key, &slot) && (*drops || planted!(B10)) {
-                    *newest = slot.stamp.time.max(*newest);
+                    *newest = slot.version.time.max(*newest);
                     dropped.push((slot.at, key.clone()));
                 } else {
                     left.push((slot.at, Left::Version(key.clone())));
@@ -258,7 +258,7 @@ impl Store {
     /// Whether a replay would miss the control record. See the module's page.
     fn counts(&self, merge: &Merge, at: Location, body: &Body) -> bool {
         match body {
-            Body::Discard { upto: Stamp::MAX, .. } => !merge.oldest || merge.floor_kept,
+            Body::Discard { upto: Version::MAX, .. } => !merge.oldest || merge.floor_kept,
             Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. } => self.is_in_force(body),
             Body::Topology { .. } => self.control().topology == Some(at),
             Body::Clock { .. } => self.control().clock.is_some_and(|(newest, _)| newest == at),
@@ -274,8 +274,8 @@ impl Store {
     fn is_in_force(&self, body: &Body) -> bool {
         match body {
             Body::Discard { ranges, upto } => self.any_piece(ranges, |shard, part| shard.cleared(part), *upto),
-            Body::Floor { range, stamp } => self.any_piece(&[*range], |shard, part| shard.floors(part), *stamp),
-            Body::Promise { range, stamp } => self.any_piece(&[*range], |shard, part| shard.promises(part), *stamp),
+            Body::Floor { range, version } => self.any_piece(&[*range], |shard, part| shard.floors(part), *version),
+            Body::Promise { range, version } => self.any_piece(&[*range], |shard, part| shard.promises(part), *version),
             _ => true,
         }
     }
@@ -284,8 +284,8 @@ impl Store {
     fn any_piece(
         &self,
         ranges: &[TokenRange],
-        of: impl Fn(&Shard, TokenRange) -> Vec<(TokenRange, Stamp)>,
-        floor: Stamp,
+        of: impl Fn(&Shard, TokenRange) -> Vec<(TokenRange, Version)>,
+        floor: Version,
     ) -> bool {
         let mut parts = ranges.iter().flat_map(|range| self.table.parts(*range));
         parts.any(|(index, part)| of(&self.table.lock_shard(index), part).iter().any(|(_, held)| *held == floor))
@@ -293,7 +293,7 @@ impl Store {
 
     fn finish_merge(&self, merge: Merge) -> Result<(), StorageError> {
         let Merge { writer, run, kept, dropped, controls, newest, .. } = merge;
-        // A new session resumes after the newest stamp in the log. It must not give one again that was left out.
+        // A new session resumes after the newest version in the log. It must not give one again that was left out.
         let discarded = self.control().discarded_in(&run);
         let noted = newest.max(discarded);
         self.note_time(noted)?;
@@ -315,7 +315,7 @@ impl Store {
             let mut shard = self.table.lock(key.token());
             if let Some(slot) = shard.get(&key).filter(|slot| slot.at == at) {
                 shard.remove(&key);
-                self.cache.remove(&key, slot.stamp, slot.cached);
+                self.cache.remove(&key, slot.version, slot.cached);
             }
         }
         let mut control = self.control();

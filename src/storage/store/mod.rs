@@ -32,7 +32,7 @@ use super::record::{Body, Record};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::sync::{Arc, Mutex};
-use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Stamp, Time, TokenRange, Value};
+use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
 use control::ControlRecords;
 use merge::MergeState;
 
@@ -64,7 +64,7 @@ pub enum StoreRefusal {
     /// The request's epoch is not the store's; this is the store's.
     Epoch(Epoch),
     /// At or below the floor, and the key is not held; or a put at or below what is promised, which is this then.
-    BelowFloor(Stamp),
+    BelowFloor(Version),
     /// The log failed.
     Log(StorageError),
 }
@@ -83,7 +83,7 @@ pub struct Lookup<T> {
     /// To be committed before answering.
     pub staged: Option<LogPosition>,
     /// Where nothing was found: what any replica has at or below this was deleted.
-    pub floor: Stamp,
+    pub floor: Version,
 }
 
 /// What a put did.
@@ -99,7 +99,7 @@ pub enum PutResult {
     /// This version or a newer one is held already.
     Superseded {
         /// The version held.
-        held: Stamp,
+        held: Version,
         /// To be committed before answering, while that version's record is only staged.
         staged: Option<LogPosition>,
     },
@@ -129,8 +129,8 @@ pub struct StoreStats {
 pub struct KeyListing {
     /// The key.
     pub key: Key,
-    /// The newest version's stamp.
-    pub stamp: Stamp,
+    /// The newest version's version.
+    pub version: Version,
     /// Whether that version is a value which has not expired.
     pub visible: bool,
     /// Whether it will expire.
@@ -144,8 +144,8 @@ pub struct RecoveredState {
     pub log: LogRecovery,
     /// The last topology adopted, encoded.
     pub topology: Option<Vec<u8>>,
-    /// The newest stamp in the log.
-    pub newest: Option<Stamp>,
+    /// The newest version in the log.
+    pub newest: Option<Version>,
     /// The newest clock record.
     pub clock: Time,
     /// Whether the node has lost data it has not merged back.
@@ -200,31 +200,33 @@ impl Store {
     }
 
     /// Merges in one version that nobody else may have, a client's or a hint: epoch check, comparison, append and table
-    /// under one shard lock. No I/O, unless another value of the same stamp is held: then its bytes decide, and may have
+    /// under one shard lock. No I/O, unless another value of the same version is held: then its bytes decide, and may have
     /// to be read. At or below the floor, or what is promised, nothing new is taken.
     pub fn put(&self, epoch: Epoch, key: &Key, entry: &Entry) -> Result<PutResult, StoreRefusal> {
-        self.merge_in(epoch, key, entry, |shard, _| if planted!(B15) { Stamp::ZERO } else { shard.bound(key.token()) })
+        self.merge_in(
+            epoch,
+            key,
+            entry,
+            |shard, _| if planted!(B15) { Version::ZERO } else { shard.bound(key.token()) },
+        )
     }
 
     /// The same of a version that some replica holds or held: only a floor refuses it, and only for a key that is not
     /// held.
     pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> Result<PutResult, StoreRefusal> {
-        self.merge_in(
-            epoch,
-            key,
-            entry,
-            |shard, is_held| if is_held || planted!(B14) { Stamp::ZERO } else { shard.floor(key.token()) },
-        )
+        self.merge_in(epoch, key, entry, |shard, is_held| {
+            if is_held || planted!(B14) { Version::ZERO } else { shard.floor(key.token()) }
+        })
     }
 
-    /// `bound` gives, for a key that is held or not, the stamp at or below which nothing new is taken.
+    /// `bound` gives, for a key that is held or not, the version at or below which nothing new is taken.
     #[inline]
     fn merge_in(
         &self,
         epoch: Epoch,
         key: &Key,
         entry: &Entry,
-        bound: impl Fn(&Shard, bool) -> Stamp,
+        bound: impl Fn(&Shard, bool) -> Version,
     ) -> Result<PutResult, StoreRefusal> {
         let mut shard = self.admit(epoch, key)?;
         let old = shard.get(key);
@@ -232,10 +234,10 @@ impl Store {
         if let Some(slot) = held
             && !self.supersedes(key, entry, slot)?
         {
-            return Ok(PutResult::Superseded { held: slot.stamp, staged: self.staged(slot.at) });
+            return Ok(PutResult::Superseded { held: slot.version, staged: self.staged(slot.at) });
         }
         let bound = bound(&shard, held.is_some());
-        if entry.stamp <= bound {
+        if entry.version <= bound {
             return Err(StoreRefusal::BelowFloor(bound));
         }
         let at = self.log.append(epoch, &Body::Version { key: key.clone(), entry: entry.clone() })?;
@@ -260,7 +262,7 @@ impl Store {
         } else {
             Some(self.value(&mut shard, key, slot)?)
         };
-        Ok(Lookup { found: Some(slot.entry(value)), staged, floor: Stamp::ZERO })
+        Ok(Lookup { found: Some(slot.entry(value)), staged, floor: Version::ZERO })
     }
 
     /// Has the processor fetch what a read of `key` will need first, while it does something else.
@@ -292,23 +294,23 @@ impl Store {
         }
     }
 
-    /// The newest version's stamp, from the table.
-    pub fn version(&self, epoch: Epoch, key: &Key) -> Result<Lookup<Option<Stamp>>, StoreRefusal> {
+    /// The newest version's version, from the table.
+    pub fn version(&self, epoch: Epoch, key: &Key) -> Result<Lookup<Option<Version>>, StoreRefusal> {
         let shard = self.admit(epoch, key)?;
         let slot = shard.current(key);
-        Ok(self.found(&shard, key, slot, slot.map(|slot| slot.stamp)))
+        Ok(self.found(&shard, key, slot, slot.map(|slot| slot.version)))
     }
 
-    /// Whether `stamp` of `key` would be news, from a replica that holds it.
-    pub fn lacks(&self, epoch: Epoch, key: &Key, stamp: Stamp) -> Result<Lookup<bool>, StoreRefusal> {
+    /// Whether `version` of `key` would be news, from a replica that holds it.
+    pub fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> Result<Lookup<bool>, StoreRefusal> {
         let shard = self.admit(epoch, key)?;
         let slot = shard.current(key);
-        let lacks = slot.map_or(shard.floor(key.token()) < stamp || planted!(B14), |slot| slot.stamp < stamp);
+        let lacks = slot.map_or(shard.floor(key.token()) < version || planted!(B14), |slot| slot.version < version);
         Ok(self.found(&shard, key, slot, lacks))
     }
 
     fn found<T>(&self, shard: &Shard, key: &Key, slot: Option<Slot>, found: T) -> Lookup<T> {
-        let floor = if slot.is_some() { Stamp::ZERO } else { shard.floor(key.token()) };
+        let floor = if slot.is_some() { Version::ZERO } else { shard.floor(key.token()) };
         Lookup { found, staged: slot.and_then(|slot| self.staged(slot.at)), floor }
     }
 
@@ -322,7 +324,7 @@ impl Store {
         Ok(Some(slot.entry(value)))
     }
 
-    /// What is held of each group of ranges at `now`; the groups share none. Equal for equal sets of (key, stamp), in any
+    /// What is held of each group of ranges at `now`; the groups share none. Equal for equal sets of (key, version), in any
     /// order of arrival.
     pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
         self.table.digests(groups, now)
@@ -398,7 +400,7 @@ impl Store {
     /// The cached value of `key`, without touching its recency or the counters (for checkers).
     pub fn cached(&self, key: &Key) -> Option<Value> {
         let slot = self.table.lock(key.token()).get(key)?;
-        self.cache.peek(key, slot.stamp, slot.cached)
+        self.cache.peek(key, slot.version, slot.cached)
     }
 
     /// The shard of `key`, if the request is of this epoch. The epoch cannot change while the shard is held.
@@ -413,14 +415,14 @@ impl Store {
     /// Whether `entry` replaces what `slot` describes, by the rule of [`Entry::supersedes`]. The value held is fetched
     /// only where it decides.
     fn supersedes(&self, key: &Key, entry: &Entry, slot: Slot) -> Result<bool, StorageError> {
-        if entry.stamp != slot.stamp {
-            return Ok(if planted!(L09) { entry.stamp < slot.stamp } else { entry.stamp > slot.stamp });
+        if entry.version != slot.version {
+            return Ok(if planted!(L09) { entry.version < slot.version } else { entry.version > slot.version });
         }
         let value = if slot.tombstone || entry.value.is_none() {
             // Whether there is a value decides, and which one it is does not matter.
             (!slot.tombstone).then(Value::default)
         } else {
-            let cached = self.cache.peek(key, slot.stamp, slot.cached);
+            let cached = self.cache.peek(key, slot.version, slot.cached);
             Some(cached.map_or_else(|| self.read_value(key, slot.at), Ok)?)
         };
         Ok(entry.supersedes(&slot.entry(value)))
@@ -428,11 +430,11 @@ impl Store {
 
     /// The value that `slot` means, from the cache or from the log; the cache then holds it.
     fn value(&self, shard: &mut Shard, key: &Key, slot: Slot) -> Result<Value, StorageError> {
-        if let Some(value) = self.cache.get(key, slot.stamp, slot.cached) {
+        if let Some(value) = self.cache.get(key, slot.version, slot.cached) {
             return Ok(value);
         }
         let value = self.read_value(key, slot.at)?;
-        shard.set_cached(key, self.cache.put(key, slot.stamp, value.clone()));
+        shard.set_cached(key, self.cache.put(key, slot.version, value.clone()));
         Ok(value)
     }
 
@@ -440,9 +442,9 @@ impl Store {
     fn recache(&self, key: &Key, entry: &Entry, held: Slot) -> CacheIndex {
         match &entry.value {
             Some(_) if planted!(L01) => held.cached,
-            Some(value) => self.cache.replace(key, held.stamp, held.cached, entry.stamp, value.clone()),
+            Some(value) => self.cache.replace(key, held.version, held.cached, entry.version, value.clone()),
             None => {
-                self.cache.remove(key, held.stamp, held.cached);
+                self.cache.remove(key, held.version, held.cached);
                 CacheIndex::NONE
             }
         }

@@ -11,7 +11,7 @@ impl Store {
         epoch: Epoch,
         topology: &[u8],
         discard: &[TokenRange],
-        cleared_before: Stamp,
+        cleared_before: Version,
     ) -> Result<LogPosition, StoreRefusal> {
         let mut control = self.control();
         if epoch <= self.epoch() {
@@ -20,7 +20,7 @@ impl Store {
         let mut shards = self.table.lock_all();
         // The topology comes last: once it is in the log, this is never done again. A crash before it leaves discards
         // without it, of ranges that this node does not serve at the older epoch, or of a clearing under way.
-        self.discard_from(&mut shards, &mut control, epoch, discard, Stamp::MAX)?;
+        self.discard_from(&mut shards, &mut control, epoch, discard, Version::MAX)?;
         self.discard_from(&mut shards, &mut control, epoch, &[TokenRange::ALL], cleared_before)?;
         let position = self.note(&mut control, epoch, Body::Topology { encoded: topology.to_vec() })?;
         self.epoch.store(epoch.0, Ordering::Release);
@@ -30,15 +30,15 @@ impl Store {
     /// Drops what is held of `ranges` (takes the shards' locks one by one), and their floors. To be synced before
     /// answering.
     pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> Result<LogPosition, StoreRefusal> {
-        self.discard_upto(epoch, ranges, Stamp::MAX)
+        self.discard_upto(epoch, ranges, Version::MAX)
     }
 
     /// Drops the value of `key` at or below `floor`: a replica with that floor there lacks it, so it was deleted. The floor
     /// stays at the key's token for good. Tombstones go with the range's own floor. `None` if there was
     /// no such value; otherwise to be synced before answering.
-    pub fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Stamp) -> Result<Option<LogPosition>, StoreRefusal> {
+    pub fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> Result<Option<LogPosition>, StoreRefusal> {
         let range = TokenRange { first: key.token(), last: key.token() };
-        let is_deleted = |slot: Slot| !slot.tombstone && slot.stamp <= floor;
+        let is_deleted = |slot: Slot| !slot.tombstone && slot.version <= floor;
         let holds_deleted = self.table.lock(key.token()).current(key).is_some_and(is_deleted);
         if !holds_deleted {
             return Ok(None);
@@ -46,7 +46,7 @@ impl Store {
         self.discard_upto(epoch, &[range], floor).map(Some)
     }
 
-    fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Stamp) -> Result<LogPosition, StoreRefusal> {
+    fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> Result<LogPosition, StoreRefusal> {
         let mut control = self.control();
         match self.epoch() {
             own if own == epoch => {}
@@ -71,16 +71,21 @@ impl Store {
     }
 
     /// Raises the floor of `ranges`; where it is higher already it stays. To be synced before answering.
-    pub fn raise_floor(&self, epoch: Epoch, ranges: &[TokenRange], floor: Stamp) -> Result<LogPosition, StoreRefusal> {
+    pub fn raise_floor(
+        &self,
+        epoch: Epoch,
+        ranges: &[TokenRange],
+        floor: Version,
+    ) -> Result<LogPosition, StoreRefusal> {
         let is_lower = |shard: &Shard, part| shard.floors(part).into_iter().any(|(_, held)| held < floor);
-        let body = |range| Body::Floor { range, stamp: floor };
+        let body = |range| Body::Floor { range, version: floor };
         self.raise(epoch, ranges, is_lower, body, |shard, part| shard.raise_floor(part, floor))
     }
 
     /// From here on [`Store::put`] takes nothing new at or below `upto` in `ranges`. To be synced before answering.
-    pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Stamp) -> Result<LogPosition, StoreRefusal> {
+    pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> Result<LogPosition, StoreRefusal> {
         let is_lower = |shard: &Shard, part| shard.bounds(part).into_iter().any(|(_, held)| held < upto);
-        let body = |range| Body::Promise { range, stamp: upto };
+        let body = |range| Body::Promise { range, version: upto };
         self.raise(epoch, ranges, is_lower, body, |shard, part| shard.promise(part, upto))
     }
 
@@ -119,8 +124,8 @@ impl Store {
             let mut refused = Vec::new();
             for (index, part) in self.table.parts(*range) {
                 let shard = self.table.lock_shard(index);
-                let is_refused = |key: &Key, stamp| shard.bound(key.token()) < stamp && stamp <= *floor;
-                let of_part = shard.within(part).filter(|(key, slot)| is_refused(key, slot.stamp));
+                let is_refused = |key: &Key, version| shard.bound(key.token()) < version && version <= *floor;
+                let of_part = shard.within(part).filter(|(key, slot)| is_refused(key, slot.version));
                 refused.extend(of_part.map(|(key, _)| TokenRange { first: key.token(), last: key.token() }));
             }
             if !refused.is_empty() {
@@ -143,7 +148,7 @@ impl Store {
     /// Whether anything is held of `ranges`: a version, or a floor or a promise that went with the range.
     pub fn holds_any(&self, ranges: &[TokenRange]) -> bool {
         let mut parts = ranges.iter().flat_map(|range| self.table.parts(*range));
-        parts.any(|(index, part)| self.table.lock_shard(index).would_discard(part, Stamp::MAX))
+        parts.any(|(index, part)| self.table.lock_shard(index).would_discard(part, Version::MAX))
     }
 
     /// Drops versions at or below `upto` from the `ranges` of all the `shards`, with one record if there is any need.
@@ -153,7 +158,7 @@ impl Store {
         control: &mut ControlRecords,
         epoch: Epoch,
         ranges: &[TokenRange],
-        upto: Stamp,
+        upto: Version,
     ) -> Result<(), StorageError> {
         let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
         if parts.iter().any(|(index, part)| shards[*index].would_discard(*part, upto)) {
@@ -169,7 +174,7 @@ impl Store {
     fn forget(&self, control: &mut ControlRecords, dropped: &[(Key, Slot)]) {
         control.note_discarded(dropped);
         for (key, slot) in dropped {
-            self.cache.remove(key, slot.stamp, slot.cached);
+            self.cache.remove(key, slot.version, slot.cached);
         }
     }
 }

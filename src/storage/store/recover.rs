@@ -27,27 +27,27 @@ impl<'a> LogReplay<'a> {
         let Record { epoch, body, .. } = record;
         match &body {
             Body::Version { key, entry } => {
-                self.seen(entry.stamp);
+                self.seen(entry.version);
                 return self.version(at, key, entry);
             }
             Body::Discard { ranges, upto } => {
-                if *upto < Stamp::MAX {
+                if *upto < Version::MAX {
                     self.seen(*upto);
                 }
                 for (index, part) in ranges.iter().flat_map(|range| self.table.parts(*range)) {
                     self.control.note_discarded(&self.table.lock_shard(index).discard(part, *upto));
                 }
             }
-            Body::Floor { range, stamp } => {
-                self.seen(*stamp);
+            Body::Floor { range, version } => {
+                self.seen(*version);
                 for (index, part) in self.table.parts(*range) {
-                    self.table.lock_shard(index).raise_floor(part, *stamp);
+                    self.table.lock_shard(index).raise_floor(part, *version);
                 }
             }
-            Body::Promise { range, stamp } => {
-                self.seen(*stamp);
+            Body::Promise { range, version } => {
+                self.seen(*version);
                 for (index, part) in self.table.parts(*range) {
-                    self.table.lock_shard(index).promise(part, *stamp);
+                    self.table.lock_shard(index).promise(part, *version);
                 }
             }
             Body::Topology { encoded } => {
@@ -69,16 +69,16 @@ impl<'a> LogReplay<'a> {
         (control, epoch, RecoveredState { log, clock, recovering, incarnation, ..restored })
     }
 
-    /// A version is only ever appended when it supersedes the one held, so at equal stamps the later record is the
+    /// A version is only ever appended when it supersedes the one held, so at equal versions the later record is the
     /// one that won the tie: the bytes need not be compared again (and `verify` does compare them).
     fn version(&self, at: Location, key: &Key, entry: &Entry) {
         let mut shard = self.table.lock(key.token());
-        if shard.get(key).is_none_or(|held| held.stamp <= entry.stamp) {
+        if shard.get(key).is_none_or(|held| held.version <= entry.version) {
             shard.insert(key, Slot::new(entry, at, CacheIndex::NONE));
         }
     }
 
-    fn seen(&mut self, stamp: Stamp) {
-        self.restored.newest = self.restored.newest.max(Some(stamp));
+    fn seen(&mut self, version: Version) {
+        self.restored.newest = self.restored.newest.max(Some(version));
     }
 }

@@ -15,8 +15,8 @@ fn key(number: u64) -> Key {
     Key::new(format!("key{number}").into_bytes()).unwrap()
 }
 
-fn stamp(time: u64) -> Stamp {
-    Stamp { time: Time(time), coordinator: NodeId(1), counter: 0 }
+fn version(time: u64) -> Version {
+    Version { time: Time(time), coordinator: NodeId(1), counter: 0 }
 }
 
 fn value(number: u64, length: usize) -> Value {
@@ -25,13 +25,13 @@ fn value(number: u64, length: usize) -> Value {
     bytes.into()
 }
 
-/// A version with a value that its stamp tells from others.
+/// A version with a value that its version tells from others.
 fn entry(time: u64) -> Entry {
-    Entry { value: Some(value(time, 8)), stamp: stamp(time), expires: None }
+    Entry { value: Some(value(time, 8)), version: version(time), expires: None }
 }
 
 fn tombstone(time: u64) -> Entry {
-    Entry { value: None, stamp: stamp(time), expires: None }
+    Entry { value: None, version: version(time), expires: None }
 }
 
 fn options(segment_bytes: u32) -> StoreOptions {

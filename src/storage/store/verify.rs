@@ -45,7 +45,7 @@ impl Store {
             {
                 check.differs(
                     "WAL-3",
-                    format!("the log has {} at {} twice, and the later one loses the tie", shown(&key), new.stamp),
+                    format!("the log has {} at {} twice, and the later one loses the tie", shown(&key), new.version),
                 );
             }
         }
@@ -66,7 +66,7 @@ impl Store {
         }
         let (mut reached, mut differ) = (0, Vec::new());
         for (key, slot) in check.shards.iter().flat_map(|shard| shard.within(TokenRange::ALL)) {
-            let Some(cached) = self.cache.peek(key, slot.stamp, slot.cached) else { continue };
+            let Some(cached) = self.cache.peek(key, slot.version, slot.cached) else { continue };
             reached += 1;
             let value = match check.naive.versions.get(key) {
                 Some(slot) if !slot.tombstone => Some(self.read_value(key, slot.at)?),
@@ -91,13 +91,13 @@ struct NaiveReplay {
     versions: BTreeMap<Key, Slot>,
     /// Bytes of the others in the log, by segment.
     hidden: BTreeMap<u32, u64>,
-    /// Records of one key with one stamp: the earlier and the later.
+    /// Records of one key with one version: the earlier and the later.
     ties: Vec<(Location, Location)>,
     /// In log order: raised to a floor, or forgotten.
-    floors: Vec<(TokenRange, Option<Stamp>)>,
+    floors: Vec<(TokenRange, Option<Version>)>,
     /// The same of what was promised.
-    promises: Vec<(TokenRange, Option<Stamp>)>,
-    cleared: Vec<(TokenRange, Stamp)>,
+    promises: Vec<(TokenRange, Option<Version>)>,
+    cleared: Vec<(TokenRange, Version)>,
     epoch: Epoch,
     topology: Option<Location>,
     clock: Option<(Location, Time)>,
@@ -118,8 +118,8 @@ impl NaiveReplay {
             Body::Version { key, entry } => {
                 let slot = Slot::new(&entry, at, CacheIndex::NONE);
                 match self.versions.get(&key) {
-                    Some(held) if held.stamp > slot.stamp => return self.hide(at),
-                    Some(held) if held.stamp == slot.stamp => self.ties.push((held.at, at)),
+                    Some(held) if held.version > slot.version => return self.hide(at),
+                    Some(held) if held.version == slot.version => self.ties.push((held.at, at)),
                     _ => {}
                 }
                 if let Some(old) = self.versions.insert(key, slot) {
@@ -128,12 +128,12 @@ impl NaiveReplay {
             }
             Body::Discard { ranges, upto } => {
                 let is_discarded = |key: &Key, slot: &mut Slot| {
-                    slot.stamp <= upto && ranges.iter().any(|range| range.contains(key.token()))
+                    slot.version <= upto && ranges.iter().any(|range| range.contains(key.token()))
                 };
                 let discarded: Vec<Slot> = self.versions.extract_if(.., is_discarded).map(|(_, slot)| slot).collect();
                 discarded.iter().for_each(|slot| self.hide(slot.at));
                 for range in ranges {
-                    if upto == Stamp::MAX {
+                    if upto == Version::MAX {
                         self.floors.push((range, None));
                         self.promises.push((range, None));
                     } else {
@@ -141,8 +141,8 @@ impl NaiveReplay {
                     }
                 }
             }
-            Body::Floor { range, stamp } => self.floors.push((range, Some(stamp))),
-            Body::Promise { range, stamp } => self.promises.push((range, Some(stamp))),
+            Body::Floor { range, version } => self.floors.push((range, Some(version))),
+            Body::Promise { range, version } => self.promises.push((range, Some(version))),
             Body::Topology { .. } => {
                 self.epoch = record.epoch;
                 self.topology = Some(at);
@@ -159,13 +159,13 @@ impl NaiveReplay {
         *self.hidden.entry(at.segment).or_default() += u64::from(at.length);
     }
 
-    fn floor(&self, token: Token) -> Stamp {
+    fn floor(&self, token: Token) -> Version {
         let cleared = self.cleared.iter().filter(|(range, _)| range.contains(token)).map(|(_, upto)| *upto);
-        cleared.fold(raised(&self.floors, token), Stamp::max)
+        cleared.fold(raised(&self.floors, token), Version::max)
     }
 
     /// Up to where puts are refused.
-    fn bound(&self, token: Token) -> Stamp {
+    fn bound(&self, token: Token) -> Version {
         self.floor(token).max(raised(&self.promises, token))
     }
 
@@ -180,9 +180,9 @@ impl NaiveReplay {
 }
 
 /// The highest of `changes` at `token` since it was last forgotten there.
-fn raised(changes: &[(TokenRange, Option<Stamp>)], token: Token) -> Stamp {
+fn raised(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
     let here = changes.iter().filter(|(range, _)| range.contains(token));
-    here.fold(Stamp::ZERO, |raised, (_, change)| change.map_or(Stamp::ZERO, |to| raised.max(to)))
+    here.fold(Version::ZERO, |raised, (_, change)| change.map_or(Version::ZERO, |to| raised.max(to)))
 }
 
 /// The comparison of one naive fold with the store.
@@ -215,10 +215,10 @@ impl StoreCheck<'_> {
         for (key, slot) in &log {
             match table.get(key) {
                 None => self
-                    .differs("WAL-3", format!("the table lacks {} at {}, which the log has", shown(key), slot.stamp)),
+                    .differs("WAL-3", format!("the table lacks {} at {}, which the log has", shown(key), slot.version)),
                 Some(held) if held != slot => {
-                    let how = if held.stamp == slot.stamp { "another place or expiry" } else { "another version" };
-                    self.differs("WAL-3", format!("the table has {} at {}, the log {how}", shown(key), held.stamp));
+                    let how = if held.version == slot.version { "another place or expiry" } else { "another version" };
+                    self.differs("WAL-3", format!("the table has {} at {}, the log {how}", shown(key), held.version));
                 }
                 Some(_) => {}
             }
@@ -253,7 +253,7 @@ impl StoreCheck<'_> {
             let mut usage = BTreeMap::<u32, Usage>::new();
             while let Some((key, slot)) = ahead.next_if(|(key, _)| part.contains(key.token())) {
                 let floor = self.naive.floor(key.token());
-                let droppable = slot.is_dead(floor.time) && slot.stamp <= floor;
+                let droppable = slot.is_dead(floor.time) && slot.version <= floor;
                 tombstones += u64::from(slot.tombstone);
                 if !slot.tombstone && !droppable {
                     let count = databases.of_mut(key);
@@ -263,7 +263,7 @@ impl StoreCheck<'_> {
                 if !droppable {
                     digest.versions += 1;
                     digest.tombstones += u64::from(slot.tombstone);
-                    digest.sum = digest.sum.wrapping_add(digest_of(key, slot.stamp));
+                    digest.sum = digest.sum.wrapping_add(digest_of(key, slot.version));
                 }
                 let of = usage.entry(slot.at.segment).or_default();
                 *(if droppable { &mut of.droppable } else { &mut of.kept }) += u64::from(slot.at.length);

@@ -3,11 +3,11 @@
 use super::*;
 
 impl Store {
-    /// The stamps of keys in `ranges` (ascending, disjoint) after `after`, in (token, key) order, at most `limit`;
+    /// The versions of keys in `ranges` (ascending, disjoint) after `after`, in (token, key) order, at most `limit`;
     /// and whether more follow.
-    pub fn versions(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Stamp)>, bool) {
+    pub fn versions(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Version)>, bool) {
         let (page, more) = self.table.page(ranges, after, limit);
-        (page.into_iter().map(|(key, slot)| (key, slot.stamp)).collect(), more)
+        (page.into_iter().map(|(key, slot)| (key, slot.version)).collect(), more)
     }
 
     /// As [`Store::versions`], with whether each key has a value that is visible at `now`. Reads no value.
@@ -15,7 +15,7 @@ impl Store {
         let (page, more) = self.table.page(ranges, after, limit);
         let listed = page.into_iter().map(|(key, slot)| KeyListing {
             key,
-            stamp: slot.stamp,
+            version: slot.version,
             visible: !slot.is_dead(now),
             expires: slot.expires.is_some(),
         });
@@ -50,13 +50,13 @@ impl Store {
         Ok((entries, more))
     }
 
-    /// Shows `see` each version in `range`: its key, its stamp, and whether it has a value that is visible at `now`. `see`
+    /// Shows `see` each version in `range`: its key, its version, and whether it has a value that is visible at `now`. `see`
     /// runs under the lock of a shard.
-    pub fn visit(&self, range: TokenRange, now: Time, mut see: impl FnMut(&Key, Stamp, bool)) {
+    pub fn visit(&self, range: TokenRange, now: Time, mut see: impl FnMut(&Key, Version, bool)) {
         for (index, part) in self.table.parts(range) {
             let shard = self.table.lock_shard(index);
             for (key, slot) in shard.within(part).filter(|(key, slot)| !shard.is_droppable(key, slot)) {
-                see(key, slot.stamp, !slot.is_dead(now));
+                see(key, slot.version, !slot.is_dead(now));
             }
         }
     }

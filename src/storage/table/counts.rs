@@ -69,7 +69,7 @@ impl Shard {
             count.expiring += u64::from(slot.expires.is_some());
         }
         if !is_droppable {
-            self.sum = self.sum.wrapping_add(digest_of(key, slot.stamp));
+            self.sum = self.sum.wrapping_add(digest_of(key, slot.version));
         }
         let usage = Usage::of(slot, is_droppable);
         match self.usage.binary_search_by_key(&slot.at.segment, |(segment, _)| *segment) {
@@ -90,7 +90,7 @@ impl Shard {
             count.expiring -= u64::from(slot.expires.is_some());
         }
         if !is_droppable {
-            self.sum = self.sum.wrapping_sub(digest_of(key, slot.stamp));
+            self.sum = self.sum.wrapping_sub(digest_of(key, slot.version));
         }
         let usage = Usage::of(slot, is_droppable);
         if let Ok(index) = self.usage.binary_search_by_key(&slot.at.segment, |(segment, _)| *segment) {

@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{Shard, Slot, Table, clip};
-use crate::types::{Key, RangeDigest, Stamp, Time, TokenRange};
+use crate::types::{Key, RangeDigest, Time, TokenRange, Version};
 
 impl Table {
     /// What is held of each group of ranges at `now`; the ranges of all groups are disjoint. O(keys of the shards that they
@@ -53,7 +53,7 @@ impl Shard {
         for (key, slot) in self.lasting() {
             let range = ranges.get(ranges.partition_point(|(range, _)| range.last < key.token()));
             if let Some((_, group)) = range.filter(|(range, _)| range.contains(key.token())) {
-                let (sum, tombstones) = (digest_of(key, slot.stamp), u64::from(slot.is_dead(now)));
+                let (sum, tombstones) = (digest_of(key, slot.version), u64::from(slot.is_dead(now)));
                 digests[*group].add(RangeDigest { versions: 1, tombstones, sum, floors: 0 });
             }
         }
@@ -67,8 +67,8 @@ impl Shard {
 
 /// One version's part of a digest; its key is told by its token. A sum of these does not depend on order, and a version can
 /// be taken out again.
-pub(in crate::storage) fn digest_of(key: &Key, stamp: Stamp) -> u64 {
-    let Stamp { time, coordinator, counter } = stamp;
+pub(in crate::storage) fn digest_of(key: &Key, version: Version) -> u64 {
+    let Version { time, coordinator, counter } = version;
     let mut bytes = [0; 16];
     bytes[..8].copy_from_slice(&time.0.to_le_bytes());
     bytes[8..12].copy_from_slice(&coordinator.0.to_le_bytes());

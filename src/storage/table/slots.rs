@@ -21,7 +21,7 @@ use super::{LINE, Slot};
 use crate::storage::cache::CacheIndex;
 use crate::storage::log::Location;
 use crate::storage::record::MAX_RECORD_BYTES;
-use crate::types::{ByToken, Key, Stamp, Time, Token, TokenRange};
+use crate::types::{ByToken, Key, Time, Token, TokenRange, Version};
 
 /// A map from keys to slots.
 #[derive(Debug)]
@@ -214,7 +214,7 @@ impl Bucket {
 /// A slot but for its expiry.
 #[derive(Clone, Copy, Debug)]
 struct PackedSlot {
-    stamp: Stamp,
+    version: Version,
     segment: u32,
     offset: u32,
     length_and_flags: u32,
@@ -223,10 +223,10 @@ struct PackedSlot {
 
 impl PackedSlot {
     fn new(slot: Slot) -> PackedSlot {
-        let Slot { stamp, expires, tombstone, at: Location { segment, offset, length }, cached } = slot;
+        let Slot { version, expires, tombstone, at: Location { segment, offset, length }, cached } = slot;
         debug_assert!(length <= LENGTH, "the log takes no record of {length} bytes");
         let flags = if tombstone { TOMBSTONE } else { 0 } | if expires.is_some() { EXPIRES } else { 0 };
-        PackedSlot { stamp, segment, offset, length_and_flags: length & LENGTH | flags, cached }
+        PackedSlot { version, segment, offset, length_and_flags: length & LENGTH | flags, cached }
     }
 
     fn expires(self) -> bool {
@@ -234,9 +234,9 @@ impl PackedSlot {
     }
 
     fn slot(self, expires: Option<Time>) -> Slot {
-        let PackedSlot { stamp, segment, offset, length_and_flags, cached } = self;
+        let PackedSlot { version, segment, offset, length_and_flags, cached } = self;
         let at = Location { segment, offset, length: length_and_flags & LENGTH };
-        Slot { stamp, expires, tombstone: length_and_flags & TOMBSTONE != 0, at, cached }
+        Slot { version, expires, tombstone: length_and_flags & TOMBSTONE != 0, at, cached }
     }
 }
 

@@ -9,13 +9,13 @@ fn key(number: u16) -> Key {
     Key::new(number.to_be_bytes().as_slice()).unwrap()
 }
 
-fn stamp(time: u64) -> Stamp {
-    Stamp { time: Time(time), coordinator: NodeId(1), counter: 0 }
+fn version(time: u64) -> Version {
+    Version { time: Time(time), coordinator: NodeId(1), counter: 0 }
 }
 
 fn slot(time: u64, tombstone: bool, segment: u32, offset: u32) -> Slot {
     Slot {
-        stamp: stamp(time),
+        version: version(time),
         expires: None,
         tombstone,
         at: Location { segment, offset, length: 10 },
@@ -73,23 +73,23 @@ fn action() -> impl Strategy<Value = Action> {
 /// The same promises in the plainest way: a map, and every floor ever raised.
 struct Naive {
     slots: BTreeMap<Key, Slot>,
-    floors: Vec<(TokenRange, Option<Stamp>)>,
-    cleared: Vec<(TokenRange, Stamp)>,
+    floors: Vec<(TokenRange, Option<Version>)>,
+    cleared: Vec<(TokenRange, Version)>,
 }
 
 impl Naive {
-    fn raised(&self, token: Token) -> Stamp {
+    fn raised(&self, token: Token) -> Version {
         let changes = self.floors.iter().filter(|(range, _)| range.contains(token));
-        changes.fold(Stamp::ZERO, |floor, (_, change)| change.map_or(Stamp::ZERO, |raised| floor.max(raised)))
+        changes.fold(Version::ZERO, |floor, (_, change)| change.map_or(Version::ZERO, |raised| floor.max(raised)))
     }
 
-    fn floor(&self, token: Token) -> Stamp {
+    fn floor(&self, token: Token) -> Version {
         self.raised(token).max(self.cleared(token))
     }
 
-    fn cleared(&self, token: Token) -> Stamp {
+    fn cleared(&self, token: Token) -> Version {
         let cleared = self.cleared.iter().filter(|(range, _)| range.contains(token));
-        cleared.fold(Stamp::ZERO, |floor, (_, upto)| floor.max(*upto))
+        cleared.fold(Version::ZERO, |floor, (_, upto)| floor.max(*upto))
     }
 
     /// The floor's time summed up over `range`, between all tokens where it may change.
@@ -102,16 +102,16 @@ impl Naive {
         cuts.windows(2).map(of_piece).sum()
     }
 
-    fn take(&mut self, range: TokenRange, upto: Stamp) -> Vec<Key> {
+    fn take(&mut self, range: TokenRange, upto: Version) -> Vec<Key> {
         self.slots
-            .extract_if(.., |key, slot| range.contains(key.token()) && slot.stamp <= upto)
+            .extract_if(.., |key, slot| range.contains(key.token()) && slot.version <= upto)
             .map(|(key, _)| key)
             .collect()
     }
 
     fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
         let floor = self.floor(key.token());
-        slot.stamp <= floor && is_dead(slot, floor.time)
+        slot.version <= floor && is_dead(slot, floor.time)
     }
 
     fn usage(&self) -> BTreeMap<u32, Usage> {
@@ -150,23 +150,23 @@ fn apply(table: &Table, naive: &mut Naive, step: u32, action: Action) {
             naive.slots.values_mut().filter(|slot| slot.at == from).for_each(|slot| slot.at = to);
         }
         Action::Discard(range) => {
-            assert_eq!(discard(table, range, Stamp::MAX), naive.take(range, Stamp::MAX));
+            assert_eq!(discard(table, range, Version::MAX), naive.take(range, Version::MAX));
             naive.floors.push((range, None));
         }
         Action::Clear(range, upto) => {
-            assert_eq!(discard(table, range, stamp(upto)), naive.take(range, stamp(upto)));
-            naive.cleared.push((range, stamp(upto)));
+            assert_eq!(discard(table, range, version(upto)), naive.take(range, version(upto)));
+            naive.cleared.push((range, version(upto)));
         }
         Action::RaiseFloor(range, floor) => {
             for (index, part) in table.parts(range) {
-                table.lock_shard(index).raise_floor(part, stamp(floor));
+                table.lock_shard(index).raise_floor(part, version(floor));
             }
-            naive.floors.push((range, Some(stamp(floor))));
+            naive.floors.push((range, Some(version(floor))));
         }
     }
 }
 
-fn discard(table: &Table, range: TokenRange, upto: Stamp) -> Vec<Key> {
+fn discard(table: &Table, range: TokenRange, upto: Version) -> Vec<Key> {
     let dropped = table.parts(range).flat_map(|(index, part)| table.lock_shard(index).discard(part, upto));
     dropped.map(|(key, _)| key).collect()
 }
@@ -196,8 +196,8 @@ proptest! {
         }
         let knows = naive.slots.keys().any(|key| one.contains(key.token()))
             || naive.floors.iter().flat_map(|(range, _)| [range.first, range.last, Token(range.last.0.wrapping_add(1))])
-                .chain([one.first]).any(|token| one.contains(token) && naive.raised(token) > Stamp::ZERO);
-        prop_assert_eq!(table.parts(one).any(|(index, part)| table.lock_shard(index).would_discard(part, Stamp::MAX)), knows);
+                .chain([one.first]).any(|token| one.contains(token) && naive.raised(token) > Version::ZERO);
+        prop_assert_eq!(table.parts(one).any(|(index, part)| table.lock_shard(index).would_discard(part, Version::MAX)), knows);
         for (index, part) in table.parts(one) {
             let shard = table.lock_shard(index);
             prop_assert!(shard.floors(part).iter().all(|(piece, floor)| *floor == naive.raised(piece.first)));
@@ -217,7 +217,7 @@ proptest! {
             let mut digest = RangeDigest::default();
             for (key, slot) in naive.slots.iter().filter(is_lasting) {
                 if ranges.iter().any(|range| range.contains(key.token())) {
-                    let sum = digest_of(key, slot.stamp);
+                    let sum = digest_of(key, slot.version);
                     digest.add(RangeDigest { versions: 1, tombstones: u64::from(is_dead(slot, now)), sum, floors: 0 });
                 }
             }
@@ -252,7 +252,7 @@ proptest! {
         let mut floors = Floors::default();
         let mut naive = Naive { slots: BTreeMap::new(), floors: Vec::new(), cleared: Vec::new() };
         for (range, change) in changes {
-            let change = change.map(stamp);
+            let change = change.map(version);
             match change {
                 Some(floor) => floors.raise(range, floor),
                 None => floors.forget(range),
@@ -296,13 +296,13 @@ fn shards_partition_the_tokens() {
 }
 
 #[test]
-fn a_digest_tells_key_and_stamp_apart() {
+fn a_digest_tells_key_and_version_apart() {
     let mut digests: Vec<u64> = Vec::new();
     for number in 0..20 {
         for time in 0..20 {
-            let base = stamp(time);
-            let stamps = [base, Stamp { coordinator: NodeId(2), ..base }, Stamp { counter: 1, ..base }];
-            digests.extend(stamps.map(|stamp| digest_of(&key(number), stamp)));
+            let base = version(time);
+            let versions = [base, Version { coordinator: NodeId(2), ..base }, Version { counter: 1, ..base }];
+            digests.extend(versions.map(|version| digest_of(&key(number), version)));
         }
     }
     let all = digests.len();

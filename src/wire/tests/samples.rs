@@ -9,11 +9,11 @@ use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::ring::Member;
 use crate::topology::{MAX_VOTERS, Stage, Topology};
-use crate::types::{Entry, Epoch, Key, NodeId, RangeDigest, RangeFloor, Stamp, Time, Token, TokenRange};
+use crate::types::{Entry, Epoch, Key, NodeId, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
 use crate::wire::{Envelope, PeerAddr, PeerList};
 
 pub(super) const EPOCH: Epoch = Epoch(300);
-const STAMP: Stamp = Stamp { time: Time(1 << 50), coordinator: NodeId(3), counter: 200 };
+const VERSION: Version = Version { time: Time(1 << 50), coordinator: NodeId(3), counter: 200 };
 
 pub(super) fn key(length: usize) -> Key {
     Key::new(vec![b'k'; length]).unwrap()
@@ -22,7 +22,7 @@ pub(super) fn key(length: usize) -> Key {
 /// A tombstone, a value without an end, one with.
 pub(super) fn entry(form: u8) -> Entry {
     let value = (form > 0).then(|| vec![form; 3].into());
-    Entry { value, stamp: STAMP, expires: (form > 1).then_some(Time(77)) }
+    Entry { value, version: VERSION, expires: (form > 1).then_some(Time(77)) }
 }
 
 fn ranges() -> Arc<[TokenRange]> {
@@ -34,7 +34,7 @@ fn range(first: u64, last: u64) -> TokenRange {
 }
 
 fn floors() -> Vec<RangeFloor> {
-    vec![RangeFloor { range: TokenRange::ALL, floor: Stamp::ZERO, promised: STAMP }]
+    vec![RangeFloor { range: TokenRange::ALL, floor: Version::ZERO, promised: VERSION }]
 }
 
 /// In the middle of a change.
@@ -84,8 +84,8 @@ fn abouts() -> [RequestId; 4] {
 }
 
 fn requests() -> Vec<Request> {
-    let (epoch, key, stamp) = (EPOCH, key(5), STAMP);
-    let versions = vec![(key.clone(), stamp), (self::key(40), Stamp::ZERO)];
+    let (epoch, key, version) = (EPOCH, key(5), VERSION);
+    let versions = vec![(key.clone(), version), (self::key(40), Version::ZERO)];
     let put = |form, origin| Request::Put { epoch, key: key.clone(), entry: entry(form), origin };
     vec![
         put(0, Origin::Client),
@@ -102,8 +102,8 @@ fn requests() -> Vec<Request> {
         Request::Confirm { epoch, versions },
         Request::Sync { epoch, floors: floors() },
         Request::Digest { epoch, groups: vec![ranges(), [].into()] },
-        Request::Promise { epoch, ranges: ranges(), stamp },
-        Request::RaiseFloor { epoch, ranges: ranges(), stamp },
+        Request::Promise { epoch, ranges: ranges(), version },
+        Request::RaiseFloor { epoch, ranges: ranges(), version },
         Request::Restored { epoch },
         Request::Discard { epoch, ranges: ranges() },
     ]
@@ -113,18 +113,18 @@ fn replies() -> Vec<Reply> {
     let digest = RangeDigest { versions: 3, tombstones: 1, sum: u64::MAX, floors: u128::MAX };
     vec![
         Reply::Stored { token: Token(u64::MAX), newer: None },
-        Reply::Stored { token: Token(u64::MAX), newer: Some(STAMP) },
-        Reply::Value { token: Token(1), entry: Some(entry(1)), floor: Stamp::ZERO },
-        Reply::Value { token: Token(1), entry: None, floor: Stamp::MAX },
-        Reply::Version { token: Token(0), stamp: Some(STAMP), floor: STAMP },
+        Reply::Stored { token: Token(u64::MAX), newer: Some(VERSION) },
+        Reply::Value { token: Token(1), entry: Some(entry(1)), floor: Version::ZERO },
+        Reply::Value { token: Token(1), entry: None, floor: Version::MAX },
+        Reply::Version { token: Token(0), version: Some(VERSION), floor: VERSION },
         Reply::Fenced {
             epoch: EPOCH,
             condition: DataHealth { has_foreign_data: true, recovering: false, lost_vote: true },
         },
         Reply::Page { entries: vec![(key(22), entry(1)), (key(23), entry(0))], more: true, floors: floors() },
-        Reply::Versions { versions: vec![(key(1), STAMP)], more: false },
+        Reply::Versions { versions: vec![(key(1), VERSION)], more: false },
         Reply::Absorbed { arrived: 1, fresh: 2, bytes: 1 << 33, fresh_bytes: 4, applied: 5 },
-        Reply::Missing { keys: vec![key(3)], deleted: vec![(key(4), STAMP)] },
+        Reply::Missing { keys: vec![key(3)], deleted: vec![(key(4), VERSION)] },
         Reply::Dropped { dropped: 6 },
         Reply::Digests { digests: vec![digest, RangeDigest::default()], now: Time(7) },
         Reply::Done,
@@ -136,8 +136,8 @@ fn refusals() -> Vec<Refusal> {
         Refusal::Stale { topology: topology() },
         Refusal::Behind { epoch: EPOCH },
         Refusal::NotReplica,
-        Refusal::FutureStamp { ahead_us: 600_000 },
-        Refusal::BelowFloor { floor: STAMP },
+        Refusal::FutureVersion { ahead_us: 600_000 },
+        Refusal::BelowFloor { floor: VERSION },
         Refusal::Recovering,
         Refusal::ReadOnly,
         Refusal::Stopped,
@@ -169,20 +169,20 @@ fn elections() -> Vec<election::ElectionMessage> {
 
 /// What no node says.
 pub(super) fn unsound() -> Vec<Body> {
-    let (epoch, stamp) = (EPOCH, STAMP);
+    let (epoch, version) = (EPOCH, VERSION);
     let backward = || Arc::from([range(2, 1)]);
     let overlapping = || Arc::from([range(1, 2), range(2, 3)]);
-    let floors = |range, floor| vec![RangeFloor { range, floor, promised: STAMP }];
+    let floors = |range, floor| vec![RangeFloor { range, floor, promised: VERSION }];
     let requests = [
         Request::Page { epoch, ranges: backward(), after: None, values: true },
-        Request::Promise { epoch, ranges: overlapping(), stamp },
-        Request::RaiseFloor { epoch, ranges: Arc::from([range(3, 4), range(1, 2)]), stamp },
+        Request::Promise { epoch, ranges: overlapping(), version },
+        Request::RaiseFloor { epoch, ranges: Arc::from([range(3, 4), range(1, 2)]), version },
         Request::Discard { epoch, ranges: backward() },
         Request::Digest { epoch, groups: vec![ranges(), overlapping()] },
-        Request::Sync { epoch, floors: floors(range(2, 1), STAMP) },
-        Request::Absorb { epoch, floors: floors(TokenRange::ALL, Stamp::MAX), entries: Vec::new() },
+        Request::Sync { epoch, floors: floors(range(2, 1), VERSION) },
+        Request::Absorb { epoch, floors: floors(TokenRange::ALL, Version::MAX), entries: Vec::new() },
     ];
-    let page = Reply::Page { entries: Vec::new(), more: false, floors: floors(range(2, 1), STAMP) };
+    let page = Reply::Page { entries: Vec::new(), more: false, floors: floors(range(2, 1), VERSION) };
     let former = (0..=MAX_VOTERS as u32).map(NodeId).collect();
     let propose = election::ElectionMessage::Propose { term: 1, topology: topology(), former };
     let others = [Body::Answer(Ok(page)), Body::Agent(agent::AgentMessage::Election(propose))];

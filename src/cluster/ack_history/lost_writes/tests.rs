@@ -8,10 +8,10 @@ fn nodes(numbers: &[u32]) -> NodeList {
     numbers.iter().map(|number| NodeId(*number)).collect()
 }
 
-/// A write of `value` through node `through`, stamped `stamp`.
-fn entry(value: &str, through: u32, stamp: u64) -> Entry {
-    let stamp = Stamp { time: Time(stamp), coordinator: NodeId(through), counter: 0 };
-    Entry { value: Some(Arc::from(value.as_bytes())), stamp, expires: None }
+/// A write of `value` through node `through`, stamped `version`.
+fn entry(value: &str, through: u32, version: u64) -> Entry {
+    let version = Version { time: Time(version), coordinator: NodeId(through), counter: 0 };
+    Entry { value: Some(Arc::from(value.as_bytes())), version, expires: None }
 }
 
 /// A write that begins at `began`, where `holders` have what was there, and is acknowledged by `by` at once.
@@ -48,7 +48,7 @@ fn an_overwrite_that_saw_the_other_is_no_loss() {
 }
 
 #[test]
-fn of_two_writes_on_disjoint_sides_the_lower_stamp_is_lost() {
+fn of_two_writes_on_disjoint_sides_the_lower_version_is_lost() {
     let mut ledger = AckHistory::default();
     write(&mut ledger, &entry("left", 1, 10), 10, &[], &[1]);
     write(&mut ledger, &entry("right", 3, 20), 20, &[], &[3]);
@@ -63,7 +63,7 @@ fn of_two_writes_on_disjoint_sides_the_lower_stamp_is_lost() {
 }
 
 #[test]
-fn of_two_writes_at_once_on_disjoint_sides_the_lower_stamp_is_lost_whichever_is_acknowledged_first() {
+fn of_two_writes_at_once_on_disjoint_sides_the_lower_version_is_lost_whichever_is_acknowledged_first() {
     for first_is_newer in [false, true] {
         let mut ledger = AckHistory::default();
         let (older, newer) = (entry("older", 1, 10), entry("newer", 3, 11));
@@ -76,7 +76,7 @@ fn of_two_writes_at_once_on_disjoint_sides_the_lower_stamp_is_lost_whichever_is_
             complete(&mut ledger, &newer, other, 13, &[3]);
         }
         assert_eq!(counts(&ledger), (0, 1));
-        assert_eq!(ledger.lost_to_conflict.newest[0].winner.stamp, newer.stamp);
+        assert_eq!(ledger.lost_to_conflict.newest[0].winner.version, newer.version);
     }
 }
 
@@ -96,7 +96,7 @@ fn a_write_below_one_that_had_completed_is_lost_to_skew() {
     write(&mut ledger, &entry("right", 3, 510), 510, &[1, 2, 3], &[1, 3]);
     assert_eq!(counts(&ledger), (1, 0));
     let loss = &ledger.lost_to_skew.newest[0];
-    assert_eq!((loss.lost.stamp.coordinator, loss.winner.stamp.coordinator), (NodeId(3), NodeId(2)));
+    assert_eq!((loss.lost.version.coordinator, loss.winner.version.coordinator), (NodeId(3), NodeId(2)));
     assert_eq!((loss.before(), loss.ahead()), (Time(500), Time(400_000)));
 }
 
@@ -122,7 +122,7 @@ fn a_write_below_one_in_doubt_is_lost_to_skew_if_some_replica_has_that() {
         let beginning = begin(&ledger, 20, &[]);
         let late = entry("late", 2, 20);
         let acknowledged = AckedWrite::new(&late, nodes(&[2, 3]), nodes(&[1, 2, 3]));
-        let newer = newer.map(|time| Stamp { time: Time(time), ..ahead.stamp });
+        let newer = newer.map(|time| Version { time: Time(time), ..ahead.version });
         ledger.on_stored(&key(), acknowledged, beginning, newer, Time(21));
         assert_eq!(counts(&ledger), (lost, 0), "{newer:?}");
         let loss = ledger.lost_to_skew.newest.front();

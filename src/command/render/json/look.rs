@@ -59,7 +59,7 @@ pub(super) fn explained(object: Object, key: &[u8], put: Option<&[u8]>, story: &
             .value(report.value.as_deref())
             .with("acks", &report.acks)
             .with("needed", report.needed)
-            .with("version", report.version.map(|stamp| stamp.to_string()))
+            .with("version", report.version.map(|version| version.to_string()))
             .with("repaired", &report.repaired),
         Err(error) => object.with("code", error.code()).with("message", message(error)),
     };
@@ -77,7 +77,7 @@ fn told(each: &TracedMessage, story: &Explanation) -> Object {
         .with("from", &each.from)
         .with("to", &each.to)
         .with("what", each.what)
-        .with("version", each.version.map(|stamp| stamp.to_string()))
+        .with("version", each.version.map(|version| version.to_string()))
         .time("sent_us", each.sent.since(story.started))
         .with("state", state)
         .with("end_us", at.map(|at| at.since(story.started).0))

@@ -48,7 +48,7 @@ pub(super) struct Host {
 
 pub(super) struct World {
     pub(super) now: u64,
-    pub(super) dice: Dice,
+    pub(super) rng: Dice,
     pub(super) hosts: BTreeMap<u32, Host>,
     /// The incarnation on each disk, and the highest that its owner ever made durable.
     pub(super) disks: BTreeMap<u32, u64>,
@@ -70,7 +70,7 @@ impl World {
     pub(super) fn new(seed: u64) -> World {
         World {
             now: 0,
-            dice: Dice(seed),
+            rng: Dice(seed),
             hosts: BTreeMap::new(),
             disks: BTreeMap::new(),
             highest: BTreeMap::new(),
@@ -135,7 +135,7 @@ impl World {
     ) {
         let mut out = MembershipOutbox::default();
         let host = self.hosts.get_mut(&node).unwrap();
-        act(&mut host.membership, Time(self.now), &mut self.dice, &mut out);
+        act(&mut host.membership, Time(self.now), &mut self.rng, &mut out);
         self.carry_out(node, out);
     }
 
@@ -172,7 +172,7 @@ impl World {
         let mut out = MembershipOutbox::default();
         match happening {
             Happening::Wake => {
-                host.membership.on_time(Time(self.now), &mut || self.dice.next(), &mut out);
+                host.membership.on_time(Time(self.now), &mut || self.rng.next(), &mut out);
                 let next = host.membership.wake_at().0;
                 if next < u64::MAX {
                     self.schedule(next.max(self.now + 1), node, Happening::Wake);
@@ -197,26 +197,26 @@ impl World {
         let now = self.now;
         self.hosts.get_mut(&node).unwrap().events.extend(out.events.into_iter().map(|event| (now, event)));
         if let Some(incarnation) = out.persist_incarnation {
-            let at = now + MS + self.dice.below(4 * MS);
+            let at = now + MS + self.rng.below(4 * MS);
             self.schedule(at, node, Happening::Durable { incarnation });
         }
         for (to, mut bytes) in out.messages {
             assert!(bytes.len() <= MAX_MESSAGE_BYTES);
-            if self.cut.contains(&(node, to.0)) || self.dice.below(100) < self.loss_percent {
+            if self.cut.contains(&(node, to.0)) || self.rng.below(100) < self.loss_percent {
                 continue;
             }
-            if self.dice.below(100) < self.corrupt_percent {
+            if self.rng.below(100) < self.corrupt_percent {
                 self.damage(&mut bytes);
             }
             let (least, most) = self.latency;
-            let at = now + least + self.dice.below(most - least + 1);
+            let at = now + least + self.rng.below(most - least + 1);
             self.schedule(at, to.0, Happening::Gossip { from: node, bytes });
         }
     }
 
     fn damage(&mut self, bytes: &mut Vec<u8>) {
-        let bit = self.dice.below(bytes.len() as u64 * 8) as usize;
-        if self.dice.below(2) == 0 {
+        let bit = self.rng.below(bytes.len() as u64 * 8) as usize;
+        if self.rng.below(2) == 0 {
             bytes.truncate(bit / 8);
         } else {
             bytes[bit / 8] ^= 1 << (bit % 8);

@@ -97,7 +97,7 @@ fn a_get_asks_the_living_first_and_the_others_when_those_are_silent() {
     assert_eq!(play(&mut get), ["get 2 e1", "version 3 e1", "wait"]);
     get.on_reply(n(2), value(10));
     assert_eq!(wake(&mut get), ["version 1 e1", "version 3 e1", "wait"]);
-    assert_eq!(reply(&mut get, 1, version(10)), ["found 10 by 2,1", "wait"]);
+    assert_eq!(reply(&mut get, 1, version_reply(10)), ["found 10 by 2,1", "wait"]);
     let mut get = get_without(&[1, 2, 3], read_plan(1, need(&[1, 2, 3], 2), None, true));
     assert_eq!(play(&mut get), ["get 1 e1", "version 2 e1", "wait"], "there is nobody better to ask");
 }
@@ -106,9 +106,9 @@ fn a_get_asks_the_living_first_and_the_others_when_those_are_silent() {
 fn behind_an_answer_at_one_the_others_are_compared_and_the_stale_mended() {
     let mut get = get_at_one(&[]);
     assert_eq!(reply(&mut get, 1, value(10)), ["found 10 by 1", "version 2 e1", "version 3 e1", "wait"]);
-    assert_eq!(reply(&mut get, 2, version(10)), ["wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(10)), ["wait"]);
     // The answer was stale: the newest is fetched, and sent to both who lack it.
-    assert_eq!(reply(&mut get, 3, version(20)), ["get 3 e1", "wait"]);
+    assert_eq!(reply(&mut get, 3, version_reply(20)), ["get 3 e1", "wait"]);
     assert_eq!(reply(&mut get, 3, value(20)), ["put 1 20 e1", "put 2 20 e1", "wait"]);
     assert_eq!(reply(&mut get, 1, stored()), ["wait"]);
     assert_eq!(reply(&mut get, 2, stored()), ["drained"]);
@@ -122,14 +122,14 @@ fn behind_an_answer_nobody_waits_for_the_silent_and_nobody_asks_the_dead() {
     let mut get = get_at_one(&[]);
     get.on_reply(n(1), value(20));
     play(&mut get);
-    assert_eq!(reply(&mut get, 2, version(0)), ["wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(0)), ["wait"]);
     assert_eq!(wake(&mut get), ["put 2 20 e1", "wait"]);
     assert_eq!(reply(&mut get, 2, stored()), ["drained"]);
     // Whoever has the newest and then says no more of it is given up, too.
     let mut get = get_at_one(&[]);
     get.on_reply(n(1), value(10));
     play(&mut get);
-    get.on_reply(n(2), version(20));
+    get.on_reply(n(2), version_reply(20));
     assert_eq!(reply(&mut get, 3, Err(Refusal::Recovering)), ["get 2 e1", "wait"]);
     assert_eq!(wake(&mut get), ["drained"]);
 }
@@ -140,7 +140,7 @@ fn at_a_majority_nothing_is_asked_behind_the_answer() {
     get.repair_in_background();
     play(&mut get);
     get.on_reply(n(1), value(10));
-    assert_eq!(reply(&mut get, 2, version(10)), ["found 10 by 1,2", "drained"]);
+    assert_eq!(reply(&mut get, 2, version_reply(10)), ["found 10 by 1,2", "drained"]);
 }
 
 /// KV-6: of either set enough have to be believed alive, each by its own need; and who is not is named.

@@ -183,7 +183,7 @@ fn a_refusal_that_may_have_applied_in_part_leaves_it_indeterminate() {
 }
 
 #[test]
-fn a_stamp_of_the_future_leaves_it_indeterminate_since_a_late_copy_may_be_taken() {
+fn a_version_of_the_future_leaves_it_indeterminate_since_a_late_copy_may_be_taken() {
     let mut put = put_by(write_plan(1, need(&[1], 1), None));
     play(&mut put);
     assert_eq!(reply(&mut put, 1, future()), ["indeterminate 1 needed, have [], miss [1:Future]", "drained"]);
@@ -363,13 +363,13 @@ fn epochs_are_mended_after_the_answer_too() {
 }
 
 #[test]
-fn refused_by_floors_it_takes_a_stamp_above_the_highest() {
+fn refused_by_floors_it_takes_a_version_above_the_highest() {
     let mut put = put_sent();
     put.on_reply(n(1), below_floor(15));
     put.on_reply(n(2), below_floor(17));
     assert_eq!(play(&mut put), ["wait"], "node 3 may hold it");
     assert_eq!(reply(&mut put, 3, below_floor(16)), ["restamp above 17", "wait"]);
-    put.set_version(stamp(18));
+    put.set_version(version(18));
     assert_eq!(play(&mut put), ["put 1 18 e1", "put 2 18 e1", "put 3 18 e1", "wait"]);
     assert_eq!(reply(&mut put, 1, below_floor(15)), ["wait"], "a late answer to the old stamp");
     assert_eq!(reply(&mut put, 1, stored_below(12)), ["wait"], "and another");
@@ -394,7 +394,7 @@ fn one_floor_among_others_counts_as_a_failure() {
 }
 
 #[test]
-fn with_two_sends_under_way_a_floor_brings_no_new_stamp() {
+fn with_two_sends_under_way_a_floor_brings_no_new_version() {
     let mut put = put_by(write_plan(1, need(&[1], 1), None));
     play(&mut put);
     wake(&mut put);
@@ -405,7 +405,7 @@ fn with_two_sends_under_way_a_floor_brings_no_new_stamp() {
 }
 
 #[test]
-fn a_floor_that_is_not_what_lost_it_brings_no_new_stamp() {
+fn a_floor_that_is_not_what_lost_it_brings_no_new_version() {
     let mut put = put_by(write_plan(1, need(&[1, 2], 2), None));
     play(&mut put);
     put.on_reply(n(1), Err(Refusal::NotReplica));
@@ -422,22 +422,22 @@ fn a_floor_that_always_rises_ends_in_failure() {
             reply(&mut put, 1, below_floor(10 * round)),
             [format!("restamp above {}", 10 * round), "wait".into()]
         );
-        put.set_version(stamp(10 * round + 1));
+        put.set_version(version(10 * round + 1));
         play(&mut put);
     }
     assert_eq!(reply(&mut put, 1, below_floor(50)), ["failed 1 needed, have [], miss [1:Refused]", "drained"]);
 }
 
 #[test]
-fn a_stamp_that_was_not_asked_for_is_not_taken() {
+fn a_version_that_was_not_asked_for_is_not_taken() {
     let mut put = put_sent();
-    put.set_version(stamp(99));
+    put.set_version(version(99));
     put.on_reply(n(1), stored());
     assert_eq!(reply(&mut put, 2, stored()), ["stored 10 by 1,2", "wait"]);
 }
 
 #[test]
-fn without_the_new_stamp_it_has_failed_at_the_deadline() {
+fn without_the_new_version_it_has_failed_at_the_deadline() {
     let mut put = put_by(write_plan(1, need(&[1], 1), None));
     play(&mut put);
     reply(&mut put, 1, below_floor(15));
@@ -457,8 +457,8 @@ fn a_topology_that_is_already_planned_with_is_not_offered() {
 fn a_clear_restarts_a_put_once_with_a_higher_version() {
     let (mut put, plan) = (put_sent(), write_plan(2, need(&[1], 1), None));
     put.on_reply(n(1), stale(2));
-    put.replan_put_above(plan, stamp(20));
-    put.replan_put_above(plan, stamp(30));
+    put.replan_put_above(plan, version(20));
+    put.replan_put_above(plan, version(30));
     assert_eq!(play(&mut put), ["put 1 20 e2", "wait"]);
 }
 

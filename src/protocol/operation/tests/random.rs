@@ -61,8 +61,8 @@ fn worlds_meet_every_outcome() {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (random >> 48) as u16
         });
-        let dice = Dice::new(choices.collect());
-        let mut world = World::new(dice, Faults::All, some_rings(world % 8), Level::Quorum, Level::Quorum);
+        let rng = Dice::new(choices.collect());
+        let mut world = World::new(rng, Faults::All, some_rings(world % 8), Level::Quorum, Level::Quorum);
         world.run();
         world.met.into_iter().for_each(|(what, times)| *met.entry(what).or_default() += times);
     }

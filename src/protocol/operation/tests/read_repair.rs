@@ -45,7 +45,7 @@ fn a_repair_goes_by_the_write_plan_to_both_sets() {
     let mut get = Operation::get(plan, repair, key(), NodeList::NONE, START, DEADLINE);
     play(&mut get);
     get.on_reply(n(1), value(20));
-    assert_eq!(reply(&mut get, 2, version(10)), ["put 2 20 e1", "put 3 20 e1", "put 4 20 e1", "wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(10)), ["put 2 20 e1", "put 3 20 e1", "put 4 20 e1", "wait"]);
     assert_eq!(reply(&mut get, 2, stored()), ["wait"], "one of the new set");
     assert_eq!(reply(&mut get, 4, stored()), ["found 20 by 1,2 repaired 2,4", "wait"]);
 }
@@ -70,14 +70,14 @@ fn get_at_copying(level_is_majority: bool) -> Operation {
 fn while_a_key_moves_what_all_hold_goes_to_its_new_owners_before_the_answer() {
     // From Retiring on, nodes 3 and 4 are a quorum: neither need have what 1 and 2 agree upon.
     let mut get = get_at_copying(true);
-    assert_eq!(reply(&mut get, 2, version(10)), ["put 3 10 e1", "put 4 10 e1", "wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(10)), ["put 3 10 e1", "put 4 10 e1", "wait"]);
     assert_eq!(reply(&mut get, 4, stored()), ["found 10 by 1,2 repaired 4", "wait"]);
 }
 
 #[test]
 fn while_a_key_moves_a_read_below_a_majority_promises_nothing_and_writes_nothing() {
     let mut get = get_at_copying(false);
-    assert_eq!(reply(&mut get, 2, version(10)), ["found 10 by 1,2", "drained"]);
+    assert_eq!(reply(&mut get, 2, version_reply(10)), ["found 10 by 1,2", "drained"]);
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn where_a_write_quorum_holds_it_already_the_answer_does_not_wait() {
     wake(&mut get);
     get.on_reply(n(1), value(20));
     get.on_reply(n(3), value(20));
-    assert_eq!(reply(&mut get, 2, version(10)), ["found 20 by 1,3,2", "put 2 20 e1", "wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(10)), ["found 20 by 1,3,2", "put 2 20 e1", "wait"]);
     assert_eq!(reply(&mut get, 2, stored()), ["drained"]);
 }
 
@@ -95,7 +95,7 @@ fn below_a_majority_the_answer_does_not_wait_for_repairs() {
     let mut get = get_by(read_plan(1, need(&[1, 2, 3, 4], 2), None, false));
     play(&mut get);
     get.on_reply(n(1), value(20));
-    assert_eq!(reply(&mut get, 2, version(10)), ["found 20 by 1,2", "put 2 20 e1", "wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(10)), ["found 20 by 1,2", "put 2 20 e1", "wait"]);
     assert_eq!(wake(&mut get), ["drained"]);
 }
 
@@ -104,7 +104,7 @@ fn who_answers_late_and_is_stale_is_repaired_in_the_background() {
     let mut get = get_sent();
     wake(&mut get);
     get.on_reply(n(1), value(20));
-    assert_eq!(reply(&mut get, 2, version(20)), ["found 20 by 1,2", "wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(20)), ["found 20 by 1,2", "wait"]);
     assert_eq!(reply(&mut get, 3, value(10)), ["put 3 20 e1", "wait"]);
     assert_eq!(reply(&mut get, 3, value(10)), ["wait"], "once");
     assert_eq!(reply(&mut get, 3, stored()), ["drained"]);
@@ -115,7 +115,7 @@ fn who_answers_late_and_holds_it_counts_for_the_repair() {
     let mut get = get_sent();
     wake(&mut get);
     get.on_reply(n(1), value(20));
-    assert_eq!(reply(&mut get, 2, version(10)), ["put 2 20 e1", "put 3 20 e1", "wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(10)), ["put 2 20 e1", "put 3 20 e1", "wait"]);
     assert_eq!(reply(&mut get, 3, value(20)), ["found 20 by 1,2,3", "wait"]);
 }
 
@@ -124,7 +124,7 @@ fn a_later_version_does_not_change_the_winner_of_a_repair() {
     let mut get = get_sent();
     wake(&mut get);
     get.on_reply(n(1), value(20));
-    reply(&mut get, 2, version(10));
+    reply(&mut get, 2, version_reply(10));
     assert_eq!(reply(&mut get, 3, value(30)), ["found 20 by 1,2,3", "wait"]);
 }
 
@@ -142,7 +142,7 @@ fn a_version_below_a_floor_counts_as_absent() {
 fn a_key_whose_only_version_is_below_a_floor_is_found_to_be_nothing() {
     let mut get = get_sent();
     get.on_reply(n(1), value(20));
-    assert_eq!(reply(&mut get, 2, version(0)), ["put 2 20 e1", "put 3 20 e1", "wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(0)), ["put 2 20 e1", "put 3 20 e1", "wait"]);
     assert_eq!(reply(&mut get, 2, below_floor(25)), ["found nothing by 1,2", "drained"]);
 }
 
@@ -154,8 +154,8 @@ fn a_newer_topology_is_read_by_and_answers_stay() {
     let both = (need(&[1, 2, 3], 2), Some(need(&[1, 3, 4], 2)));
     get.replan_get(read_plan(2, both.0, both.1, true), write_plan(2, both.0, both.1));
     assert_eq!(play(&mut get), ["version 2 e2", "version 3 e2", "wait"]);
-    get.on_reply(n(2), version(10));
-    assert_eq!(reply(&mut get, 3, version(10)), ["found 10 by 1,2,3", "drained"]);
+    get.on_reply(n(2), version_reply(10));
+    assert_eq!(reply(&mut get, 3, version_reply(10)), ["found 10 by 1,2,3", "drained"]);
 }
 
 #[test]
@@ -164,10 +164,10 @@ fn across_a_gap_of_epochs_everyone_is_asked_again() {
     get.on_reply(n(1), value(10));
     reply(&mut get, 2, stale(6));
     get.replan_get(read_plan(6, need(&[1, 2], 2), None, true), write_plan(6, need(&[1, 2], 2), None));
-    get.on_reply(n(2), version(20));
+    get.on_reply(n(2), version_reply(20));
     assert_eq!(play(&mut get), ["get 1 e6", "version 2 e6", "wait"]);
     get.on_reply(n(1), value(0));
-    assert_eq!(reply(&mut get, 2, version(0)), ["found nothing by 1,2", "drained"]);
+    assert_eq!(reply(&mut get, 2, version_reply(0)), ["found nothing by 1,2", "drained"]);
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn a_refusal_of_the_read_that_comes_during_the_repair_is_not_one_of_it() {
     let mut get = get_sent();
     wake(&mut get);
     get.on_reply(n(1), value(20));
-    reply(&mut get, 2, version(10));
+    reply(&mut get, 2, version_reply(10));
     assert_eq!(reply(&mut get, 3, Err(Refusal::Recovering)), ["wait"]);
     assert_eq!(reply(&mut get, 3, stored()), ["found 20 by 1,2 repaired 3", "wait"]);
 }
@@ -236,7 +236,7 @@ fn a_read_refused_behind_the_answer_is_not_waited_for() {
     let mut get = get_by(read_plan(1, need(&[1, 2], 2), None, false));
     play(&mut get);
     get.on_reply(n(1), value(10));
-    assert_eq!(reply(&mut get, 2, version(20)), ["get 2 e1", "wait"]);
+    assert_eq!(reply(&mut get, 2, version_reply(20)), ["get 2 e1", "wait"]);
     wake(&mut get);
     // The value comes from node 1 meanwhile, and node 2 is asked for it in vain.
     get.on_reply(n(1), value(30));

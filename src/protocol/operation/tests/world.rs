@@ -64,21 +64,21 @@ enum Mode {
 struct Node {
     epoch: u64,
     entry: Option<Entry>,
-    floor: Stamp,
+    floor: Version,
     mode: Mode,
     /// The newest version that left with a range.
-    discarded: Option<Stamp>,
+    discarded: Option<Version>,
 }
 
 impl Node {
     fn discard(&mut self) {
-        let dropped = self.entry.take().map(|entry| entry.stamp);
+        let dropped = self.entry.take().map(|entry| entry.version);
         self.discarded = self.discarded.max(dropped);
-        self.floor = Stamp::ZERO;
+        self.floor = Version::ZERO;
     }
 
-    fn lacks(&self, stamp: Stamp) -> bool {
-        self.entry.as_ref().is_none_or(|held| held.stamp < stamp)
+    fn lacks(&self, version: Version) -> bool {
+        self.entry.as_ref().is_none_or(|held| held.version < version)
     }
 }
 
@@ -92,7 +92,7 @@ enum Body {
 #[derive(Clone, Debug)]
 struct Message {
     operation: usize,
-    /// Which stamp of the put it is about.
+    /// Which version of the put it is about.
     round: u8,
     node: u32,
     body: Body,
@@ -105,10 +105,10 @@ struct Running {
     plan: WritePlan,
     deadline: Time,
     /// What a get must at least find.
-    bound: Option<Stamp>,
+    bound: Option<Version>,
     /// Who said that it holds the put.
     acknowledged: BTreeSet<NodeId>,
-    /// How many stamps the put had before this one.
+    /// How many versions the put had before this one.
     round: u8,
     /// Whether the network repeated the put: then nobody can know what was applied (see the caveats).
     repeated: bool,
@@ -118,7 +118,7 @@ struct Running {
 }
 
 pub(super) struct World {
-    dice: Dice,
+    rng: Dice,
     faults: Faults,
     rings: Vec<Vec<u32>>,
     reads: Level,
@@ -129,12 +129,12 @@ pub(super) struct World {
     network: Vec<Message>,
     running: Vec<Running>,
     /// The newest version a client was told of: by a put's answer, or a get's.
-    told: Option<Stamp>,
+    told: Option<Version>,
     /// The newest tombstone that was collected: who finds nothing has found it.
-    collected: Option<Stamp>,
-    /// Every stamp a replica has ever taken, and those no replica may ever take (KV-6).
-    applied: BTreeSet<Stamp>,
-    forbidden: BTreeSet<Stamp>,
+    collected: Option<Version>,
+    /// Every version a replica has ever taken, and those no replica may ever take (KV-6).
+    applied: BTreeSet<Version>,
+    forbidden: BTreeSet<Version>,
     pub(super) met: BTreeMap<&'static str, u64>,
     /// What happened, for whoever must understand a failure.
     story: Vec<String>,
@@ -142,11 +142,11 @@ pub(super) struct World {
 
 impl World {
     /// `rings` are the replica sets of the key, each the outcome of one ring change.
-    pub(super) fn new(dice: Dice, faults: Faults, rings: Vec<Vec<u32>>, reads: Level, writes: Level) -> World {
+    pub(super) fn new(rng: Dice, faults: Faults, rings: Vec<Vec<u32>>, reads: Level, writes: Level) -> World {
         let everyone: BTreeSet<u32> = rings.iter().flatten().copied().collect();
-        let fresh = || Node { epoch: STAGES, entry: None, floor: Stamp::ZERO, mode: Mode::Up, discarded: None };
+        let fresh = || Node { epoch: STAGES, entry: None, floor: Version::ZERO, mode: Mode::Up, discarded: None };
         World {
-            dice,
+            rng,
             faults,
             rings,
             reads,
@@ -167,7 +167,7 @@ impl World {
 
     /// Plays until the numbers are used up, then lets everything end.
     pub(super) fn run(&mut self) {
-        while !self.dice.is_empty() {
+        while !self.rng.is_empty() {
             self.act();
         }
         if self.faults == Faults::None {
@@ -185,13 +185,13 @@ impl World {
 
     fn act(&mut self) {
         let faulty = self.faults == Faults::All;
-        match self.dice.roll(100) {
+        match self.rng.roll(100) {
             0..=59 => self.deliver_one(false),
             60..=64 if faulty => self.deliver_one(true),
             65..=68 if faulty => self.lose_one(),
             60..=68 => self.deliver_one(false),
             69..=73 if faulty => {
-                let by = Time(1_000 << self.dice.roll(7));
+                let by = Time(1_000 << self.rng.roll(7));
                 self.pass(by);
             }
             69..=73 => self.deliver_all(),
@@ -209,14 +209,14 @@ impl World {
     }
 
     fn any_node(&mut self) -> u32 {
-        let index = self.dice.roll(self.nodes.len());
+        let index = self.rng.roll(self.nodes.len());
         *self.nodes.keys().nth(index).unwrap()
     }
 
     fn change_mode(&mut self) {
         let node = self.any_node();
         let modes = [Mode::Down, Mode::ReadOnly, Mode::Stopped, Mode::Recovering];
-        let mode = modes.get(self.dice.roll(12)).copied().unwrap_or(Mode::Up);
+        let mode = modes.get(self.rng.roll(12)).copied().unwrap_or(Mode::Up);
         self.story.push(format!("{node} is {mode:?}"));
         self.nodes.get_mut(&node).unwrap().mode = mode;
     }
@@ -247,7 +247,7 @@ impl World {
 
     /// No two reads need prefer the same replicas: that would hide what the others lack.
     fn read_plan(&mut self, epoch: u64) -> ReadPlan {
-        let turn = self.dice.roll(7);
+        let turn = self.rng.roll(7);
         let (current, next, stage) = self.sets(epoch);
         let at = |set: &[u32]| {
             let mut turned = set.to_vec();
@@ -262,7 +262,7 @@ impl World {
 
     /// A coordinator may not have heard of the latest.
     fn some_epoch(&mut self) -> u64 {
-        let lag = [0, 0, 0, 0, 1, 2, 6][self.dice.roll(7)];
+        let lag = [0, 0, 0, 0, 1, 2, 6][self.rng.roll(7)];
         self.published.saturating_sub(lag).max(STAGES)
     }
 
@@ -310,8 +310,8 @@ impl World {
 
     /// A driver whose replicas answer as they are asked: where a machine waits, it is for time to pass.
     pub(super) fn run_inline(&mut self) {
-        while !self.dice.is_empty() {
-            match self.dice.roll(10) {
+        while !self.rng.is_empty() {
+            match self.rng.roll(10) {
                 0..=2 => {
                     let node = self.any_node();
                     self.fence(node, self.published);
@@ -333,17 +333,17 @@ impl World {
     fn change_mode_of_the_living(&mut self) {
         let node = self.any_node();
         let modes = [Mode::Up, Mode::Up, Mode::ReadOnly, Mode::Stopped, Mode::Recovering];
-        let mode = modes[self.dice.roll(modes.len())];
+        let mode = modes[self.rng.roll(modes.len())];
         self.story.push(format!("{node} is {mode:?}"));
         self.nodes.get_mut(&node).unwrap().mode = mode;
     }
 }
 
 impl Operation {
-    /// The stamp of the put as it is now.
-    fn stamp_of_put(&self) -> Stamp {
+    /// The version of the put as it is now.
+    fn version_of_put(&self) -> Version {
         match &self.machine {
-            Machine::Put(put) => put.stamp(),
+            Machine::Put(put) => put.version(),
             Machine::Get(_) => panic!("a get has no stamp"),
         }
     }
@@ -351,8 +351,8 @@ impl Operation {
 
 fn tell_answer(answer: &Result<Reply, Refusal>) -> String {
     match answer {
-        Ok(Reply::Value { entry, .. }) => format!("value {:?}", entry.as_ref().map(|entry| entry.stamp.to_string())),
-        Ok(Reply::Version { stamp, .. }) => format!("version {:?}", stamp.map(|stamp| stamp.to_string())),
+        Ok(Reply::Value { entry, .. }) => format!("value {:?}", entry.as_ref().map(|entry| entry.version.to_string())),
+        Ok(Reply::Version { version, .. }) => format!("version {:?}", version.map(|version| version.to_string())),
         Err(Refusal::Stale { topology }) => format!("stale, {:?}", topology.epoch()),
         other => format!("{other:?}"),
     }

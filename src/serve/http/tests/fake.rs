@@ -15,7 +15,7 @@ use crate::serve::service::{
     AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, StatusView, WriteResult,
 };
 use crate::sim::recording::Recording;
-use crate::types::{Epoch, Key, NodeId, Stamp, Time, Value};
+use crate::types::{Epoch, Key, NodeId, Time, Value, Version};
 
 /// A node of which everything is known.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ impl Fake {
     }
 
     pub(super) fn hold(&self, key: &str, value: Vec<u8>) {
-        let read = FoundValue { value: Value::from(value), version: stamp(1), expires: None };
+        let read = FoundValue { value: Value::from(value), version: version(1), expires: None };
         self.held.lock().unwrap().insert(Key::new(key).unwrap(), read);
     }
 
@@ -47,10 +47,10 @@ impl Fake {
         self.calls.lock().unwrap().last().cloned().unwrap_or_default()
     }
 
-    fn note(&self, call: String) -> Stamp {
+    fn note(&self, call: String) -> Version {
         let mut calls = self.calls.lock().unwrap();
         calls.push(call);
-        stamp(calls.len() as u64)
+        version(calls.len() as u64)
     }
 }
 
@@ -63,8 +63,8 @@ fn votes() -> QuorumInfo {
     QuorumInfo { replicas: vec!["a".to_owned(), "b".to_owned()], acks: vec!["b".to_owned()], needed: 1 }
 }
 
-fn stamp(time: u64) -> Stamp {
-    Stamp { time: Time(time), coordinator: NodeId(7), counter: Epoch(0).0 as u32 }
+fn version(time: u64) -> Version {
+    Version { time: Time(time), coordinator: NodeId(7), counter: Epoch(0).0 as u32 }
 }
 
 impl Service for Fake {
@@ -119,7 +119,7 @@ impl Service for Fake {
         let mut rest = held.iter().filter(|(key, _)| after.as_ref().is_none_or(|after| after < key));
         let listed = |(key, read): (&Key, &FoundValue)| KeyListing {
             key: key.clone(),
-            stamp: read.version,
+            version: read.version,
             visible: true,
             expires: read.expires.is_some(),
         };

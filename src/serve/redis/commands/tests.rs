@@ -6,7 +6,7 @@ use super::*;
 use crate::serve::redis::engine::{EngineStats, RedisCall};
 use crate::serve::redis::server::RespCounters;
 use crate::serve::redis::watched_keys::WatchedKeys;
-use crate::types::{Entry, KeyCounts, Stamp, Time};
+use crate::types::{Entry, KeyCounts, Time, Version};
 use crate::wire::resp::MAX_WORDS;
 
 /// What the issue names.
@@ -310,7 +310,7 @@ fn what_has_expired_is_not_there() {
     let mut table = Table::new();
     let key = Key::new("k").unwrap();
     table.0.expect(&key);
-    let entry = Entry { value: Some("v".as_bytes().into()), stamp: Stamp::ZERO, expires: Some(NOW) };
+    let entry = Entry { value: Some("v".as_bytes().into()), version: Version::ZERO, expires: Some(NOW) };
     table.0.note(&key, Ok(Some(entry)));
     table.is("get k", Resp::Nil);
     table.is("append k w", Resp::Integer(1));

@@ -38,7 +38,7 @@ pub(super) fn watch(words: &[Bytes], session: &mut RespSession, _: &ServerInfo) 
     if session.transaction.is_some() {
         return refused("ERR WATCH inside MULTI is not allowed");
     }
-    if session.watched.len() + words.len() > MOST_WATCHED {
+    if session.watched.len() + words.len() > MAX_WATCHED {
         return refused("ERR too many keys are watched");
     }
     match all_keys(words.iter().skip(1)) {
@@ -53,7 +53,7 @@ pub(super) fn unwatch(_: &[Bytes], session: &mut RespSession, _: &ServerInfo) ->
 }
 
 /// Of one client: as many as a request has words.
-const MOST_WATCHED: usize = MAX_WORDS;
+const MAX_WATCHED: usize = MAX_WORDS;
 
 fn refused(error: &str) -> SessionEffect {
     SessionEffect::Reply(Resp::Error(error.to_owned()))

@@ -23,7 +23,7 @@ use std::time::Duration;
 use super::batch::JobBatch;
 use super::commands::StoreCall;
 use super::engine::{
-    EngineStats, FORGOTTEN, HttpCall, Job, JobKind, JobReply, MOST_COUNTED, RedisCall, RedisEngine, ReplyTo, TxStep,
+    EngineStats, FORGOTTEN, HttpCall, Job, JobKind, JobReply, MAX_COUNTED, RedisCall, RedisEngine, ReplyTo, TxStep,
     count_keys, has_only, synced,
 };
 use super::error::ServeError;
@@ -65,7 +65,7 @@ impl FastEngine {
             questions: Vec::new(),
             stretch: JobBatch::new(max_value, watched_keys.clone()),
             watched_keys,
-            readers: ReaderPool::new(thread::available_parallelism().map_or(1, NonZero::get).min(MOST_READERS)),
+            readers: ReaderPool::new(thread::available_parallelism().map_or(1, NonZero::get).min(MAX_READERS)),
             lines: 0,
             told: channel(),
             wake: Arc::new(wake),
@@ -141,7 +141,7 @@ impl FastEngine {
     }
 
     fn begin_line(&mut self, ticket: ReplyTo, line: Vec<u8>) -> Result<(), Error> {
-        if self.lines >= MOST_LINES {
+        if self.lines >= MAX_LINES {
             return Err(Error::Busy { in_flight: self.lines });
         }
         let (store, watched_keys) = (self.store.clone(), self.watched_keys.clone());
@@ -218,7 +218,7 @@ impl RedisEngine for FastEngine {
 
     fn facts(&self) -> EngineStats {
         let sizes = self.store.sizes();
-        let first = self.store.list(None, MOST_COUNTED);
+        let first = self.store.list(None, MAX_COUNTED);
         EngineStats {
             mode: "fast",
             nodes: sizes.nodes,
@@ -260,6 +260,6 @@ fn in_redis_words(error: &Error) -> String {
 }
 
 /// Threads that read: more do not find work, unless there are many more nodes than is usual here.
-const MOST_READERS: usize = 8;
+const MAX_READERS: usize = 8;
 /// Lines of the prompt at once, each of which has a thread: more than operators type.
-const MOST_LINES: usize = 64;
+const MAX_LINES: usize = 64;

@@ -61,7 +61,7 @@ impl FastEngine {
 /// What a client sees of a version.
 fn read(entry: Entry, now: Time) -> Option<FoundValue> {
     let value = entry.visible(now)?.clone();
-    Some(FoundValue { value, version: entry.stamp, expires: entry.expires })
+    Some(FoundValue { value, version: entry.version, expires: entry.expires })
 }
 
 fn votes(Voters { replicas, acks, needed }: Voters) -> QuorumInfo {

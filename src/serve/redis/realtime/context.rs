@@ -64,7 +64,7 @@ impl Reactor {
 
     /// Begins operations, as many as there may be at once. The others wait in the order in which they were wanted.
     pub(super) fn begin_operations(&mut self) {
-        while self.begun.len() < MOST_AT_ONCE
+        while self.begun.len() < MAX_AT_ONCE
             && let Some((slot, operation)) = self.waiting.pop_front()
         {
             match operation.start(&mut self.cluster) {
@@ -184,4 +184,4 @@ impl Drop for LockGuard {
 }
 
 /// Operations of all clients at the cluster at one time. It takes more: the rest is for its own simulated clients.
-pub(super) const MOST_AT_ONCE: usize = 1_024;
+pub(super) const MAX_AT_ONCE: usize = 1_024;

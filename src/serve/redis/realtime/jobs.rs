@@ -221,7 +221,7 @@ fn votes(replicas: Vec<String>, acks: Vec<String>, needed: usize) -> QuorumInfo 
 fn entry(answer: cluster::OpReport) -> Option<Entry> {
     match answer {
         cluster::OpReport::Read(read) => {
-            read.version.map(|stamp| Entry { value: read.value, stamp, expires: read.expires })
+            read.version.map(|version| Entry { value: read.value, version, expires: read.expires })
         }
         cluster::OpReport::Written(_) => None,
     }

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use self::context::{Reactor, TaskContext};
 use super::engine::{
-    EngineStats, FORGOTTEN, HttpCall, Job, JobReply, MOST_COUNTED, RedisEngine, ReplyTo, count_keys, synced,
+    EngineStats, FORGOTTEN, HttpCall, Job, JobReply, MAX_COUNTED, RedisEngine, ReplyTo, count_keys, synced,
 };
 use super::error::ServeError;
 use super::watched_keys::WatchedKeys;
@@ -166,7 +166,7 @@ impl<P: TimeSource> RealtimeEngine<P> {
             let next = {
                 let mut shared = self.shared();
                 shared.unix = unix;
-                if due.since(shared.cluster.now()) <= MOST_BEHIND {
+                if due.since(shared.cluster.now()) <= MAX_BEHIND {
                     shared.begin_operations();
                 }
                 shared.ready.pop_front()
@@ -240,7 +240,7 @@ impl<P: TimeSource> RedisEngine for RealtimeEngine<P> {
     fn facts(&self) -> EngineStats {
         let cluster = &self.shared().cluster;
         let (glance, copies) = (cluster.quick_stats(), cluster.config().copies);
-        let first = cluster.list(None, MOST_COUNTED);
+        let first = cluster.list(None, MAX_COUNTED);
         EngineStats {
             mode: "realtime",
             nodes: glance.nodes,
@@ -266,7 +266,7 @@ impl<P: TimeSource> RedisEngine for RealtimeEngine<P> {
 }
 
 /// How far time may lag behind before operations have to wait.
-const MOST_BEHIND: Time = Time(20_000);
+const MAX_BEHIND: Time = Time(20_000);
 /// What the policy `interval` promises.
 const SYNCED_EVERY: Time = Time(100_000);
 /// How long the others wait in a turn for what falls due, and after how many events that is looked at.

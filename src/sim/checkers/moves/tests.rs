@@ -21,7 +21,7 @@ fn invariants(findings: impl IntoIterator<Item = Finding>) -> Vec<&'static str> 
     findings.into_iter().map(|finding| finding.invariant).collect()
 }
 
-const STAMP: Stamp = Stamp { time: Time(5), coordinator: NodeId(1), counter: 0 };
+const VERSION: Version = Version { time: Time(5), coordinator: NodeId(1), counter: 0 };
 
 #[test]
 fn a_change_goes_through_its_stages_and_leaves_one_ring_or_the_other() {
@@ -64,8 +64,13 @@ fn topologies_form_one_chain() {
 fn a_write_is_on_enough_of_both_sets() {
     let mut judge = RebalanceChecker::default();
     judge.begin(&record(4, &[1, 2], Some((Stage::Copying, &[3, 4]))));
-    let write =
-        MovingWrite { coordinator: NodeId(1), epoch: Epoch(4), token: Token(7), level: Level::Quorum, stamp: STAMP };
+    let write = MovingWrite {
+        coordinator: NodeId(1),
+        epoch: Epoch(4),
+        token: Token(7),
+        level: Level::Quorum,
+        version: VERSION,
+    };
     assert!(judge.on_acknowledged(&write, |_| true).is_empty());
     assert_eq!(invariants(judge.on_acknowledged(&write, |node| node.0 <= 2)), ["MOVE-1"], "the new ones lack it");
     assert_eq!(invariants(judge.on_acknowledged(&write, |node| node.0 != 1)), ["MOVE-1"], "one old one does");
@@ -79,7 +84,7 @@ fn a_write_is_on_enough_of_both_sets() {
 #[test]
 fn a_copy_goes_when_the_receivers_have_it() {
     let mut judge = RebalanceChecker::default();
-    let copy = DroppedCopy { donor: NodeId(1), epoch: Epoch(4), token: Token(7), stamp: STAMP };
+    let copy = DroppedCopy { donor: NodeId(1), epoch: Epoch(4), token: Token(7), version: VERSION };
     judge.begin(&record(4, &[1, 2], Some((Stage::Retiring, &[3, 4]))));
     assert_eq!(judge.on_dropped(&copy, Level::Quorum, |_| true), None);
     assert_eq!(invariants(judge.on_dropped(&copy, Level::Quorum, |node| node.0 == 3)), ["MOVE-3"], "not durable");
@@ -98,8 +103,12 @@ fn what_a_quorum_had_a_quorum_of_the_new_owners_has() {
     assert!(judge.is_to_be_copied(Epoch(4), Token(7), old));
     assert!(!judge.is_to_be_copied(Epoch(4), Token(7), |node| node.0 == 1), "no quorum has it");
     assert!(!judge.is_to_be_copied(Epoch(3), Token(7), old), "no change that the judge knows");
-    assert!(judge.on_copied(Epoch(4), Token(7), STAMP, |_| true).is_none());
-    assert_eq!(invariants(judge.on_copied(Epoch(4), Token(7), STAMP, |node| node.0 != 4)), ["MOVE-2"], "one lacks it");
+    assert!(judge.on_copied(Epoch(4), Token(7), VERSION, |_| true).is_none());
+    assert_eq!(
+        invariants(judge.on_copied(Epoch(4), Token(7), VERSION, |node| node.0 != 4)),
+        ["MOVE-2"],
+        "one lacks it"
+    );
     assert_eq!(judge.copied, 2);
 }
 

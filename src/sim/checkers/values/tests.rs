@@ -5,8 +5,8 @@ use super::*;
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 
-fn at(time: u64) -> Stamp {
-    Stamp { time: Time(time), coordinator: A, counter: 0 }
+fn at(time: u64) -> Version {
+    Version { time: Time(time), coordinator: A, counter: 0 }
 }
 
 fn key() -> Key {
@@ -19,7 +19,7 @@ fn owners() -> Replicas {
 
 fn stored(judge: &mut ValueChecker, time: u64, level: Level, holders: u32) -> Option<&'static str> {
     let key = key();
-    let write = ReportedVersion { coordinator: A, key: &key, stamp: at(time), level };
+    let write = ReportedVersion { coordinator: A, key: &key, version: at(time), level };
     judge.on_stored(&write, Some(&owners()), |node| node.0 <= holders).map(|finding| finding.invariant)
 }
 
@@ -41,7 +41,7 @@ fn what_is_acknowledged_is_on_as_many_owners_as_its_level_says() {
 fn what_a_majority_was_asked_for_a_majority_has() {
     let returned = |level, holders| {
         let key = key();
-        let read = ReportedVersion { coordinator: A, key: &key, stamp: at(1), level };
+        let read = ReportedVersion { coordinator: A, key: &key, version: at(1), level };
         ValueChecker::on_returned(&read, &owners(), |node| node.0 <= holders).map(|finding| finding.invariant)
     };
     assert_eq!(returned(Level::Quorum, 2), None);
@@ -97,7 +97,7 @@ fn an_answer_comes_in_time() {
 }
 
 #[test]
-fn a_stamp_is_above_what_its_coordinator_holds() {
+fn a_version_is_above_what_its_coordinator_holds() {
     let mut judge = ValueChecker::default();
     assert_eq!(judge.on_stamped(A, at(5), None), None);
     assert_eq!(judge.on_stamped(A, at(5), Some(at(4))), None);

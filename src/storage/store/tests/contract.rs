@@ -8,18 +8,18 @@ use super::*;
 fn a_put_is_staged_until_its_commit_and_found_at_once() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     let PutResult::Applied { position, known: false } = put(&store, 1, &entry(10)) else { panic!("not applied") };
-    let version = store.version(Epoch(0), &key(1)).unwrap();
-    assert_eq!((version.found, version.staged), (Some(stamp(10)), Some(position)));
+    let found = store.version(Epoch(0), &key(1)).unwrap();
+    assert_eq!((found.found, found.staged), (Some(version(10)), Some(position)));
     let found = store.get(Epoch(0), &key(1)).unwrap();
     assert_eq!((found.found, found.staged), (Some(entry(10)), Some(position)));
     assert_eq!(store.version(Epoch(0), &key(1)).unwrap().staged, None, "what is read is written first");
-    assert_eq!(put(&store, 1, &entry(10)), PutResult::Superseded { held: stamp(10), staged: None });
+    assert_eq!(put(&store, 1, &entry(10)), PutResult::Superseded { held: version(10), staged: None });
     let PutResult::Applied { position, .. } = put(&store, 2, &tombstone(10)) else { panic!("not applied") };
-    assert_eq!(put(&store, 2, &tombstone(10)), PutResult::Superseded { held: stamp(10), staged: Some(position) });
+    assert_eq!(put(&store, 2, &tombstone(10)), PutResult::Superseded { held: version(10), staged: Some(position) });
 
     store.commit(position).unwrap();
     assert_eq!(store.get(Epoch(0), &key(1)).unwrap().staged, None);
-    assert_eq!(put(&store, 1, &entry(9)), PutResult::Superseded { held: stamp(10), staged: None });
+    assert_eq!(put(&store, 1, &entry(9)), PutResult::Superseded { held: version(10), staged: None });
     assert!(matches!(put(&store, 1, &tombstone(11)), PutResult::Applied { known: true, .. }));
     let deleted = store.get(Epoch(0), &key(1)).unwrap();
     assert_eq!(deleted.found, Some(tombstone(11)));
@@ -32,7 +32,7 @@ fn a_put_is_staged_until_its_commit_and_found_at_once() {
 fn a_request_of_another_epoch_is_refused_and_told_the_epoch() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     put(&store, 1, &entry(10));
-    store.raise_epoch(Epoch(5), b"five", &[], Stamp::ZERO).unwrap();
+    store.raise_epoch(Epoch(5), b"five", &[], Version::ZERO).unwrap();
     for epoch in [Epoch(4), Epoch(6)] {
         let refusals = [
             store.put(epoch, &key(1), &entry(11)).err(),
@@ -55,9 +55,9 @@ fn raising_the_epoch_discards_clears_and_is_remembered() {
     for number in 0..40 {
         put(&store, number, &entry(10 + number));
     }
-    let position = store.raise_epoch(Epoch(3), b"three", &[upper_half()], stamp(30)).unwrap();
-    let again = store.raise_epoch(Epoch(3), b"other", &[TokenRange::ALL], stamp(99)).unwrap();
-    let lower = store.raise_epoch(Epoch(2), b"other", &[TokenRange::ALL], stamp(99)).unwrap();
+    let position = store.raise_epoch(Epoch(3), b"three", &[upper_half()], version(30)).unwrap();
+    let again = store.raise_epoch(Epoch(3), b"other", &[TokenRange::ALL], version(99)).unwrap();
+    let lower = store.raise_epoch(Epoch(2), b"other", &[TokenRange::ALL], version(99)).unwrap();
     assert_eq!([again, lower], [position, position], "not newer: nothing done, but still to be waited for");
     let kept = |number: &u64| *number > 20 && !upper_half().contains(key(*number).token());
     let mut expected: Vec<_> = (0..40).filter(kept).map(|number| (key(number), entry(10 + number))).collect();
@@ -70,10 +70,10 @@ fn raising_the_epoch_discards_clears_and_is_remembered() {
     let (store, restored) = open(&disk.after_power_loss(), 4_096);
     assert_eq!(store.epoch(), Epoch(3));
     assert_eq!(restored.topology.as_deref(), Some(b"three".as_slice()));
-    assert_eq!(restored.newest, Some(stamp(49)));
+    assert_eq!(restored.newest, Some(version(49)));
     assert_eq!(contents(&store), expected);
     let refused = store.put(Epoch(3), &key(0), &entry(30));
-    assert!(matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == stamp(30)), "cleared is cleared");
+    assert!(matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == version(30)), "cleared is cleared");
     assert!(matches!(put(&store, 0, &entry(31)), PutResult::Applied { known: false, .. }));
 }
 
@@ -84,8 +84,8 @@ fn below_the_floor_a_put_is_refused_and_what_a_replica_brings_only_for_a_key_not
     put(&store, 1, &entry(10));
     let ranges = [TokenRange { first: key(1).token(), last: key(1).token() }, TokenRange::ALL];
     let [narrow, all] = ranges;
-    let position = store.raise_floor(store.epoch(), &[all], stamp(20)).unwrap();
-    assert_eq!(store.raise_floor(store.epoch(), &[narrow], stamp(15)).unwrap(), position, "a lower one is ignored");
+    let position = store.raise_floor(store.epoch(), &[all], version(20)).unwrap();
+    assert_eq!(store.raise_floor(store.epoch(), &[narrow], version(15)).unwrap(), position, "a lower one is ignored");
     assert!(matches!(store.put(Epoch(0), &key(1), &entry(11)), Err(StoreRefusal::BelowFloor(_))));
     assert!(matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }), "it changes nothing");
     let absorbed = store.absorb(Epoch(0), &key(1), &entry(11)).unwrap();
@@ -93,20 +93,20 @@ fn below_the_floor_a_put_is_refused_and_what_a_replica_brings_only_for_a_key_not
     assert!(matches!(store.absorb(Epoch(0), &key(2), &entry(20)), Err(StoreRefusal::BelowFloor(_))));
     for (time, refused) in [(19, true), (20, true), (21, false)] {
         let put = store.put(Epoch(0), &key(2), &entry(time));
-        assert_eq!(matches!(put, Err(StoreRefusal::BelowFloor(floor)) if floor == stamp(20)), refused, "{time}");
+        assert_eq!(matches!(put, Err(StoreRefusal::BelowFloor(floor)) if floor == version(20)), refused, "{time}");
     }
     assert_sound(&store);
     store.sync().unwrap();
     let (store, restored) = open(&disk.after_power_loss(), 4_096);
     assert!(matches!(store.put(Epoch(0), &key(3), &entry(20)), Err(StoreRefusal::BelowFloor(_))));
-    assert_eq!(restored.newest, Some(stamp(21)));
+    assert_eq!(restored.newest, Some(version(21)));
 }
 
 #[test]
 fn a_discarded_range_takes_back_what_its_next_owners_hold() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
-    store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(20)).unwrap();
-    store.raise_epoch(Epoch(1), b"", &[], stamp(5)).unwrap();
+    store.raise_floor(store.epoch(), &[TokenRange::ALL], version(20)).unwrap();
+    store.raise_epoch(Epoch(1), b"", &[], version(5)).unwrap();
     store.discard(Epoch(1), &[TokenRange::ALL]).unwrap();
     assert!(matches!(put(&store, 1, &entry(10)), PutResult::Applied { .. }), "the floor went with the range");
     assert!(matches!(store.put(Epoch(1), &key(2), &entry(5)), Err(StoreRefusal::BelowFloor(_))), "cleared stays");
@@ -118,15 +118,15 @@ fn a_promise_refuses_what_is_new_and_takes_what_replicas_hold() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     put(&store, 1, &entry(10));
-    store.promise(Epoch(0), &[TokenRange::ALL], stamp(20)).unwrap();
-    let position = store.promise(Epoch(0), &[upper_half()], stamp(15)).unwrap();
-    assert_eq!(store.promise(Epoch(0), &[TokenRange::ALL], stamp(20)).unwrap(), position, "it is promised already");
-    assert!(matches!(store.promise(Epoch(1), &[TokenRange::ALL], stamp(30)), Err(StoreRefusal::Epoch(_))));
+    store.promise(Epoch(0), &[TokenRange::ALL], version(20)).unwrap();
+    let position = store.promise(Epoch(0), &[upper_half()], version(15)).unwrap();
+    assert_eq!(store.promise(Epoch(0), &[TokenRange::ALL], version(20)).unwrap(), position, "it is promised already");
+    assert!(matches!(store.promise(Epoch(1), &[TokenRange::ALL], version(30)), Err(StoreRefusal::Epoch(_))));
     store.sync().unwrap();
     for store in [store, open(&disk.after_power_loss(), 4_096).0] {
         for (number, time) in [(1, 11), (2, 20)] {
             let refused = store.put(Epoch(0), &key(number), &entry(time));
-            assert!(matches!(refused, Err(StoreRefusal::BelowFloor(upto)) if upto == stamp(20)), "{refused:?}");
+            assert!(matches!(refused, Err(StoreRefusal::BelowFloor(upto)) if upto == version(20)), "{refused:?}");
         }
         assert!(matches!(put(&store, 1, &entry(10)), PutResult::Superseded { .. }), "it changes nothing");
         assert!(matches!(store.absorb(Epoch(0), &key(2), &entry(12)), Ok(PutResult::Applied { .. })));
@@ -142,14 +142,14 @@ fn a_tombstone_below_its_floor_is_told_to_nobody() {
     put(&store, 2, &tombstone(30));
     let before = store.digests(&[[TokenRange::ALL]], Time(0))[0];
     assert_eq!((before.versions, before.tombstones), (2, 2));
-    store.raise_floor(Epoch(0), &[TokenRange::ALL], stamp(20)).unwrap();
+    store.raise_floor(Epoch(0), &[TokenRange::ALL], version(20)).unwrap();
     let after = store.digests(&[[TokenRange::ALL]], Time(0))[0];
     assert_eq!((after.versions, after.tombstones), (1, 1));
     assert_eq!((get(&store, 1), get(&store, 2)), (None, Some(tombstone(30))));
     assert_eq!(store.version(Epoch(0), &key(1)).unwrap().found, None);
-    assert_eq!(store.versions(&[TokenRange::ALL], None, 9).0, [(key(2), stamp(30))]);
-    assert!(!store.lacks(Epoch(0), &key(1), stamp(10)).unwrap().found, "it was deleted for good");
-    assert!(store.lacks(Epoch(0), &key(1), stamp(21)).unwrap().found);
+    assert_eq!(store.versions(&[TokenRange::ALL], None, 9).0, [(key(2), version(30))]);
+    assert!(!store.lacks(Epoch(0), &key(1), version(10)).unwrap().found, "it was deleted for good");
+    assert!(store.lacks(Epoch(0), &key(1), version(21)).unwrap().found);
     assert!(matches!(store.absorb(Epoch(0), &key(1), &entry(15)), Err(StoreRefusal::BelowFloor(_))));
     assert_eq!(store.stats().tombstones, 2, "it is there until a merge");
     assert_sound(&store);
@@ -162,20 +162,20 @@ fn a_value_that_others_know_to_be_deleted_goes_and_does_not_come_back() {
     put(&store, 1, &entry(10));
     put(&store, 2, &tombstone(10));
     put(&store, 3, &entry(10));
-    store.promise(Epoch(0), &[TokenRange::ALL], stamp(30)).unwrap();
-    assert!(store.drop_deleted(Epoch(0), &key(1), stamp(20)).unwrap().is_some());
-    assert!(store.drop_deleted(Epoch(0), &key(1), stamp(20)).unwrap().is_none(), "it is gone");
-    assert!(store.drop_deleted(Epoch(0), &key(2), stamp(20)).unwrap().is_none(), "a tombstone keeps it deleted");
-    assert!(store.drop_deleted(Epoch(0), &key(3), stamp(9)).unwrap().is_none(), "it is newer");
-    assert!(matches!(store.drop_deleted(Epoch(1), &key(3), stamp(20)), Err(StoreRefusal::Epoch(Epoch(0)))));
+    store.promise(Epoch(0), &[TokenRange::ALL], version(30)).unwrap();
+    assert!(store.drop_deleted(Epoch(0), &key(1), version(20)).unwrap().is_some());
+    assert!(store.drop_deleted(Epoch(0), &key(1), version(20)).unwrap().is_none(), "it is gone");
+    assert!(store.drop_deleted(Epoch(0), &key(2), version(20)).unwrap().is_none(), "a tombstone keeps it deleted");
+    assert!(store.drop_deleted(Epoch(0), &key(3), version(9)).unwrap().is_none(), "it is newer");
+    assert!(matches!(store.drop_deleted(Epoch(1), &key(3), version(20)), Err(StoreRefusal::Epoch(Epoch(0)))));
     store.sync().unwrap();
     for store in [store, open(&disk.after_power_loss(), 4_096).0] {
         assert_eq!((get(&store, 1), get(&store, 2), get(&store, 3)), (None, Some(tombstone(10)), Some(entry(10))));
         let refused = store.absorb(Epoch(0), &key(1), &entry(20));
-        assert!(matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == stamp(20)), "{refused:?}");
+        assert!(matches!(refused, Err(StoreRefusal::BelowFloor(floor)) if floor == version(20)), "{refused:?}");
         let bound = store.put(Epoch(0), &key(1), &entry(30));
         assert!(
-            matches!(bound, Err(StoreRefusal::BelowFloor(upto)) if upto == stamp(30)),
+            matches!(bound, Err(StoreRefusal::BelowFloor(upto)) if upto == version(30)),
             "its promise stays: {bound:?}"
         );
         assert!(matches!(put(&store, 1, &entry(31)), PutResult::Applied { .. }));
@@ -186,22 +186,22 @@ fn a_value_that_others_know_to_be_deleted_goes_and_does_not_come_back() {
 #[test]
 fn who_finds_nothing_is_told_below_what_it_was_deleted() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
-    store.raise_floor(Epoch(0), &[TokenRange::ALL], stamp(20)).unwrap();
+    store.raise_floor(Epoch(0), &[TokenRange::ALL], version(20)).unwrap();
     put(&store, 1, &entry(30));
     let floors = |number| {
         let key = key(number);
-        let lacks = store.lacks(Epoch(0), &key, stamp(10)).unwrap();
+        let lacks = store.lacks(Epoch(0), &key, version(10)).unwrap();
         assert!(!lacks.found);
         [store.get(Epoch(0), &key).unwrap().floor, store.version(Epoch(0), &key).unwrap().floor, lacks.floor]
     };
-    assert_eq!((floors(1), floors(2)), ([Stamp::ZERO; 3], [stamp(20); 3]));
+    assert_eq!((floors(1), floors(2)), ([Version::ZERO; 3], [version(20); 3]));
 }
 
 #[test]
 fn who_inherits_floors_drops_what_the_donor_would_have_refused() {
     let (donor, _) = open(&MemoryDisk::new(), 4_096);
-    donor.raise_floor(Epoch(0), &[upper_half()], stamp(20)).unwrap();
-    donor.promise(Epoch(0), &[TokenRange::ALL], stamp(30)).unwrap();
+    donor.raise_floor(Epoch(0), &[upper_half()], version(20)).unwrap();
+    donor.promise(Epoch(0), &[TokenRange::ALL], version(30)).unwrap();
     let floors = donor.floors(&[TokenRange::ALL]);
     let (heir, _) = open(&MemoryDisk::new(), 4_096);
     let number = (0..).find(|number| upper_half().contains(key(*number).token())).unwrap();
@@ -252,7 +252,7 @@ fn notes_are_restored() {
     store.sync().unwrap();
     let disk = disk.after_power_loss();
     let (store, restored) = open(&disk, 4_096);
-    assert_eq!((restored.clock, restored.recovering, restored.newest), (Time(70), true, Some(stamp(41))));
+    assert_eq!((restored.clock, restored.recovering, restored.newest), (Time(70), true, Some(version(41))));
     assert_eq!(restored.log.records, 4);
     store.set_recovering(false).unwrap();
     store.sync().unwrap();
@@ -262,13 +262,13 @@ fn notes_are_restored() {
 }
 
 #[test]
-fn a_clearing_counts_as_the_newest_stamp() {
+fn a_clearing_counts_as_the_newest_version() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
-    store.raise_epoch(Epoch(1), b"", &[], stamp(99)).unwrap();
+    store.raise_epoch(Epoch(1), b"", &[], version(99)).unwrap();
     store.sync().unwrap();
     let (_, restored) = open(&disk.after_power_loss(), 4_096);
-    assert_eq!(restored.newest, Some(stamp(99)), "a stamp below it would be refused");
+    assert_eq!(restored.newest, Some(version(99)), "a stamp below it would be refused");
 }
 
 #[test]
@@ -368,13 +368,13 @@ fn verify_names_what_is_wrong() {
             let slot = shard.get(&key(1)).unwrap();
             shard.insert(&key(1), Slot { expires: Some(Time(1)), ..slot });
         }),
-        ("the floor at token", |store| store.table.lock(Token(0)).raise_floor(TokenRange::ALL, stamp(50))),
+        ("the floor at token", |store| store.table.lock(Token(0)).raise_floor(TokenRange::ALL, version(50))),
         ("the cache has another value", |store| {
             let slot = store.table.lock(key(1).token()).get(&key(1)).unwrap();
-            store.cache.replace(&key(1), slot.stamp, slot.cached, slot.stamp, value(2, 2));
+            store.cache.replace(&key(1), slot.version, slot.cached, slot.version, value(2, 2));
         }),
         ("that the table does not lead to", |store| {
-            store.cache.put(&key(2), stamp(10), value(2, 2));
+            store.cache.put(&key(2), version(10), value(2, 2));
         }),
         ("that the table does not lead to", |store| {
             store.table.lock(key(1).token()).set_cached(&key(1), CacheIndex::NONE);
@@ -383,7 +383,7 @@ fn verify_names_what_is_wrong() {
         ("epoch, topology", |store| store.epoch.store(9, Ordering::Release)),
         ("the control records take", |store| {
             let at = store.table.lock(key(1).token()).get(&key(1)).unwrap().at;
-            store.control().note(at, &Body::Floor { range: TokenRange::ALL, stamp: Stamp::ZERO });
+            store.control().note(at, &Body::Floor { range: TokenRange::ALL, version: Version::ZERO });
         }),
     ];
     for (expected, damage) in damages {
@@ -391,8 +391,8 @@ fn verify_names_what_is_wrong() {
         put(&store, 1, &entry(10));
         get(&store, 1);
         put(&store, 2, &tombstone(11));
-        store.raise_floor(store.epoch(), &[upper_half()], stamp(5)).unwrap();
-        store.raise_epoch(Epoch(1), b"one", &[], Stamp::ZERO).unwrap();
+        store.raise_floor(store.epoch(), &[upper_half()], version(5)).unwrap();
+        store.raise_epoch(Epoch(1), b"one", &[], Version::ZERO).unwrap();
         assert_sound(&store);
         damage(&store);
         let differences = store.verify().unwrap();
@@ -400,12 +400,12 @@ fn verify_names_what_is_wrong() {
     }
 }
 
-/// Versions with few stamps, so that ties are common.
+/// Versions with few versions, so that ties are common.
 fn versions() -> impl Strategy<Value = Vec<(u64, Entry)>> {
     let value = prop_oneof![1 => Just(None), 3 => (0_u64..3).prop_map(|v| Some(value(v, 3)))];
     let expires = prop_oneof![Just(None), (1_u64..3).prop_map(|t| Some(Time(t)))];
     let entry = (value, 1_u64..4, expires);
-    let entry = entry.prop_map(|(value, time, expires)| Entry { value, stamp: stamp(time), expires });
+    let entry = entry.prop_map(|(value, time, expires)| Entry { value, version: version(time), expires });
     prop::collection::vec((0_u64..3, entry), 0..24)
 }
 

@@ -8,16 +8,16 @@ const SEGMENT: u32 = 512;
 /// Writes a log that has something to merge: overwritten and deleted keys, discards, floors, a topology. Every tenth
 /// step is synced, so that all is synced at the end.
 fn write(store: &Store) {
-    store.raise_epoch(Epoch(1), b"one", &[], stamp(2)).unwrap();
+    store.raise_epoch(Epoch(1), b"one", &[], version(2)).unwrap();
     for time in 10..90 {
         let entry = if time % 5 == 0 { tombstone(time) } else { entry(time) };
         commit(store, put(store, time % 11, &entry));
         if time == 40 {
             store.discard(Epoch(1), &[upper_half()]).unwrap();
-            store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(30)).unwrap();
+            store.raise_floor(store.epoch(), &[TokenRange::ALL], version(30)).unwrap();
         }
     }
-    store.raise_epoch(Epoch(2), b"two", &[], stamp(2)).unwrap();
+    store.raise_epoch(Epoch(2), b"two", &[], version(2)).unwrap();
     store.sync().unwrap();
 }
 
@@ -30,7 +30,7 @@ fn write_unsynced(store: &Store) {
 
 /// Every tombstone that the floor lets go may have gone.
 fn without_droppable(contents: Vec<(Key, Entry)>) -> Vec<(Key, Entry)> {
-    contents.into_iter().filter(|(_, entry)| entry.value.is_some() || entry.stamp > stamp(30)).collect()
+    contents.into_iter().filter(|(_, entry)| entry.value.is_some() || entry.version > version(30)).collect()
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn a_tombstone_outlives_a_merge_without_the_oldest_segment() {
     for round in 0..4 {
         waste(&store, 1, 100 * (round + 1));
     }
-    store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(50)).unwrap();
+    store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
     store.sync().unwrap();
     assert!(merge_all(&store) > 0);
     assert_eq!(store.log.segments()[0].segment, oldest, "the oldest segment was to stay");
@@ -112,7 +112,7 @@ fn a_tombstone_outlives_a_merge_without_the_oldest_segment() {
 fn a_version_that_replaces_a_tombstone_during_its_merge_stays() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 1 << 18);
-    store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(50)).unwrap();
+    store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
     for number in 0..6_000 {
         put(&store, number, &entry(60));
     }
@@ -121,7 +121,7 @@ fn a_version_that_replaces_a_tombstone_during_its_merge_stays() {
         put(&store, number, &entry(60));
         put(&store, number, &tombstone(70));
     }
-    store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(80)).unwrap();
+    store.raise_floor(store.epoch(), &[TokenRange::ALL], version(80)).unwrap();
     store.sync().unwrap();
     let mut steps = 0;
     let before = store.log.segments();
@@ -175,7 +175,7 @@ fn a_tombstone_below_its_floor_goes_with_the_oldest_segment() {
     merge_all(&store);
     assert_eq!(store.stats().tombstones, 40, "without a floor they stay");
     // Only the floor makes garbage of the merged segments now.
-    store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(219)).unwrap();
+    store.raise_floor(store.epoch(), &[TokenRange::ALL], version(219)).unwrap();
     assert!(merge_all(&store) > 0);
     waste(&store, 1_000, 2_000);
     merge_all(&store);
@@ -196,7 +196,7 @@ fn of_control_records_only_what_counts_is_kept() {
     let (store, _) = open(&disk, 4 * SEGMENT);
     for epoch in 1..6 {
         put(&store, epoch, &entry(epoch));
-        store.raise_epoch(Epoch(epoch), format!("topology {epoch}").as_bytes(), &[], stamp(epoch / 2)).unwrap();
+        store.raise_epoch(Epoch(epoch), format!("topology {epoch}").as_bytes(), &[], version(epoch / 2)).unwrap();
         store.discard(Epoch(epoch), &[TokenRange::ALL]).unwrap();
         store.log_clock(Time(epoch)).unwrap();
         store.set_recovering(epoch % 2 == 1).unwrap();
@@ -210,7 +210,7 @@ fn of_control_records_only_what_counts_is_kept() {
     assert_eq!(merge_all(&store), 1);
     assert_eq!(controls(&store), [1, 1, 0, 0, 4]);
     for floor in 60..65 {
-        store.raise_floor(store.epoch(), &[upper_half()], stamp(floor)).unwrap();
+        store.raise_floor(store.epoch(), &[upper_half()], version(floor)).unwrap();
     }
     waste(&store, 1_000, 2_000);
     waste(&store, 1_000, 2_500);
@@ -234,7 +234,7 @@ fn controls(store: &Store) -> [usize; 5] {
     let count = &mut |_: Location, record: Record| {
         counts[match record.body {
             Body::Topology { .. } => 0,
-            Body::Discard { upto, .. } if upto < Stamp::MAX => 1,
+            Body::Discard { upto, .. } if upto < Version::MAX => 1,
             Body::Discard { .. } => 2,
             Body::Floor { .. } | Body::Promise { .. } => 3,
             Body::Clock { .. } | Body::Recovering { .. } | Body::Boot { .. } => 4,
@@ -252,7 +252,7 @@ fn controls(store: &Store) -> [usize; 5] {
 fn a_kept_floor_does_not_reach_into_what_was_discarded_behind_it() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
-    store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(50)).unwrap();
+    store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
     store.discard(Epoch(0), &[upper_half()]).unwrap();
     for round in 1..5 {
         waste(&store, 1_000, 100 * round);
@@ -287,9 +287,9 @@ fn a_power_loss_after_a_merge_goes_back_to_no_less_than_was_synced() {
     }
 }
 
-/// B12: stamps given once must not be given again by a session that resumes after the newest it finds.
+/// B12: versions given once must not be given again by a session that resumes after the newest it finds.
 #[test]
-fn the_newest_stamp_is_not_forgotten_with_its_version() {
+fn the_newest_version_is_not_forgotten_with_its_version() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     put(&store, 0, &entry(900_000));
@@ -298,13 +298,13 @@ fn the_newest_stamp_is_not_forgotten_with_its_version() {
     waste(&store, 1_000, 1);
     assert!(merge_all(&store) > 0);
     let (_, restored) = open(&disk.after_kill(), SEGMENT);
-    assert!(restored.newest < Some(stamp(900_000)), "its record is still in the log");
+    assert!(restored.newest < Some(version(900_000)), "its record is still in the log");
     assert_eq!(restored.clock, Time(900_000));
 }
 
 /// The same where the version is discarded at the end of a merge, when its copy is written and not yet in the table.
 #[test]
-fn the_newest_stamp_outlives_a_version_discarded_as_a_merge_ends() {
+fn the_newest_version_outlives_a_version_discarded_as_a_merge_ends() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     let range = |number| TokenRange { first: key(number).token(), last: key(number).token() };
@@ -331,7 +331,7 @@ fn the_newest_stamp_outlives_a_version_discarded_as_a_merge_ends() {
     store.discard(Epoch(0), &[TokenRange::ALL]).unwrap();
     assert!(merge_all(&store) > 0);
     let (_, restored) = open(&disk.after_kill(), SEGMENT);
-    assert!(restored.newest < Some(stamp(900_000)), "its record is still in the log");
+    assert!(restored.newest < Some(version(900_000)), "its record is still in the log");
     assert_eq!(restored.clock, Time(900_000));
 }
 
@@ -361,8 +361,8 @@ fn floors_that_were_raised_over_are_garbage() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, SEGMENT);
     for time in 1..200 {
-        store.promise(store.epoch(), &[upper_half()], stamp(time)).unwrap();
-        store.raise_floor(store.epoch(), &[upper_half()], stamp(time)).unwrap();
+        store.promise(store.epoch(), &[upper_half()], version(time)).unwrap();
+        store.raise_floor(store.epoch(), &[upper_half()], version(time)).unwrap();
         store.sync().unwrap();
         merge_all(&store);
     }
@@ -377,7 +377,7 @@ fn a_value_below_the_floor_is_kept_until_it_expires() {
     let expiring = Entry { expires: Some(Time(51)), ..entry(5) };
     commit(&store, put(&store, 0, &expiring));
     (1..4).for_each(|round| waste(&store, 1, 100 * round));
-    store.raise_floor(store.epoch(), &[TokenRange::ALL], stamp(50)).unwrap();
+    store.raise_floor(store.epoch(), &[TokenRange::ALL], version(50)).unwrap();
     assert!(merge_all(&store) > 0);
     assert_eq!(get(&store, 0), Some(expiring));
 }

@@ -30,7 +30,7 @@ const SHARDS: usize = 4;
 fn entries() -> impl Strategy<Value = Entry> {
     let value = prop_oneof![1 => Just(None), 3 => (0_u64..3, 1_usize..60).prop_map(|(v, len)| Some(value(v, len)))];
     let expires = prop_oneof![4 => Just(None), 1 => (1_u64..3).prop_map(|t| Some(Time(t)))];
-    (value, 1_u64..60, expires).prop_map(|(value, time, expires)| Entry { value, stamp: stamp(time), expires })
+    (value, 1_u64..60, expires).prop_map(|(value, time, expires)| Entry { value, version: version(time), expires })
 }
 
 fn eighths() -> impl Strategy<Value = Vec<TokenRange>> {
@@ -74,29 +74,29 @@ struct State {
     epoch: Epoch,
     versions: BTreeMap<Key, Entry>,
     /// In order: raised, or forgotten.
-    floors: Vec<(TokenRange, Option<Stamp>)>,
-    promises: Vec<(TokenRange, Option<Stamp>)>,
-    cleared: Option<Stamp>,
+    floors: Vec<(TokenRange, Option<Version>)>,
+    promises: Vec<(TokenRange, Option<Version>)>,
+    cleared: Option<Version>,
     /// Where a value was dropped that others know to be deleted.
-    deleted: BTreeMap<Token, Stamp>,
+    deleted: BTreeMap<Token, Version>,
     clock: Time,
     recovering: bool,
 }
 
 impl State {
-    fn raised(&self, token: Token) -> Stamp {
+    fn raised(&self, token: Token) -> Version {
         raised(&self.floors, token)
     }
 
-    fn bound(&self, token: Token) -> Stamp {
+    fn bound(&self, token: Token) -> Version {
         self.floor(token).max(raised(&self.promises, token))
     }
 
-    fn cleared(&self, token: Token) -> Stamp {
-        self.cleared.max(self.deleted.get(&token).copied()).unwrap_or(Stamp::ZERO)
+    fn cleared(&self, token: Token) -> Version {
+        self.cleared.max(self.deleted.get(&token).copied()).unwrap_or(Version::ZERO)
     }
 
-    fn floor(&self, token: Token) -> Stamp {
+    fn floor(&self, token: Token) -> Version {
         self.raised(token).max(self.cleared(token))
     }
 
@@ -108,7 +108,7 @@ impl State {
 
     fn is_droppable(&self, key: &Key, entry: &Entry) -> bool {
         let floor = self.floor(key.token());
-        entry.stamp <= floor && (entry.value.is_none() || entry.expires.is_some_and(|at| at <= floor.time))
+        entry.version <= floor && (entry.value.is_none() || entry.expires.is_some_and(|at| at <= floor.time))
     }
 
     fn held(&self, key: &Key) -> Option<&Entry> {
@@ -121,9 +121,9 @@ impl State {
     }
 }
 
-fn raised(changes: &[(TokenRange, Option<Stamp>)], token: Token) -> Stamp {
+fn raised(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
     let here = changes.iter().filter(|(range, _)| range.contains(token));
-    here.fold(Stamp::ZERO, |floor, (_, change)| change.map_or(Stamp::ZERO, |to| floor.max(to)))
+    here.fold(Version::ZERO, |floor, (_, change)| change.map_or(Version::ZERO, |to| floor.max(to)))
 }
 
 /// Every key in the table, droppable tombstones too.
@@ -214,16 +214,16 @@ impl Machine {
             Action::Discard(ranges) => self.discard(&ranges),
             Action::RaiseEpoch { by, discard, cleared } => self.raise_epoch(by, &discard, cleared),
             Action::RaiseFloor(range, floor) => {
-                let position = self.store.raise_floor(self.state.epoch, &[range], stamp(floor)).unwrap();
+                let position = self.store.raise_floor(self.state.epoch, &[range], version(floor)).unwrap();
                 self.wait_for(position);
-                self.record(|state| state.floors.push((range, Some(stamp(floor)))));
+                self.record(|state| state.floors.push((range, Some(version(floor)))));
             }
             Action::Promise(range, upto) => {
-                let position = self.store.promise(self.state.epoch, &[range], stamp(upto)).unwrap();
+                let position = self.store.promise(self.state.epoch, &[range], version(upto)).unwrap();
                 self.wait_for(position);
-                self.record(|state| state.promises.push((range, Some(stamp(upto)))));
+                self.record(|state| state.promises.push((range, Some(version(upto)))));
             }
-            Action::DropDeleted(number, floor) => self.drop_deleted(&key(number), stamp(floor)),
+            Action::DropDeleted(number, floor) => self.drop_deleted(&key(number), version(floor)),
             Action::Notes(time, recovering) => {
                 self.store.log_clock(Time(time)).unwrap();
                 self.record(|state| state.clock = state.clock.max(Time(time)));
@@ -260,16 +260,16 @@ impl Machine {
         let bound = match (is_new, held) {
             (true, _) => self.state.bound(key.token()),
             (false, None) => self.state.floor(key.token()),
-            (false, Some(_)) => Stamp::ZERO,
+            (false, Some(_)) => Version::ZERO,
         };
         match held {
             Some(held) if !entry.supersedes(held) => {
                 assert!(
-                    matches!(applied, Ok(PutResult::Superseded { held: told, .. }) if told == held.stamp),
+                    matches!(applied, Ok(PutResult::Superseded { held: told, .. }) if told == held.version),
                     "{applied:?}"
                 );
             }
-            _ if entry.stamp <= bound => {
+            _ if entry.version <= bound => {
                 assert!(matches!(applied, Err(StoreRefusal::BelowFloor(told)) if told == bound), "{applied:?}");
             }
             _ => {
@@ -309,10 +309,10 @@ impl Machine {
         self.cached.retain(|(key, _)| self.state.versions.contains_key(key));
     }
 
-    fn drop_deleted(&mut self, key: &Key, floor: Stamp) {
+    fn drop_deleted(&mut self, key: &Key, floor: Version) {
         let dropped = self.store.drop_deleted(self.state.epoch, key, floor).unwrap();
         let held = self.state.held(key);
-        assert_eq!(dropped.is_some(), held.is_some_and(|entry| entry.value.is_some() && entry.stamp <= floor));
+        assert_eq!(dropped.is_some(), held.is_some_and(|entry| entry.value.is_some() && entry.version <= floor));
         if let Some(position) = dropped {
             self.wait_for(position);
             self.record(|state| {
@@ -325,8 +325,8 @@ impl Machine {
 
     fn raise_epoch(&mut self, by: u64, discard: &[TokenRange], cleared: u64) {
         let epoch = Epoch(self.state.epoch.0 + by);
-        let cleared = (cleared > 0).then(|| stamp(cleared));
-        let upto = cleared.unwrap_or(Stamp::ZERO);
+        let cleared = (cleared > 0).then(|| version(cleared));
+        let upto = cleared.unwrap_or(Version::ZERO);
         let position = self.store.raise_epoch(epoch, b"topology", discard, upto).unwrap();
         self.wait_for(position);
         if by == 0 {
@@ -334,7 +334,7 @@ impl Machine {
         }
         self.record(|state| discard.iter().for_each(|range| state.discard(*range)));
         self.record(|state| {
-            state.versions.retain(|_, entry| entry.stamp > upto);
+            state.versions.retain(|_, entry| entry.version > upto);
             state.cleared = state.cleared.max(cleared);
         });
         self.record(|state| state.epoch = epoch);
@@ -348,7 +348,7 @@ impl Machine {
         let gone: Vec<Key> = self.state.versions.keys().filter(|key| !held.contains_key(key)).cloned().collect();
         for key in gone {
             let dropped = self.state.versions.remove(&key).unwrap();
-            assert!(self.state.is_droppable(&key, &dropped), "{key:?} at {} is gone", dropped.stamp);
+            assert!(self.state.is_droppable(&key, &dropped), "{key:?} at {} is gone", dropped.version);
             self.cache(&key, None);
             self.synced();
         }
@@ -381,7 +381,7 @@ impl Machine {
         self.state = State { versions: versions.clone(), clock: restored.clock, ..state.clone() };
         assert_sound(&store);
         store.sync().unwrap();
-        let newest = self.state.versions.values().map(|entry| entry.stamp).max();
+        let newest = self.state.versions.values().map(|entry| entry.version).max();
         assert!(restored.newest >= newest);
         (self.store, self.disk, self.position) = (store, image, None);
         (self.cached, self.reads, self.hits) = (Vec::new(), 0, 0);
@@ -390,7 +390,7 @@ impl Machine {
 
     fn check(&mut self) {
         let lasting = self.state.lasting();
-        let versions: Vec<_> = lasting.into_iter().map(|(key, entry)| (key.clone(), entry.stamp)).collect();
+        let versions: Vec<_> = lasting.into_iter().map(|(key, entry)| (key.clone(), entry.version)).collect();
         assert_eq!(self.store.versions(&[TokenRange::ALL], None, usize::MAX), (versions, false));
         let stats = self.store.stats();
         let tombstones = self.state.versions.values().filter(|entry| entry.value.is_none()).count() as u64;

@@ -20,12 +20,12 @@ const THREADS: u32 = 8;
 const STEPS: u64 = 12_000;
 const KEYS: u64 = 40;
 
-/// A put of `thread`, whose stamps differ from those of all others.
-fn write(store: &Store, thread: u32, random: &mut Random, step: u64) -> Option<(u64, Stamp)> {
+/// A put of `thread`, whose versions differ from those of all others.
+fn write(store: &Store, thread: u32, random: &mut Random, step: u64) -> Option<(u64, Version)> {
     let number = random.below(KEYS);
-    let stamp = Stamp { time: Time(1_000 + step), coordinator: NodeId(thread), counter: 0 };
+    let version = Version { time: Time(1_000 + step), coordinator: NodeId(thread), counter: 0 };
     let value = (random.below(6) > 0).then(|| value(u64::from(thread) * STEPS + step, 20));
-    let put = store.put(store.epoch(), &key(number), &Entry { value, stamp, expires: None });
+    let put = store.put(store.epoch(), &key(number), &Entry { value, version, expires: None });
     let staged = match put {
         Ok(PutResult::Applied { position, .. }) => Some(position),
         Ok(PutResult::Superseded { staged, .. }) => staged,
@@ -35,7 +35,7 @@ fn write(store: &Store, thread: u32, random: &mut Random, step: u64) -> Option<(
     if let Some(position) = staged.filter(|_| random.below(4) == 0) {
         store.commit(position).unwrap();
     }
-    Some((number, stamp))
+    Some((number, version))
 }
 
 /// Runs the threads, each of them merging now and then. Without that there would be hundreds of segments.
@@ -68,7 +68,7 @@ fn versions_never_fall_under_threads_and_merges() {
     run(&store, |thread, random, step| {
         let Some((number, written)) = write(&store, thread, random, step) else { panic!("refused") };
         let seen = store.version(Epoch(0), &key(number)).unwrap().found;
-        let read = get(&store, number).map(|entry| entry.stamp);
+        let read = get(&store, number).map(|entry| entry.version);
         reads.fetch_add(1, Ordering::Relaxed);
         assert!(Some(written) <= seen && seen <= read, "{written} then {seen:?} then {read:?}");
     });
@@ -93,10 +93,10 @@ fn epochs_discards_and_floors_race_with_everything_and_the_log_agrees() {
         let range = TokenRange { first: key(number).token(), last: Token(u64::MAX) };
         match random.below(100) {
             0 => drop(store.discard(store.epoch(), &[range])),
-            1 => drop(store.raise_floor(store.epoch(), &[range], stamp(900 + step))),
+            1 => drop(store.raise_floor(store.epoch(), &[range], version(900 + step))),
             2 => {
                 let next = Epoch(store.epoch().0 + 1);
-                store.raise_epoch(next, b"next", &[range], stamp(step)).unwrap();
+                store.raise_epoch(next, b"next", &[range], version(step)).unwrap();
             }
             3 => drop(contents(&store)),
             _ => {}
@@ -119,8 +119,8 @@ fn no_put_lands_under_an_old_epoch_after_the_raise() {
             let (store, stop, puts) = (&store, &stop, &puts);
             scope.spawn(move || {
                 for step in 1.. {
-                    let stamp = Stamp { time: Time(step), coordinator: NodeId(thread), counter: 0 };
-                    let put = Entry { value: Some(value(step, 3)), stamp, expires: None };
+                    let version = Version { time: Time(step), coordinator: NodeId(thread), counter: 0 };
+                    let put = Entry { value: Some(value(step, 3)), version, expires: None };
                     let _ = store.put(store.epoch(), &key(step % 64), &put);
                     puts.fetch_add(1, Ordering::Relaxed);
                     if stop.load(Ordering::Relaxed) {
@@ -134,7 +134,7 @@ fn no_put_lands_under_an_old_epoch_after_the_raise() {
             while puts.load(Ordering::Relaxed) < enough {
                 std::thread::yield_now();
             }
-            store.raise_epoch(Epoch(epoch), b"", &[], Stamp::ZERO).unwrap();
+            store.raise_epoch(Epoch(epoch), b"", &[], Version::ZERO).unwrap();
         }
         stop.store(true, Ordering::Relaxed);
     });

@@ -23,8 +23,8 @@ impl Slots {
 
 /// Slots of every bit pattern that the log allows.
 fn slot() -> impl Strategy<Value = Slot> {
-    let stamp = (any::<u64>(), any::<u32>(), any::<u32>());
-    let stamp = stamp.prop_map(|(time, coordinator, counter)| Stamp {
+    let version = (any::<u64>(), any::<u32>(), any::<u32>());
+    let version = version.prop_map(|(time, coordinator, counter)| Version {
         time: Time(time),
         coordinator: NodeId(coordinator),
         counter,
@@ -32,8 +32,8 @@ fn slot() -> impl Strategy<Value = Slot> {
     let expires = prop_oneof![2 => Just(None), 1 => any::<u64>().prop_map(Some), 1 => Just(Some(u64::MAX))];
     let at = (any::<u32>(), any::<u32>(), 0..=MAX_RECORD_BYTES as u32);
     let at = at.prop_map(|(segment, offset, length)| Location { segment, offset, length });
-    (stamp, expires, any::<bool>(), at, any::<u32>()).prop_map(|(stamp, expires, tombstone, at, cached)| Slot {
-        stamp,
+    (version, expires, any::<bool>(), at, any::<u32>()).prop_map(|(version, expires, tombstone, at, cached)| Slot {
+        version,
         expires: expires.map(Time),
         tombstone,
         at,
@@ -105,8 +105,8 @@ proptest! {
 fn the_hint_is_where_the_key_is() {
     let hints: Arc<[_]> = (0..3).map(|_| Hint::new()).collect();
     let mut slots = Slots::new(Hinted { hints: Arc::clone(&hints), shard: 1 });
-    let (stamp, at) = (Stamp::ZERO, Location { segment: 0, offset: 0, length: 1 });
-    let slot = Slot { stamp, expires: None, tombstone: false, at, cached: CacheIndex::NONE };
+    let (version, at) = (Version::ZERO, Location { segment: 0, offset: 0, length: 1 });
+    let slot = Slot { version, expires: None, tombstone: false, at, cached: CacheIndex::NONE };
     for number in 0..100_u64 {
         let key = Key::new(number.to_string()).unwrap();
         slots.insert(&key, slot);
@@ -124,7 +124,7 @@ fn buckets_go_with_their_keys() {
     let mut slots = Slots::new(Hinted { hints: Arc::from([]), shard: 0 });
     let key = |number: u32| Key::new(format!("key{number}")).unwrap();
     let at = Location { segment: 1, offset: 0, length: 30 };
-    let slot = Slot { stamp: Stamp::ZERO, expires: Some(Time(1)), tombstone: false, at, cached: CacheIndex::NONE };
+    let slot = Slot { version: Version::ZERO, expires: Some(Time(1)), tombstone: false, at, cached: CacheIndex::NONE };
     for number in 0..3_000 {
         slots.insert(&key(number), slot);
     }

@@ -5,13 +5,13 @@ use super::*;
 impl World {
     pub(super) fn start_put(&mut self) {
         let epoch = self.some_epoch();
-        let skewed = self.faults == Faults::All && self.dice.roll(10) == 0;
-        let ahead = if skewed { self.dice.roll(900) as u64 * 1_000 } else { 0 };
+        let skewed = self.faults == Faults::All && self.rng.roll(10) == 0;
+        let ahead = if skewed { self.rng.roll(900) as u64 * 1_000 } else { 0 };
         let id = NodeId(self.running.len() as u32);
-        let stamp = Stamp { time: Time(self.now.0 + ahead), coordinator: id, counter: 0 };
-        let tombstone = self.dice.roll(3) == 0;
+        let version = Version { time: Time(self.now.0 + ahead), coordinator: id, counter: 0 };
+        let tombstone = self.rng.roll(3) == 0;
         let value = (!tombstone).then(|| id.0.to_be_bytes().as_slice().into());
-        let entry = Entry { value, stamp, expires: None };
+        let entry = Entry { value, version, expires: None };
         let deadline = self.now.plus(TIMEOUT);
         let plan = self.write_plan(epoch);
         let absent = self.some_absent();
@@ -23,7 +23,7 @@ impl World {
         let (plan, repair) = (self.read_plan(epoch), self.write_plan(epoch));
         let absent = self.some_absent();
         let mut machine = Operation::get(plan, repair, key(), absent, self.now, self.now.plus(TIMEOUT));
-        if self.dice.roll(2) == 1 {
+        if self.rng.roll(2) == 1 {
             machine.repair_in_background();
         }
         self.start(machine, false, repair, self.told);
@@ -31,14 +31,14 @@ impl World {
 
     /// Whom a coordinator believes dead, right or wrong. Where nothing is to fail it is never wrong.
     pub(super) fn some_absent(&mut self) -> NodeList {
-        if self.faults == Faults::None || self.dice.roll(3) > 0 {
+        if self.faults == Faults::None || self.rng.roll(3) > 0 {
             return NodeList::NONE;
         }
         let nodes: Vec<u32> = self.nodes.keys().copied().collect();
-        nodes.into_iter().filter(|_| self.dice.roll(3) == 1).map(NodeId).collect()
+        nodes.into_iter().filter(|_| self.rng.roll(3) == 1).map(NodeId).collect()
     }
 
-    pub(super) fn start(&mut self, machine: Operation, is_put: bool, plan: WritePlan, bound: Option<Stamp>) {
+    pub(super) fn start(&mut self, machine: Operation, is_put: bool, plan: WritePlan, bound: Option<Version>) {
         let deadline = self.now.plus(TIMEOUT);
         let acknowledged = BTreeSet::new();
         let running = Running {
@@ -103,7 +103,7 @@ impl World {
     /// Plans anew, or finds that the level has no plan any more.
     pub(super) fn replan(&mut self, index: usize, epoch: u64) {
         self.count("replan");
-        if self.faults == Faults::All && self.dice.roll(12) == 1 {
+        if self.faults == Faults::All && self.rng.roll(12) == 1 {
             return self.running[index].machine.abandon();
         }
         let (plan, repair) = (self.read_plan(epoch), self.write_plan(epoch));
@@ -116,20 +116,20 @@ impl World {
         }
     }
 
-    /// The old stamp must not be seen any more: the put would have happened twice.
-    pub(super) fn restamp(&mut self, index: usize, above: Stamp) {
+    /// The old version must not be seen any more: the put would have happened twice.
+    pub(super) fn restamp(&mut self, index: usize, above: Version) {
         self.count("restamp");
-        let old = self.running[index].machine.stamp_of_put();
+        let old = self.running[index].machine.version_of_put();
         self.forbid(index, old);
         self.running[index].round += 1;
         let time = self.now.max(above.time).plus(Time(1));
-        self.running[index].machine.set_version(Stamp { time, coordinator: NodeId(index as u32), counter: 1 });
+        self.running[index].machine.set_version(Version { time, coordinator: NodeId(index as u32), counter: 1 });
     }
 
-    pub(super) fn forbid(&mut self, index: usize, stamp: Stamp) {
+    pub(super) fn forbid(&mut self, index: usize, version: Version) {
         if !self.running[index].repeated {
-            self.check(!self.applied.contains(&stamp), "KV-6: taken by a replica", index);
-            self.forbidden.insert(stamp);
+            self.check(!self.applied.contains(&version), "KV-6: taken by a replica", index);
+            self.forbidden.insert(version);
         }
     }
 
@@ -139,25 +139,25 @@ impl World {
         let is_failed = matches!(outcome, Outcome::Failed(_));
         self.check(!is_failed || running.hinted.is_empty(), "KV-6: a put that failed leaves a hint", index);
         match &outcome {
-            Outcome::Stored { stamp, acks, .. } => self.check_stored(index, *stamp, acks),
+            Outcome::Stored { version, acks, .. } => self.check_stored(index, *version, acks),
             Outcome::Found { entry, .. } => self.check_found(index, entry.as_ref()),
             Outcome::Failed(_) | Outcome::Indeterminate(_) => {}
         }
         match &outcome {
-            Outcome::Stored { stamp, .. } => {
-                self.told = self.told.max(Some(*stamp));
+            Outcome::Stored { version, .. } => {
+                self.told = self.told.max(Some(*version));
                 self.count("stored");
             }
             Outcome::Found { entry, repaired, .. } => {
-                let found = entry.as_ref().map(|entry| entry.stamp).max(self.collected.filter(|_| entry.is_none()));
+                let found = entry.as_ref().map(|entry| entry.version).max(self.collected.filter(|_| entry.is_none()));
                 if self.reads == Level::Quorum {
                     self.told = self.told.max(found);
                 }
                 self.count(if repaired.is_empty() { "found" } else { "repaired" });
             }
             Outcome::Failed(_) if running.is_put => {
-                let stamp = self.running[index].machine.stamp_of_put();
-                self.forbid(index, stamp);
+                let version = self.running[index].machine.version_of_put();
+                self.forbid(index, version);
                 self.count("put failed");
             }
             Outcome::Failed(_) => self.count("get failed"),
@@ -167,7 +167,7 @@ impl World {
     }
 
     /// KV-2 and MOVE-1: enough distinct replicas of each set have said so, and hold it unless they moved on since.
-    pub(super) fn check_stored(&self, index: usize, stamp: Stamp, acks: &NodeList) {
+    pub(super) fn check_stored(&self, index: usize, version: Version, acks: &NodeList) {
         let running = &self.running[index];
         let distinct: BTreeSet<NodeId> = acks.as_slice().iter().copied().collect();
         self.check(distinct.len() == acks.len(), "counted twice", index);
@@ -175,7 +175,7 @@ impl World {
         for set in std::iter::once(&running.plan.current).chain(running.plan.next.as_ref()) {
             let holds = |node: &&NodeId| {
                 let replica = &self.nodes[&node.0];
-                !replica.lacks(stamp) || self.collected >= Some(stamp) || replica.discarded >= Some(stamp)
+                !replica.lacks(version) || self.collected >= Some(version) || replica.discarded >= Some(version)
             };
             let members = set.replicas.as_slice().iter().filter(|node| distinct.contains(node));
             let holding = members.filter(holds).count();
@@ -183,14 +183,14 @@ impl World {
         }
     }
 
-    /// KV-3, KV-4, and KV-5: by the order of stamps, a read never finds less than what was told before it began.
+    /// KV-3, KV-4, and KV-5: by the order of versions, a read never finds less than what was told before it began.
     pub(super) fn check_found(&self, index: usize, entry: Option<&Entry>) {
         if let Some(entry) = entry {
-            self.check(self.applied.contains(&entry.stamp), "KV-4: never written", index);
-            let written = entry.stamp.coordinator.0.to_be_bytes();
+            self.check(self.applied.contains(&entry.version), "KV-4: never written", index);
+            let written = entry.version.coordinator.0.to_be_bytes();
             self.check(entry.value.as_deref().is_none_or(|value| value == written), "KV-4: another value", index);
         }
-        let found = entry.map(|entry| entry.stamp).max(self.collected.filter(|_| entry.is_none()));
+        let found = entry.map(|entry| entry.version).max(self.collected.filter(|_| entry.is_none()));
         if self.sees_latest() {
             self.check(found >= self.running[index].bound, "KV-3: older than what was told before", index);
         }

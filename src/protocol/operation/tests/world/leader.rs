@@ -9,7 +9,7 @@ impl World {
             let (old, new, _) = self.sets(epoch);
             !old.contains(&node) && new.is_some_and(|new| new.contains(&node))
         };
-        let floor = self.nodes.values().map(|node| node.floor).max().unwrap_or(Stamp::ZERO);
+        let floor = self.nodes.values().map(|node| node.floor).max().unwrap_or(Version::ZERO);
         let replica = self.nodes.get_mut(&node).unwrap();
         if epoch <= replica.epoch || replica.mode == Mode::Down {
             return;
@@ -26,7 +26,7 @@ impl World {
 
     /// Goes to the next stage, if this one is complete.
     pub(super) fn lead(&mut self) {
-        if self.dice.roll(2) == 0 {
+        if self.rng.roll(2) == 0 {
             let everyone: Vec<u32> = self.nodes.keys().copied().collect();
             everyone.into_iter().for_each(|node| self.fence(node, self.published));
         }
@@ -100,14 +100,18 @@ impl World {
     /// The receivers take the donors' versions and floors. What a sound donor lacks, and its floor refuses, is gone.
     pub(super) fn merge(&mut self, donors: &[u32], receivers: &[u32]) {
         let nodes = &self.nodes;
-        let gone = |stamp: Stamp| donors.iter().any(|node| stamp <= nodes[node].floor && nodes[node].lacks(stamp));
+        let gone =
+            |version: Version| donors.iter().any(|node| version <= nodes[node].floor && nodes[node].lacks(version));
         let held = donors.iter().chain(receivers).filter_map(|node| nodes[node].entry.clone());
-        let alive: Vec<Entry> = held.filter(|entry| !gone(entry.stamp)).collect();
-        let floor = donors.iter().map(|node| nodes[node].floor).max().unwrap_or(Stamp::ZERO);
+        let alive: Vec<Entry> = held.filter(|entry| !gone(entry.version)).collect();
+        let floor = donors.iter().map(|node| nodes[node].floor).max().unwrap_or(Version::ZERO);
         let newest = |node: u32| {
             let own = nodes[&node].entry.as_ref().filter(|entry| alive.contains(entry));
             let given = donors.iter().filter_map(|donor| nodes[donor].entry.as_ref());
-            own.into_iter().chain(given.filter(|entry| alive.contains(entry))).max_by_key(|entry| entry.stamp).cloned()
+            own.into_iter()
+                .chain(given.filter(|entry| alive.contains(entry)))
+                .max_by_key(|entry| entry.version)
+                .cloned()
         };
         let merged: Vec<Option<Entry>> = receivers.iter().map(|node| newest(*node)).collect();
         for (node, entry) in receivers.iter().zip(merged) {
@@ -124,20 +128,20 @@ impl World {
         if stage != 0 || !set.iter().all(|node| self.sound(*node)) {
             return;
         }
-        let floor = Stamp { time: self.now, coordinator: NodeId(u32::MAX), counter: 0 };
-        let newest = set.iter().filter_map(|node| self.nodes[node].entry.clone()).max_by_key(|entry| entry.stamp);
+        let floor = Version { time: self.now, coordinator: NodeId(u32::MAX), counter: 0 };
+        let newest = set.iter().filter_map(|node| self.nodes[node].entry.clone()).max_by_key(|entry| entry.version);
         for node in &set {
             let replica = self.nodes.get_mut(node).unwrap();
             replica.floor = replica.floor.max(floor);
             replica.entry = newest.clone();
         }
         self.story
-            .push(format!("{set:?} raise floors to {floor} and are equal at {:?}", newest.as_ref().map(|e| e.stamp)));
-        let Some(newest) = newest.filter(|newest| newest.value.is_none() && newest.stamp <= floor) else { return };
+            .push(format!("{set:?} raise floors to {floor} and are equal at {:?}", newest.as_ref().map(|e| e.version)));
+        let Some(newest) = newest.filter(|newest| newest.value.is_none() && newest.version <= floor) else { return };
         self.count("collected");
-        self.collected = self.collected.max(Some(newest.stamp));
+        self.collected = self.collected.max(Some(newest.version));
         for node in set {
-            if self.dice.roll(3) > 0 {
+            if self.rng.roll(3) > 0 {
                 self.nodes.get_mut(&node).unwrap().entry = None;
             }
         }

@@ -7,7 +7,7 @@ impl World {
         if self.network.is_empty() {
             return;
         }
-        let index = self.dice.roll(self.network.len());
+        let index = self.rng.roll(self.network.len());
         let message = if again { self.network[index].clone() } else { self.network.remove(index) };
         if again && matches!(message.body, Body::Request(_)) {
             self.running[message.operation].repeated = true;
@@ -17,7 +17,7 @@ impl World {
 
     pub(super) fn lose_one(&mut self) {
         if !self.network.is_empty() {
-            let index = self.dice.roll(self.network.len());
+            let index = self.rng.roll(self.network.len());
             self.network.remove(index);
         }
     }
@@ -80,7 +80,7 @@ impl World {
             Request::Get { .. } => Ok(Reply::Value { token, entry: replica.entry.clone(), floor: replica.floor }),
             _ => Ok(Reply::Version {
                 token,
-                stamp: replica.entry.as_ref().map(|entry| entry.stamp),
+                version: replica.entry.as_ref().map(|entry| entry.version),
                 floor: replica.floor,
             }),
         }
@@ -88,30 +88,30 @@ impl World {
 
     pub(super) fn take(&mut self, node: u32, entry: &Entry) -> Result<Reply, Refusal> {
         let replica = self.nodes.get_mut(&node).unwrap();
-        if entry.stamp.time.since(self.now) > MAX_AHEAD {
-            return Err(Refusal::FutureStamp { ahead_us: entry.stamp.time.since(self.now).0 });
+        if entry.version.time.since(self.now) > MAX_AHEAD {
+            return Err(Refusal::FutureVersion { ahead_us: entry.version.time.since(self.now).0 });
         }
         let supersedes = replica.entry.as_ref().is_none_or(|held| entry.supersedes(held));
         // A replica whose tombstones may be collected takes nothing new at or below its floor, whether it still holds
         // the tombstone or not: a version that only some of them took would be lost.
-        if supersedes && entry.stamp <= replica.floor {
+        if supersedes && entry.version <= replica.floor {
             return Err(Refusal::BelowFloor { floor: replica.floor });
         }
         let mode = replica.mode;
         // What a full or failed disk takes in part may come to light.
         let broken = matches!(mode, Mode::ReadOnly | Mode::Stopped);
-        if supersedes && (!broken || entry.stamp.time.0.is_multiple_of(2)) {
-            let forbidden = self.forbidden.contains(&entry.stamp);
-            assert!(!forbidden, "KV-6: {} is taken after all\n{}", entry.stamp, self.story.join("\n"));
-            self.applied.insert(entry.stamp);
+        if supersedes && (!broken || entry.version.time.0.is_multiple_of(2)) {
+            let forbidden = self.forbidden.contains(&entry.version);
+            assert!(!forbidden, "KV-6: {} is taken after all\n{}", entry.version, self.story.join("\n"));
+            self.applied.insert(entry.version);
             replica.entry = Some(entry.clone());
         }
         match mode {
             Mode::ReadOnly => Err(Refusal::ReadOnly),
             Mode::Stopped => Err(Refusal::Stopped),
             _ => {
-                let held = replica.entry.as_ref().map(|held| held.stamp);
-                Ok(Reply::Stored { token: key().token(), newer: held.filter(|held| *held > entry.stamp) })
+                let held = replica.entry.as_ref().map(|held| held.version);
+                Ok(Reply::Stored { token: key().token(), newer: held.filter(|held| *held > entry.version) })
             }
         }
     }

@@ -19,7 +19,7 @@ impl StoreBackend<'_> {
         let TracedRead { quorum: asked, entry, is_visible, repaired } = self.store.traced_get(key, asking(options))?;
         Ok(ReadReport {
             key: key.to_vec(),
-            version: entry.as_ref().map(|entry| entry.stamp),
+            version: entry.as_ref().map(|entry| entry.version),
             expires: entry.as_ref().and_then(|entry| entry.expires),
             value: entry.filter(|_| is_visible).and_then(|entry| entry.value),
             replicas: asked.replicas,

@@ -67,18 +67,18 @@ fn keys_stay_linearizable_whatever_breaks() {
     let mut acknowledged = 0;
     for seed in 0..SEEDS {
         let mut world = World::new(seed);
-        let mut dice = RngStreams::new(seed).stream("test");
+        let mut rng = RngStreams::new(seed).stream("test");
         let mut history = History::default();
         world.tell("skew node1 +400ms");
         for round in 0..ROUNDS {
             if round % 10 == 0 {
-                let line = fault(&mut dice);
+                let line = fault(&mut rng);
                 world.line(1_000 + round, &line);
             }
             for client in 0..CLIENTS {
-                history.ask(&mut world, client, &mut dice);
+                history.ask(&mut world, client, &mut rng);
             }
-            world.pass(Time(dice.below(30_000)));
+            world.pass(Time(rng.below(30_000)));
             history.note(&mut world);
         }
         world.line(5_000, "heal");
@@ -96,12 +96,12 @@ fn keys_stay_linearizable_whatever_breaks() {
 fn no_increment_is_lost_whatever_breaks() {
     for seed in 0..SEEDS {
         let mut world = World::new(100 + seed);
-        let mut dice = RngStreams::new(seed).stream("test");
+        let mut rng = RngStreams::new(seed).stream("test");
         let mut asked: BTreeMap<u64, i64> = BTreeMap::new();
         let (mut highest, mut acknowledged) = (0, 0);
         for round in 0..ROUNDS {
             if round % 10 == 0 {
-                let line = fault(&mut dice);
+                let line = fault(&mut rng);
                 world.line(1_000 + round, &line);
             }
             for client in 0..CLIENTS {
@@ -110,7 +110,7 @@ fn no_increment_is_lost_whatever_breaks() {
                     highest
                 });
             }
-            world.pass(Time(dice.below(30_000)));
+            world.pass(Time(rng.below(30_000)));
             for answered in std::mem::take(&mut world.answered) {
                 let Some(before) = asked.remove(&answered.client) else { continue };
                 if let JobReply::Reply(Resp::Integer(count)) = answered.answer {
@@ -127,7 +127,7 @@ fn no_increment_is_lost_whatever_breaks() {
 /// What a client wants to know of a fault is the same whoever coordinates: a put whose outcome nobody knows never comes back
 /// after a later one was acknowledged.
 #[test]
-fn stamps_rise_whoever_coordinates_and_however_clocks_are_set() {
+fn versions_rise_whoever_coordinates_and_however_clocks_are_set() {
     let mut world = World::new(3);
     world.tell("skew node1 +450ms; skew node2 -450ms; skew node3 +10s; skew node4 -10s");
     let mut last = None;
@@ -137,7 +137,7 @@ fn stamps_rise_whoever_coordinates_and_however_clocks_are_set() {
         if nth == 100 {
             world.tell("kill node3; restart node3");
         }
-        let newest = world.engine.shared().cluster.newest_stamp();
+        let newest = world.engine.shared().cluster.newest_version();
         assert!(last < Some(newest), "{nth}: {last:?} {newest}");
         assert!(newest.time <= world.now(), "no clock of a node is in it");
         last = Some(newest);
@@ -154,13 +154,13 @@ struct History {
 }
 
 impl History {
-    fn ask(&mut self, world: &mut World, client: u64, dice: &mut Rng) {
+    fn ask(&mut self, world: &mut World, client: u64, rng: &mut Rng) {
         if self.asked.contains_key(&client) {
             return;
         }
-        let key = dice.below(KEYS);
+        let key = rng.below(KEYS);
         let name = format!("key{key}");
-        let write = (dice.below(2) == 0).then(|| {
+        let write = (rng.below(2) == 0).then(|| {
             self.next_value += 1;
             self.next_value
         });
@@ -204,14 +204,14 @@ impl History {
     }
 }
 
-fn fault(dice: &mut Rng) -> String {
-    let node = format!("node{}", 1 + dice.below(5));
-    match dice.below(9) {
+fn fault(rng: &mut Rng) -> String {
+    let node = format!("node{}", 1 + rng.below(5));
+    match rng.below(9) {
         0 => format!("kill {node}"),
         1 | 2 => format!("restart {node}"),
-        3 => format!("partition {node} | node{}", 1 + dice.below(5)),
+        3 => format!("partition {node} | node{}", 1 + rng.below(5)),
         4 => "drop 10%".to_owned(),
-        5 => format!("skew {node} {}ms", ["+400", "-400", "+2000"][dice.below(3) as usize]),
+        5 => format!("skew {node} {}ms", ["+400", "-400", "+2000"][rng.below(3) as usize]),
         6 => format!("pause {node}"),
         7 => format!("resume {node}"),
         _ => "heal".to_owned(),

@@ -6,7 +6,7 @@ use super::world::*;
 use crate::cluster::ClusterConfig;
 use crate::serve::redis::engine::{JobKind, JobReply, RedisEngine};
 use crate::serve::redis::keyspace::KeyQuery;
-use crate::serve::redis::realtime::context::MOST_AT_ONCE;
+use crate::serve::redis::realtime::context::MAX_AT_ONCE;
 use crate::sim::latency::Latency;
 use crate::types::{KeyCount, Time, Token};
 use crate::wire::resp::Resp;
@@ -137,11 +137,11 @@ fn jobs_on_different_keys_do_not_wait_for_each_other() {
 #[test]
 fn only_so_many_operations_are_at_the_cluster_at_once() {
     let mut world = World::new(5);
-    let words: Vec<String> = (0..3 * MOST_AT_ONCE).flat_map(|nth| [format!("key{nth}"), nth.to_string()]).collect();
+    let words: Vec<String> = (0..3 * MAX_AT_ONCE).flat_map(|nth| [format!("key{nth}"), nth.to_string()]).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let set = world.call(1, &MSET, &words);
     world.turn();
-    assert_eq!(world.engine.shared().operations(), (MOST_AT_ONCE, 2 * MOST_AT_ONCE));
+    assert_eq!(world.engine.shared().operations(), (MAX_AT_ONCE, 2 * MAX_AT_ONCE));
     let small = world.call(2, &GET, &["another"]);
     assert_eq!(world.reply(set), Resp::Simple("OK"));
     assert_eq!(world.reply(small), Resp::Nil);
