@@ -4,12 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use serde_json::{Value, json};
 
 use super::flags::{Settings, Workload};
 use super::workers::Measured;
 use crate::command::escape;
-use crate::command::render::json::Object;
-use crate::command::render::{counted, grouped};
+use crate::command::render::{counted, grouped, json};
 use crate::storage::log::SyncPolicy;
 
 /// One result. Latencies are in nanoseconds.
@@ -85,12 +85,13 @@ impl Row {
         values.join(",") + "\n"
     }
 
-    fn object(&self) -> Object {
-        self.fields().into_iter().fold(Object::new(), |object, (name, field)| match field {
-            Field::Text(text) => object.with(name, text),
-            Field::Count(count) => object.with(name, count),
-            Field::Figure(figure) => object.with(name, figure),
-        })
+    fn object(&self) -> Value {
+        let fields = self.fields().map(|(name, field)| match field {
+            Field::Text(text) => (name, json!(text)),
+            Field::Count(count) => (name, json!(count)),
+            Field::Figure(figure) => (name, json!(figure)),
+        });
+        Value::from_iter(fields)
     }
 
     /// What programs are told, in its order.
@@ -172,7 +173,7 @@ pub(super) fn opening(settings: &Settings, scratch: Option<&Path>) -> String {
 
 /// The one object of a run.
 pub(super) fn json(rows: &[Row], ok: bool) -> Vec<u8> {
-    Object::new().with("command", "benchmark").with("ok", ok).list("results", rows, Row::object).line()
+    json::line(&json!({ "command": "benchmark", "ok": ok, "results": rows.iter().map(Row::object).collect::<Value>() }))
 }
 
 /// The names of what [`Row::csv`] gives.

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use serde_json::{Value, json};
+
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::flags::CampaignConfig;
 use super::runner::Campaign;
 use super::seed_run::SeedOutcome;
 use crate::cluster::Probe;
-use crate::command::render::json::Object;
-use crate::command::render::{TextWriter, grouped, timespan};
+use crate::command::render::{TextWriter, grouped, json, timespan};
 use crate::types::Time;
 
 /// Sums over seeds.
@@ -113,37 +114,25 @@ pub(super) fn text(page: &mut TextWriter, settings: &CampaignConfig, campaign: &
 /// The summary for programs.
 pub(super) fn json(settings: &CampaignConfig, campaign: &Campaign) -> Vec<u8> {
     let totals = &campaign.totals;
-    let counts = |counts: &BTreeMap<&'static str, u64>| {
-        counts.iter().fold(Object::new(), |object, (name, count)| object.with(name, count))
-    };
-    let probes = totals.probes.iter().fold(Object::new(), |object, (probe, count)| object.with(probe.name(), count));
+    let probes: Value = totals.probes.iter().map(|(probe, count)| (probe.name(), *count)).collect();
     let lacks = campaign.lacks(settings);
-    let violations: Vec<&(u64, _, _)> = campaign.failed.iter().collect();
-    Object::new()
-        .with("command", "simulate")
-        .with("ok", campaign.failed.is_none() && lacks.is_empty() && !campaign.is_stopped)
-        .with("stopped", campaign.is_stopped)
-        .with("profile", settings.profile.name())
-        .with("first_seed", settings.seeds.start())
-        .with("seeds", totals.seeds)
-        .with("ops", totals.ops())
-        .with("answers", counts(&totals.answers))
-        .with("faults", totals.faults())
-        .with("faults_by_kind", counts(&totals.faults))
-        .with("mended", counts(&totals.mended))
-        .with("messages", totals.messages)
-        .with("checks", totals.checks)
-        .with("probes", probes)
-        .with("stranded", totals.stranded)
-        .with("probes_unmet", totals.unmet().map(Probe::name).collect::<Vec<_>>())
-        .with("below_floor", lacks)
-        .list("violations", &violations, |(seed, _, violation)| {
-            Object::new().with("seed", seed).with("invariant", violation.invariant()).with("what", &violation.what)
-        })
-        .with("campaign_hash", format!("{:016x}", totals.hash))
-        .with("virtual_us", totals.virtual_us)
-        .with("elapsed_us", micros(campaign.elapsed))
-        .line()
+    let violations = campaign.failed.iter().map(
+        |(seed, _, violation)| json!({ "seed": seed, "invariant": violation.invariant(), "what": violation.what }),
+    );
+    json::line(&json!({
+        "command": "simulate",
+        "ok": campaign.failed.is_none() && lacks.is_empty() && !campaign.is_stopped,
+        "stopped": campaign.is_stopped,
+        "profile": settings.profile.name(), "first_seed": settings.seeds.start(), "seeds": totals.seeds,
+        "ops": totals.ops(), "answers": totals.answers,
+        "faults": totals.faults(), "faults_by_kind": totals.faults, "mended": totals.mended,
+        "messages": totals.messages, "checks": totals.checks,
+        "probes": probes, "stranded": totals.stranded,
+        "probes_unmet": totals.unmet().map(Probe::name).collect::<Value>(),
+        "below_floor": lacks, "violations": violations.collect::<Value>(),
+        "campaign_hash": format!("{:016x}", totals.hash),
+        "virtual_us": totals.virtual_us, "elapsed_us": micros(campaign.elapsed),
+    }))
 }
 
 fn each(counts: &BTreeMap<&'static str, u64>) -> String {

@@ -3,8 +3,9 @@
 use anstyle::Style;
 use console::{Alignment, pad_str};
 use serde::Serialize;
+use serde_json::{Value, json};
 
-use super::json::Object;
+use super::json::merge;
 use super::plot::{self, widest};
 use super::{TextStyle, TextWriter, fold};
 use crate::command::escape;
@@ -31,21 +32,17 @@ pub(super) fn text(page: &mut TextWriter, findings: &Findings, look: TextStyle) 
     findings.remarks.iter().for_each(|remark| page.dim(remark));
 }
 
-pub(super) fn json(object: Object, findings: &Findings) -> Object {
-    let row = |row: &Vec<Figure>| {
-        let named = row.iter().filter(|cell| !cell.field.is_empty());
-        named.fold(Object::new(), |object, cell| object.with(cell.field, &cell.value))
+/// Returns the headline, the single figures, and a list for each table. Tables with the same name share a list.
+pub(super) fn json(findings: &Findings) -> Value {
+    let row = |row: &Vec<Figure>| -> Value {
+        row.iter().filter(|cell| !cell.field.is_empty()).map(|cell| (cell.field, cell.value.clone())).collect()
     };
-    let mut lists: Vec<(&str, Vec<Object>)> = Vec::new();
-    for table in findings.tables.iter().filter(|table| !table.field.is_empty()) {
-        match lists.iter_mut().find(|(field, _)| *field == table.field) {
-            Some((_, rows)) => rows.extend(table.rows.iter().map(row)),
-            None => lists.push((table.field, table.rows.iter().map(row).collect())),
-        }
+    let mut object = merge([json!({ "answer": findings.headline }), findings.fields.iter().cloned().collect()]);
+    for FigureTable { field, .. } in findings.tables.iter().filter(|table| !table.field.is_empty()) {
+        let tables = findings.tables.iter().filter(|table| table.field == *field);
+        object[field] = tables.flat_map(|table| &table.rows).map(row).collect();
     }
-    let object = object.with("answer", &findings.headline);
-    let object = findings.fields.iter().fold(object, |object, (name, value)| object.with(name, value));
-    lists.iter().fold(object, |object, (field, rows)| object.with(field, rows))
+    object
 }
 
 /// A column of a table as people see it, with escaped cells.

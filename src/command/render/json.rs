@@ -1,254 +1,410 @@
-//! JSON for programs: one object a line, fields in a fixed order, `command` and `ok` first.
+//! JSON for programs: one object a line, with its fields in a fixed order and `command` and `ok` first.
 //!
-//! Bytes that are not UTF-8 stand under `key_base64` and `value_base64`. Hashes are strings of 16 hexadecimal digits,
-//! since many readers of JSON round large numbers. Fields that end in `_us` are microseconds.
+//! Bytes that are not UTF-8 go into `key_base64` and `value_base64`. Hashes are strings of 16 hexadecimal digits,
+//! because many JSON parsers round large numbers. Fields that end in `_us` are microseconds.
 
-mod beliefs;
-mod faults;
-mod look;
-mod object;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
 
-pub use object::Object;
-
-use super::TimeBase;
-use crate::cluster::{CheckReport, ClientsOptions, ReadReport, RingChangeReport, StatsReport, WriteReport};
+use super::{TimeBase, findings};
+use crate::cluster::{
+    CheckReport, DiskFault, Explanation, Fault, FaultReport, LeaderReport, LostWrite, MemberViewReport, MessageEnd,
+    MetricsReport, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, RingChangeReport,
+    RingPlan, RingReport, StatusReport, TracedMessage, WriteReport, WriteSummary,
+};
 use crate::command::error::{CommandError, message, without_code};
+use crate::command::escape;
 use crate::command::grammar::{SPECS, Spec};
 use crate::command::help::HelpSubject;
-use crate::command::response::{KeyResult, PutResponse, Response};
-use crate::command::topics::Topic;
+use crate::command::response::{KeyResult, NodeCounters, Response};
+use crate::protocol::hints::HintOutcome;
 use crate::types::{Level, Levels};
 
-/// The line of an answer.
+/// Returns the line for a command's response.
 pub fn render(command: &str, response: &Response) -> Vec<u8> {
-    let object = Object::new().with("command", command).with("ok", response.ok());
-    fill(object, response, TimeBase::Virtual).line()
+    line(&merge([json!({ "command": command, "ok": response.ok() }), fields(response, TimeBase::Virtual)]))
 }
 
-/// The line of an error of a command.
+/// Returns the line for a command's error. See [`failure`] for the arguments.
 pub fn error(command: Option<&str>, error: &CommandError, line: Option<u64>) -> Vec<u8> {
     failure(command, error.code(), &error.to_string(), line)
 }
 
-/// The line of any error. `command` is null when the line could not be cut into words, or there was none; `line` is
-/// there in scripts.
-pub fn failure(command: Option<&str>, code: Option<&str>, text: &str, line: Option<u64>) -> Vec<u8> {
-    let object = Object::new()
-        .with("command", command)
-        .with("ok", false)
-        .with("code", code)
-        .with("message", without_code(text, code));
-    line.into_iter().fold(object, |object, line| object.with("line", line)).line()
+/// Returns the line for any error.
+///
+/// `command` is `None` if there was no command, or its line could not be split into words. Scripts give `line_number`.
+pub fn failure(command: Option<&str>, code: Option<&str>, text: &str, line_number: Option<u64>) -> Vec<u8> {
+    let error = json!({ "command": command, "ok": false, "code": code, "message": without_code(text, code) });
+    line(&merge([error, optional("line", line_number)]))
 }
 
-fn fill(object: Object, response: &Response, by: TimeBase) -> Object {
+/// Serializes `value` as one line that is safe for terminals, with its line end.
+pub fn line(value: &Value) -> Vec<u8> {
+    // Serializing a `Value` to memory cannot fail.
+    (escape::json(&serde_json::to_string(value).unwrap_or_default()) + "\n").into_bytes()
+}
+
+/// Returns one object with the fields of all `objects`, in order. A null adds nothing.
+pub fn merge(objects: impl IntoIterator<Item = Value>) -> Value {
+    let fields = objects.into_iter().flat_map(|part| if let Value::Object(map) = part { map } else { Map::new() });
+    fields.collect()
+}
+
+/// Returns an object with the field `name`, or with `name_base64` if `bytes` are not UTF-8.
+pub fn bytes(name: &str, bytes: &[u8]) -> Value {
+    match str::from_utf8(bytes) {
+        Ok(text) => json!({ name: text }),
+        Err(_) => json!({ format!("{name}_base64"): STANDARD.encode(bytes) }),
+    }
+}
+
+/// Returns an object with the field `name`, or null if `value` is `None` or an empty list.
+fn optional(name: &str, value: impl Serialize) -> Value {
+    let value = json!(value);
+    if value.is_null() || value.as_array().is_some_and(Vec::is_empty) { Value::Null } else { json!({ name: value }) }
+}
+
+fn list<T>(items: &[T], to_json: impl FnMut(&T) -> Value) -> Value {
+    items.iter().map(to_json).collect()
+}
+
+/// Returns the fields that follow `command` and `ok`.
+fn fields(response: &Response, base: TimeBase) -> Value {
     match response {
-        Response::Live(answer) => fill(object, answer, TimeBase::Wall),
-        Response::NodeAdded(report) => ring_change(object, report),
-        Response::NodeRemoved(report) => removed(object, report),
-        Response::Planned(plan) => look::planned(object, plan),
-        Response::Removed { nodes, pairs, took } => {
-            object.with("nodes", nodes).with("pairs", pairs).time(by.field(), *took)
+        Response::Live(response) => fields(response, TimeBase::Wall),
+        Response::NodeAdded(report) => ring_change(report),
+        Response::NodeRemoved(report) => removal(report),
+        Response::Planned(plan) => ring_plan(plan),
+        Response::Removed { nodes, pairs, took } => json!({ "nodes": nodes, "pairs": pairs, base.field(): took }),
+        Response::Repaired(report) => repair(report, base),
+        Response::Explained { key, put, explanation } => explained(key, put.as_deref(), explanation),
+        Response::Put(put) => write(&put.report, Some(&put.value), base),
+        Response::Get { read, .. } => get(read, base),
+        Response::Deleted(report) => merge([write(report, None, base), json!({ "existed": report.existed })]),
+        Response::Exists(read) => merge([bytes("key", &read.key), json!({ "exists": read.value.is_some() })]),
+        Response::PutMany(results) => key_results(results, |put| write(&put.report, Some(&put.value), base)),
+        Response::GetMany(results) => key_results(results, |read| get(read, base)),
+        Response::Loaded(load) => json!({ "keys": load.keys, "done": load.done, base.field(): load.took }),
+        Response::Where { key, placement } => merge([bytes("key", key), location(placement)]),
+        Response::Keys { keys, .. } => key_lists("keys", keys),
+        Response::Count { keys, .. } => json!({ "count": keys }),
+        Response::ClearScreen | Response::Exit => Value::Null,
+        Response::Cleared(keys) => json!({ "cleared": keys }),
+        Response::Nodes { nodes, change } => {
+            merge([optional("ring_change", change), json!({ "nodes": list(nodes, node_state) })])
         }
-        Response::Repaired(report) => look::repaired(object, report, by),
-        Response::Explained { key, put, explanation } => look::explained(object, key, put.as_deref(), explanation),
-        Response::Put(written) => put(object, written, by),
-        Response::Get { read, .. } => get(object, read, by),
-        Response::Deleted(report) => {
-            let object = write(object.bytes("key", &report.key).value(None), report, by);
-            object.with("existed", report.existed)
-        }
-        Response::Exists(read) => object.bytes("key", &read.key).with("exists", read.value.is_some()),
-        Response::PutMany(results) => object.list("results", results, |keyed| one_of(keyed, put, by)),
-        Response::GetMany(results) => object.list("results", results, |keyed| one_of(keyed, get, by)),
-        Response::Loaded(loaded) => {
-            object.with("keys", loaded.keys).with("done", loaded.done).time(by.field(), loaded.took)
-        }
-        Response::Where { key, placement } => object
-            .bytes("key", key)
-            .with("hash", hex(placement.hash))
-            .with("token", hex(placement.token))
-            .with("replicas", &placement.replicas),
-        Response::Keys { keys, .. } => key_lists(object, ["keys", "keys_base64"], keys),
-        Response::Count { keys, .. } => object.with("count", *keys),
-        Response::ClearScreen | Response::Exit => object,
-        Response::Cleared(count) => object.with("cleared", *count),
-        Response::Nodes { nodes, change } => look::under_way(object, change.as_ref()).list("nodes", nodes, |node| {
-            let each = Object::new().with("id", &node.id).with("state", node.state).with("tokens", node.tokens);
-            each.with("faults", faults::each(&node.faults))
+        Response::Show(stats) | Response::Stats(stats) => json!({
+            "keys": stats.keys, "copies": stats.copies, "nodes": stats.nodes,
+            "cv": stats.cv, "max_over_mean": stats.max_over_mean, "operations": stats.operations,
         }),
-        Response::Show(report) | Response::Stats(report) => stats(object, report),
         Response::Status { nodes, seen_by, change } => {
-            look::status(look::under_way(object, change.as_ref()), nodes, seen_by.as_deref())
+            let nodes = json!({ "nodes": list(nodes, node_status) });
+            merge([optional("ring_change", change), optional("as_seen_by", seen_by), nodes])
         }
-        Response::Members(report) => beliefs::members(object, report),
-        Response::Leader(report) => beliefs::leader(object, report),
-        Response::Ring { ring, tokens } => look::ring(object, ring, *tokens),
-        Response::Metrics(report) => look::metrics(object, report),
-        Response::NodeCounters(nodes) => object.list("nodes", nodes, look::figures),
-        Response::Killed { node, now } => object.with("node", node).time("virtual_us", *now),
-        Response::PowerLost { report, now } => object
-            .with("node", &report.node)
-            .with("power_loss", true)
-            .with("unsynced_bytes", report.unsynced_bytes)
-            .time("virtual_us", *now),
-        Response::Restarted(report) => object.with("node", &report.node).with("records", report.records),
-        Response::Faulted(report) => faults::faulted(object, report),
-        Response::Healed(report) => faults::healed(object, report),
-        Response::Advanced { now, change } => look::under_way(object.time("virtual_us", *now), change.as_ref()),
-        Response::Stepped { events, now } => object.with("events", events).time("virtual_us", *now),
-        Response::WentBack { undone, now } => object.with("undone", undone).time("virtual_us", *now),
-        Response::ClientsStarted { options, until } => clients_started(object, options).time("until_us", *until),
-        Response::ClientsEnded(report) => look::clients(object, report),
-        Response::Clock { now, event_hash } => object.time("virtual_us", *now).with("event_hash", hex(*event_hash)),
-        Response::Events(events) => object.with("events", events),
-        Response::Consistency { levels, .. } => consistency(object, *levels),
-        Response::Checked { report, .. } => checked(object, report),
-        Response::Timing { on } => object.with("on", *on),
-        Response::History(lines) => {
-            object.with("lines", lines.iter().map(|(_, line)| line.as_str()).collect::<Vec<_>>())
+        Response::Members(report) => json!({ "members": list(&report.members, member_view) }),
+        Response::Leader(report) => leader(report),
+        Response::Ring { ring: report, tokens } => ring(report, *tokens),
+        Response::Metrics(report) => metrics(report),
+        Response::NodeCounters(nodes) => json!({ "nodes": list(nodes, node_counters) }),
+        Response::Killed { node, now } => json!({ "node": node, "virtual_us": now }),
+        Response::PowerLost { report, now } => json!({
+            "node": report.node, "power_loss": true, "unsynced_bytes": report.unsynced_bytes, "virtual_us": now,
+        }),
+        Response::Restarted(report) => json!({ "node": report.node, "records": report.records }),
+        Response::Faulted(report) => merge([fault(report), json!({ "virtual_us": report.now })]),
+        Response::Healed(report) => json!({ "ended": faults(&report.ended), "lost": list(&report.lost, lost_write) }),
+        Response::Advanced { now, change } => merge([json!({ "virtual_us": now }), optional("ring_change", change)]),
+        Response::Stepped { events, now } => json!({ "events": events, "virtual_us": now }),
+        Response::WentBack { undone, now } => json!({ "undone": undone, "virtual_us": now }),
+        Response::ClientsStarted { options, until } => json!({
+            "done": false, "clients": options.clients, "reads": options.reads,
+            "level": options.level.map(Level::name), "until_us": until,
+        }),
+        Response::ClientsEnded(report) => json!({
+            "done": true, "clients": report.clients, "operations": report.operations,
+            "stale": report.stale, "virtual_us": report.took,
+        }),
+        Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": hex(*event_hash) }),
+        Response::Events(events) => json!({ "events": events }),
+        Response::Consistency { levels: Levels { read, write }, .. } => {
+            json!({ "level": (read == write).then_some(read.name()), "read": read.name(), "write": write.name() })
         }
-        Response::Findings(findings) => super::findings::json(object, findings),
-        Response::Saved { path, bytes, .. } => object.with("path", path).with("bytes", *bytes),
+        Response::Checked { report, .. } => check(report),
+        Response::Timing { on } => json!({ "on": on }),
+        Response::History(lines) => json!({ "lines": list(lines, |(_, line)| json!(line)) }),
+        Response::Findings(findings) => findings::json(findings),
+        Response::Saved { path, bytes, .. } => json!({ "path": path, "bytes": bytes }),
         Response::Marked { solved, exercises, missing, .. } => {
-            object.with("solved", solved).with("exercises", exercises).with("missing", missing)
+            json!({ "solved": solved, "exercises": exercises, "missing": missing })
         }
-        Response::Demonstrated(lines) => object.with("lines", lines),
-        Response::Benchmarked { ops } => object.with("ops", *ops),
-        Response::Dumped { keys, .. } => object.with("keys", *keys),
-        Response::Help(HelpSubject::Command(spec)) => described(object, spec),
-        Response::Help(HelpSubject::Topic(topic)) => explained(object, topic),
-        Response::Help(HelpSubject::Everything) => {
-            object.list("commands", SPECS, |spec| described(Object::new(), spec))
-        }
+        Response::Demonstrated(lines) => json!({ "lines": lines }),
+        Response::Benchmarked { ops } => json!({ "ops": ops }),
+        Response::Dumped { keys, .. } => json!({ "keys": keys }),
+        Response::Help(subject) => help(*subject),
     }
 }
 
-fn clients_started(object: Object, options: &ClientsOptions) -> Object {
-    object
-        .with("done", false)
-        .with("clients", options.clients)
-        .with("reads", options.reads)
-        .with("level", options.level.map(Level::name))
+/// Describes a put of `value`, or a delete.
+fn write(report: &WriteReport, value: Option<&[u8]>, base: TimeBase) -> Value {
+    let WriteReport { key, replicas, acks, needed, version, hinted, took, .. } = report;
+    let quorum = json!({
+        "node": report.stored_on().first(), "primary": replicas.first(), "replicas": replicas,
+        "acks": acks, "needed": needed, "version": version.to_string(), base.field(): took,
+    });
+    merge([bytes("key", key), value_or_null(value), quorum, optional("hinted", hinted)])
 }
 
-fn consistency(object: Object, Levels { read, write }: Levels) -> Object {
-    let both = (read == write).then_some(read.name());
-    object.with("level", both).with("read", read.name()).with("write", write.name())
+fn get(report: &ReadReport, base: TimeBase) -> Value {
+    let ReadReport { key, value, replicas, acks, needed, version, missed, lost, took, .. } = report;
+    let quorum = json!({
+        "node": acks.first(), "primary": replicas.first(), "replicas": replicas,
+        "acks": acks, "needed": needed, "version": version.map(|version| version.to_string()), base.field(): took,
+    });
+    let stale = optional("stale", missed.as_ref().map(|missed| write_summary(&missed.write)));
+    merge([bytes("key", key), value_or_null(value.as_deref()), quorum, stale, optional("lost", list(lost, lost_write))])
 }
 
-fn explained(object: Object, topic: &Topic) -> Object {
-    object.with("names", &topic.names).with("text", &topic.text).with("example", topic.example)
+fn value_or_null(value: Option<&[u8]>) -> Value {
+    value.map_or_else(|| json!({ "value": null }), |value| bytes("value", value))
 }
 
-fn put(object: Object, written: &PutResponse, by: TimeBase) -> Object {
-    write(object.bytes("key", &written.report.key).bytes("value", &written.value), &written.report, by)
+/// Lists the keys of `mput` or `mget`. Each has its own `ok`, and its error if it failed.
+fn key_results<T>(results: &[KeyResult<T>], to_json: impl Fn(&T) -> Value) -> Value {
+    let results = list(results, |KeyResult { key, result }| match result {
+        Ok(report) => merge([json!({ "ok": true }), to_json(report)]),
+        Err(error) => merge([json!({ "ok": false }), bytes("key", key), cluster_error(error)]),
+    });
+    Value::from_iter([("results", results)])
 }
 
-fn write(object: Object, report: &WriteReport, by: TimeBase) -> Object {
-    let node = report.stored_on().first().copied();
-    let object = request(object.with("node", node), &report.replicas, &report.acks, report.needed);
-    let object = object.with("version", report.version.to_string()).time(by.field(), report.took);
-    if report.hinted.is_empty() { object } else { object.with("hinted", &report.hinted) }
+fn cluster_error(error: &crate::error::Error) -> Value {
+    json!({ "code": error.code(), "message": message(error) })
 }
 
-fn get(object: Object, read: &ReadReport, by: TimeBase) -> Object {
-    let object = object.bytes("key", &read.key).value(read.value.as_deref());
-    let node = read.acks.first().map(String::as_str);
-    let object = request(object.with("node", node), &read.replicas, &read.acks, read.needed);
-    let object = object.with("version", read.version.map(|version| version.to_string())).time(by.field(), read.took);
-    let object =
-        read.missed.iter().fold(object, |object, missed| object.with("stale", look::told_write(&missed.write)));
-    if read.lost.is_empty() { object } else { object.list("lost", &read.lost, look::lost_write) }
+/// Lists the keys that are UTF-8 under `name`, and the others, if there are any, under `name_base64`.
+fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
+    let text: Value = keys.iter().filter_map(|key| str::from_utf8(key).ok()).collect();
+    let binary: Value =
+        keys.iter().filter(|key| str::from_utf8(key).is_err()).map(|key| STANDARD.encode(key)).collect();
+    merge([Value::from_iter([(name, text)]), optional(&format!("{name}_base64"), binary)])
 }
 
-fn request(object: Object, replicas: &[String], acks: &[String], needed: usize) -> Object {
-    object
-        .with("primary", replicas.first().map(String::as_str))
-        .with("replicas", replicas)
-        .with("acks", acks)
-        .with("needed", needed)
+fn location(Placement { hash, token, replicas }: &Placement) -> Value {
+    json!({ "hash": hex(*hash), "token": hex(*token), "replicas": replicas })
 }
 
-/// One of several keys: its own `ok`, and the error if it failed.
-fn one_of<T>(keyed: &KeyResult<T>, fill: fn(Object, &T, TimeBase) -> Object, by: TimeBase) -> Object {
-    match &keyed.result {
-        Ok(result) => fill(Object::new().with("ok", true), result, by),
-        Err(error) => Object::new()
-            .with("ok", false)
-            .bytes("key", &keyed.key)
-            .with("code", error.code())
-            .with("message", message(error)),
-    }
+fn explained(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> Value {
+    let operation = json!({ "operation": if put.is_some() { "put" } else { "get" } });
+    let route = json!({
+        "coordinator": trace.coordinator, "messages": list(&trace.messages, |message| traced(message, trace)),
+        "taken_for_dead": trace.taken_for_dead, "hinted": trace.hinted,
+    });
+    let outcome = match &trace.answer {
+        Ok(OpReport::Written(WriteReport { acks, needed, version, .. })) => {
+            let quorum = json!({ "acks": acks, "needed": needed, "version": version.to_string() });
+            merge([bytes("value", put.unwrap_or_default()), quorum])
+        }
+        Ok(OpReport::Read(ReadReport { value, acks, needed, version, repaired, .. })) => {
+            let version = version.map(|version| version.to_string());
+            let quorum = json!({ "acks": acks, "needed": needed, "version": version, "repaired": repaired });
+            merge([value_or_null(value.as_deref()), quorum])
+        }
+        Err(error) => cluster_error(error),
+    };
+    let took = json!({ "virtual_us": trace.took });
+    merge([bytes("key", key), operation, location(&trace.placement), route, outcome, took])
 }
 
-fn movement(object: Object, report: &RingChangeReport) -> Object {
-    object
-        .with("node", report.nodes.join(", "))
-        .with("tokens", report.tokens)
-        .with("moved_keys", report.moved_keys)
-        .with("copied", report.copied)
-        .with("minimum", report.minimum)
-        .with("copies", report.copies)
-        .with("fair_share", report.fair_share)
-        .with("modulo_moved", report.modulo_moved)
+/// Describes a message. Its times count from the start of the operation.
+fn traced(message: &TracedMessage, trace: &Explanation) -> Value {
+    let (state, end) = match message.end {
+        MessageEnd::InFlight => ("on its way", None),
+        MessageEnd::Arrived(at) => ("arrived", Some(at.since(trace.started))),
+        MessageEnd::Lost(at) => ("lost", Some(at.since(trace.started))),
+    };
+    json!({
+        "from": message.from, "to": message.to, "what": message.what,
+        "version": message.version.map(|version| version.to_string()),
+        "sent_us": message.sent.since(trace.started), "state": state, "end_us": end,
+    })
 }
 
-fn ring_change(object: Object, report: &RingChangeReport) -> Object {
-    movement(object, report)
-        .with("between_others", report.between_others)
-        .with("pairs", &report.pairs)
-        .with("epoch", report.epoch.0)
-        .time("virtual_us", report.took)
-        .with("new_primaries", report.new_primaries)
+fn write_summary(write: &WriteSummary) -> Value {
+    let origin = json!({ "deletion": write.is_deletion, "through": write.through, "virtual_us": write.at });
+    merge([json!({ "version": write.version.to_string() }), value_or_null(write.value.as_deref()), origin])
 }
 
-/// As of `addnode`, with every node's name apart and what is lost.
-fn removed(object: Object, report: &RingChangeReport) -> Object {
+fn lost_write(LostWrite { key, lost, winner, before, ahead }: &LostWrite) -> Value {
+    let (lost, winner) = (write_summary(lost), write_summary(winner));
+    merge([bytes("key", key), json!({ "lost": lost, "winner": winner, "before_us": before, "ahead_us": ahead })])
+}
+
+/// Returns the fields that the ring changes of simulated and of live nodes have in common.
+fn movement(report: &RingChangeReport) -> Value {
+    json!({
+        "node": report.nodes.join(", "), "tokens": report.tokens,
+        "moved_keys": report.moved_keys, "copied": report.copied, "minimum": report.minimum, "copies": report.copies,
+        "fair_share": report.fair_share, "modulo_moved": report.modulo_moved,
+    })
+}
+
+fn ring_change(report: &RingChangeReport) -> Value {
+    let details = json!({
+        "between_others": report.between_others, "pairs": report.pairs, "epoch": report.epoch,
+        "virtual_us": report.took, "new_primaries": report.new_primaries,
+    });
+    merge([movement(report), details])
+}
+
+fn removal(report: &RingChangeReport) -> Value {
     if report.is_remote {
-        let object =
-            object.with("nodes", &report.nodes).with("pairs", &report.pairs).time(TimeBase::Wall.field(), report.took);
-        return movement(object, report).with("new_primaries", report.new_primaries);
+        let handoff = json!({ "nodes": report.nodes, "pairs": report.pairs, TimeBase::Wall.field(): report.took });
+        return merge([handoff, movement(report), json!({ "new_primaries": report.new_primaries })]);
     }
-    let object = ring_change(object, report).with("nodes", &report.nodes).with("lost_keys", report.lost_keys);
-    key_lists(object, ["lost", "lost_base64"], &report.lost)
+    let nodes = json!({ "nodes": report.nodes, "lost_keys": report.lost_keys });
+    merge([ring_change(report), nodes, key_lists("lost", &report.lost)])
 }
 
-/// Keys that are UTF-8 in one list; the others, if there are any, in one of their own.
-fn key_lists(object: Object, [name, other_name]: [&'static str; 2], keys: &[Vec<u8>]) -> Object {
-    let (text, other): (Vec<&Vec<u8>>, Vec<&Vec<u8>>) = keys.iter().partition(|key| std::str::from_utf8(key).is_ok());
-    let text: Vec<String> = text.into_iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect();
-    let other: Vec<String> = other.into_iter().map(|key| object::base64(key)).collect();
-    let object = object.with(name, &text);
-    if other.is_empty() { object } else { object.with(other_name, &other) }
+fn ring_plan(plan: &RingPlan) -> Value {
+    let balance = |(cv, max_over_mean): (f64, f64)| json!({ "cv": cv, "max_over_mean": max_over_mean });
+    // The object is empty if nothing would move.
+    let traffic = |node: Option<PlannedTraffic>| {
+        merge(node.map(|node| json!({ "id": node.id, "keys": node.keys, "bytes": node.bytes })))
+    };
+    let effects = json!({
+        "members": plan.members, "bytes": plan.bytes(),
+        "busiest_sender": traffic(plan.busiest_sender()), "busiest_receiver": traffic(plan.busiest_receiver()),
+        "balance_before": balance(plan.balance_before), "balance_after": balance(plan.balance_after),
+    });
+    merge([json!({ "change": if plan.joins { "addnode" } else { "removenode" } }), ring_change(&plan.change), effects])
 }
 
-fn stats(object: Object, stats: &StatsReport) -> Object {
+fn repair(RepairReport { pairs, left_out, compared, took }: &RepairReport, base: TimeBase) -> Value {
+    let repaired: u64 = pairs.iter().map(|pair| pair.keys).sum();
+    let groups = optional("groups", (base == TimeBase::Virtual).then_some(compared.groups));
+    let counts = json!({
+        "digests": compared.digests, "tombstones_collectable": compared.tombstones, "dropped": compared.dropped,
+        base.field(): took,
+    });
+    merge([json!({ "repaired": repaired, "pairs": pairs, "left_out": left_out }), groups, counts])
+}
+
+fn node_state(node: &NodeReport) -> Value {
+    json!({ "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults(&node.faults) })
+}
+
+fn node_status(node: &StatusReport) -> Value {
+    json!({
+        "id": node.id, "status": node.vitality.name(), "state": node.phase,
+        "load_bytes": node.load_bytes, "tokens": node.tokens, "owns": node.owns, "host_id": hex(node.host_id),
+        "recovering": node.is_recovering, "faults": faults(&node.faults),
+    })
+}
+
+fn member_view(view: &MemberViewReport) -> Value {
+    // One decimal, as in the text: more digits would only be noise.
+    let phi = (view.phi * 10.0).round() / 10.0;
+    json!({
+        "id": view.id, "state": view.state, "phi": phi,
+        "incarnation": view.incarnation, "epoch": view.epoch, "as_seen_by": view.as_seen_by,
+    })
+}
+
+fn leader(report: &LeaderReport) -> Value {
+    let election = json!({
+        "leader": report.leader, "term": report.term, "epoch": report.epoch, "ready": report.is_ready,
+        "voters": report.voters, "known_to": report.known_to,
+    });
+    let why = report.absence.as_ref().map(|reason| &reason.why);
+    merge([election, optional("why", why), optional("forgetful", &report.forgetful)])
+}
+
+fn ring(ring: &RingReport, lists_tokens: bool) -> Value {
+    let mut object = json!({ "epoch": ring.epoch, "ring_hash": hex(ring.hash), "owners": ring.owners });
+    if lists_tokens {
+        object["tokens"] = list(&ring.tokens, |token| json!({ "token": hex(token.token), "replicas": token.replicas }));
+    }
     object
-        .with("keys", stats.keys)
-        .with("copies", stats.copies)
-        .with("nodes", &stats.nodes)
-        .with("cv", stats.cv)
-        .with("max_over_mean", stats.max_over_mean)
-        .with("operations", stats.operations)
 }
 
-fn checked(object: Object, report: &CheckReport) -> Object {
-    object
-        .with("violations", &report.violations)
-        .list("checked", &report.checked, |(name, over)| Object::new().with("invariant", name).with("over", over))
-        .list("unchecked", &report.unchecked, |(name, what)| Object::new().with("invariant", name).with("what", what))
+fn metrics(report: &MetricsReport) -> Value {
+    let MetricsReport { messages, repairs, hints, lost_to_skew, lost_to_conflict, .. } = report;
+    let ended = HintOutcome::ALL.iter().map(|outcome| (outcome.name().replace(' ', "_"), hints.ended(*outcome)));
+    let hints = merge([json!({ "created": hints.created }), ended.collect(), json!({ "pending": hints.pending })]);
+    json!({
+        "operations": report.operations, "nodes": report.nodes, "in_flight": report.in_flight,
+        "messages": {
+            "sent": messages.sent, "duplicated": messages.duplicated, "delivered": messages.delivered,
+            "dropped": messages.dropped, "in_flight": messages.in_flight, "late_answers": report.late_answers,
+        },
+        "read_repairs": report.read_repairs, "repair_passes": repairs.passes, "digests": repairs.digests,
+        "versions_streamed": repairs.versions_streamed, "bytes_streamed": repairs.bytes_streamed,
+        "tombstones_collectable": repairs.tombstones_collectable, "values_dropped": repairs.values_dropped,
+        "hints": hints,
+        "lost_to_skew": lost_to_skew.count, "skewed": list(&lost_to_skew.newest, lost_write),
+        "lost_to_conflict": lost_to_conflict.count, "conflicts": list(&lost_to_conflict.newest, lost_write),
+        "cache_hits": report.cache_hits, "cache_misses": report.cache_misses,
+    })
 }
 
-fn described(object: Object, spec: &Spec) -> Object {
-    object
-        .with("name", spec.name)
-        .with("usage", spec.usage())
-        .with("group", spec.group.name())
-        .with("summary", spec.summary)
-        .with("example", spec.example)
+fn node_counters(node: &NodeCounters) -> Value {
+    let ops = node.operations;
+    json!({
+        "id": node.id,
+        "operations": { "ok": ops.ok, "failed": ops.failed, "indeterminate": ops.indeterminate, "in_flight": ops.in_flight },
+        "cache_hits": node.cache_hits, "cache_misses": node.cache_misses,
+        "hints_pending": node.hints, "tombstones": node.tombstones, "log_bytes": node.log_bytes,
+    })
+}
+
+fn fault(report: &FaultReport) -> Value {
+    match &report.fault {
+        Fault::Partition { sides, is_one_way } => {
+            json!({ "sides": sides, "one_way": is_one_way, "both": report.bystanders })
+        }
+        Fault::Drop { percent } | Fault::Duplicate { percent } => json!({ "probability": percent / 100.0 }),
+        Fault::Latency(latency) => json!({ "latency": latency.to_string() }),
+        Fault::Slow { node, factor } => json!({ "node": node, "factor": factor }),
+        Fault::Skew { node, us } => json!({ "node": node, "skew_us": us }),
+        Fault::Pause { node } if report.is_on => json!({ "node": node }),
+        Fault::Pause { node } => json!({ "node": node, "waited": report.waited }),
+        Fault::ScheduledKill { node, at, power_loss } => {
+            json!({ "node": node, "at": at.name(), "power_loss": power_loss })
+        }
+        Fault::Disk { node, fault } => json!({ "node": node, "disk": fault.map_or("ok", DiskFault::name) }),
+    }
+}
+
+/// Lists faults as the commands that inject them.
+fn faults(faults: &[Fault]) -> Value {
+    faults.iter().map(Fault::to_string).collect()
+}
+
+fn check(report: &CheckReport) -> Value {
+    json!({
+        "violations": report.violations,
+        "checked": list(&report.checked, |(name, over)| json!({ "invariant": name, "over": over })),
+        "unchecked": list(&report.unchecked, |(name, what)| json!({ "invariant": name, "what": what })),
+    })
+}
+
+fn help(subject: HelpSubject) -> Value {
+    let command = |spec: &Spec| {
+        let Spec { name, group, summary, example, .. } = spec;
+        json!({ "name": name, "usage": spec.usage(), "group": group.name(), "summary": summary, "example": example })
+    };
+    match subject {
+        HelpSubject::Command(spec) => command(spec),
+        HelpSubject::Topic(topic) => json!({ "names": topic.names, "text": topic.text, "example": topic.example }),
+        HelpSubject::Everything => json!({ "commands": list(SPECS, command) }),
+    }
 }
 
 fn hex(hash: u64) -> String {
     format!("{hash:016x}")
 }
+
+#[cfg(test)]
+mod tests;

@@ -9,6 +9,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
+use serde_json::json;
 
 use super::counters::HttpCounters;
 use super::error::HttpError;
@@ -16,7 +17,7 @@ use super::identity::Identity;
 use super::request::{self, Parameters};
 use super::{HttpLimits, JSON, MAX_PEER_BODY, ui};
 use crate::command::escape;
-use crate::command::render::json::Object;
+use crate::command::render::json;
 use crate::error::Error;
 use crate::page::{LiveState, PageData, html};
 use crate::serve::service::{AdminChange, KeyListing, PeerService, QuorumInfo, Service, StatusView};
@@ -97,13 +98,13 @@ async fn write<S: Service>(desk: State<SharedState<S>>, uri: Uri, body: Body) ->
         |len| HttpError::from(Error::Limit(LimitError::Value { len, max })).of_kind(super::HostileKind::TooLarge);
     let value = request::body(body, max, desk.options.body, too_large).await?;
     let (written, votes) = desk.service.write(key, Some(Value::from(value)), asked.ttl, asked.terms).await?;
-    Ok(acknowledged(Object::new(), written.version, &votes))
+    Ok(acknowledged(json!({}), written.version, &votes))
 }
 
 async fn erase<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Response, HttpError> {
     let asked = Parameters::of(&uri, &["consistency", "timeout"])?;
     let (deleted, votes) = desk.service.write(request::key(&uri)?, None, None, asked.terms).await?;
-    Ok(acknowledged(Object::new().with("existed", deleted.existed), deleted.version, &votes))
+    Ok(acknowledged(json!({ "existed": deleted.existed }), deleted.version, &votes))
 }
 
 async fn page<S: Service>(desk: State<SharedState<S>>, uri: Uri, page: StatusView) -> Result<Response, HttpError> {
@@ -132,17 +133,16 @@ async fn change<S: Service>(desk: State<SharedState<S>>, uri: Uri, change: Admin
 async fn keys<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Response, HttpError> {
     let asked = Parameters::of(&uri, &["after", "limit"])?;
     let (listed, more) = desk.service.keys(asked.after, asked.limit.unwrap_or(KEYS)).await?;
-    let page = Object::new().list("keys", &listed, told);
-    let page = match listed.last().filter(|_| more) {
-        Some(last) => page.bytes("next", last.key.bytes()),
-        None => page.with("next", ()),
-    };
-    Ok(([(CONTENT_TYPE, JSON)], page.line()).into_response())
+    let last = listed.last().filter(|_| more);
+    let next = last.map_or_else(|| json!({ "next": null }), |last| json::bytes("next", last.key.bytes()));
+    let page =
+        json::merge([serde_json::Value::from_iter([("keys", listed.iter().map(told).collect::<Vec<_>>())]), next]);
+    Ok(([(CONTENT_TYPE, JSON)], json::line(&page)).into_response())
 }
 
-fn told(listed: &KeyListing) -> Object {
+fn told(listed: &KeyListing) -> serde_json::Value {
     let version = listed.version.to_string();
-    Object::new().bytes("key", listed.key.bytes()).with("version", version).with("value", listed.visible)
+    json::merge([json::bytes("key", listed.key.bytes()), json!({ "version": version, "value": listed.visible })])
 }
 
 async fn health<S: Service>(desk: State<SharedState<S>>, uri: Uri) -> Result<Response, HttpError> {
@@ -211,8 +211,9 @@ fn etag(version: Version) -> String {
     format!("\"{version}\"")
 }
 
-fn acknowledged(told: Object, version: Version, votes: &QuorumInfo) -> Response {
-    let body = told.with("version", version.to_string()).line();
+fn acknowledged(mut fields: serde_json::Value, version: Version, votes: &QuorumInfo) -> Response {
+    fields["version"] = version.to_string().into();
+    let body = json::line(&fields);
     (voted(votes), [(CONTENT_TYPE, HeaderValue::from_static(JSON))], [(ETAG, etag(version))], body).into_response()
 }
 

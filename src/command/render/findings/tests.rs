@@ -52,7 +52,7 @@ fn json_joins_tables_of_one_name() {
     let findings = Findings { tables: ["rows", "more", "", "rows"].map(table).into(), ..Findings::default() };
     let rows = r#"{"hidden":7,"r":1},{"hidden":7,"r":20}"#;
     let expected = format!(r#"{{"answer":"","rows":[{rows},{rows}],"more":[{rows}]}}"#);
-    assert_eq!(String::from_utf8(json(Object::new(), &findings).line()).unwrap().trim_end(), expected);
+    assert_eq!(json(&findings).to_string(), expected);
 }
 
 #[test]
