@@ -1,11 +1,11 @@
-//! What the cluster answers, as data. Rendering is the command room's.
+//! The results of cluster operations as plain data. The `command` module renders them as text or JSON.
+//!
+//! Nodes appear by their labels. Times are virtual, unless the report comes from live nodes.
 
-mod beliefs;
 mod faults;
 mod metrics;
 
 pub use super::dry_run::primary_shares;
-pub use beliefs::*;
 pub use faults::*;
 pub use metrics::*;
 
@@ -15,46 +15,46 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::protocol::ring_change::RepairStats;
-use crate::types::{Epoch, Time, Value, Version};
+use crate::types::{Epoch, Time, Value, Version, named_enum};
 
-/// What opening found.
+/// The result of opening a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct OpenReport {
-    /// Whether the directory (or memory) held no cluster.
+    /// True if the directory or disk held no cluster before.
     pub is_new: bool,
-    /// Per recovered node: its label and how many records were kept.
+    /// The label of each recovered node, with the number of log records that it kept.
     pub recovered: Vec<(String, u64)>,
-    /// Torn tails and the like, as complete sentences.
+    /// Remarks for the user, such as a torn log tail, as complete sentences.
     pub notes: Vec<String>,
 }
 
-/// A put or delete that was acknowledged.
+/// The result of an acknowledged put or delete.
 #[derive(Clone, Debug)]
 pub struct WriteReport {
     /// The key.
     pub key: Vec<u8>,
-    /// Preference list, labels.
+    /// The key's preference list.
     pub replicas: Vec<String>,
-    /// Who acknowledged before the answer, in order of arrival.
+    /// The replicas that acknowledged before the answer, in order of arrival.
     pub acks: Vec<String>,
-    /// Replicas that could not, as far as is known, and why: `down`, `paused`, `partitioned from node1`.
+    /// The replicas that could not acknowledge, with the reason: `down`, `paused`, `partitioned from node1`.
     pub unreachable: Vec<(String, Cow<'static, str>)>,
-    /// Acknowledgements needed.
+    /// The number of acknowledgements needed.
     pub needed: usize,
     /// The version written.
     pub version: Version,
     /// A newer version that makes this one invisible.
     pub newer: Option<Version>,
-    /// For deletes: whether a value was there.
+    /// True if a delete found a value.
     pub existed: bool,
-    /// Replicas that did not get it and for which the coordinator keeps a hint, as far as it knew when it answered.
+    /// The replicas for which the coordinator had stored a hint when it answered.
     pub hinted: Vec<String>,
-    /// How long it took, in virtual time; by the wall clock where a live node was asked.
+    /// The latency of the write.
     pub took: Time,
 }
 
 impl WriteReport {
-    /// Who has stored it, in preference order. The first is the node that the answer names.
+    /// Returns the nodes that acknowledged the write, in preference order.
     pub fn stored_on(&self) -> Vec<&str> {
         let replicas = self.replicas.iter().filter(|node| self.acks.contains(node));
         // While the ring changes, a new owner as well.
@@ -63,146 +63,144 @@ impl WriteReport {
     }
 }
 
-/// A get that was answered.
+/// The result of a successful get.
 #[derive(Clone, Debug)]
 pub struct ReadReport {
     /// The key.
     pub key: Vec<u8>,
     /// The value, if one is visible.
     pub value: Option<Value>,
-    /// Preference list, labels.
+    /// The key's preference list.
     pub replicas: Vec<String>,
-    /// Who answered: first the node whose version was used, then the others in order of arrival.
+    /// The replicas that answered: first the one whose version was used, then the others in order of arrival.
     pub acks: Vec<String>,
-    /// Answers needed.
+    /// The number of answers needed.
     pub needed: usize,
     /// The version read, tombstones included.
     pub version: Option<Version>,
-    /// When that expires, or did, in virtual time; unknown where a live node was asked.
+    /// The expiry time of that version. A client of live nodes does not know it.
     pub expires: Option<Time>,
-    /// Replicas brought up to date before the answer.
+    /// The replicas that read repair updated before the answer.
     pub repaired: Vec<String>,
-    /// What makes the read stale. Only a simulated cluster knows.
+    /// The write that a stale read missed. Only a simulated cluster knows it.
     pub missed: Option<MissedWrite>,
-    /// Acknowledged writes of the key that are lost: the read met them and the newer ones that hide them.
+    /// Acknowledged writes of the key that the read found hidden by newer versions.
     pub lost: Vec<LostWrite>,
-    /// How long it took, in virtual time; by the wall clock where a live node was asked.
+    /// The latency of the read.
     pub took: Time,
 }
 
-/// The newest write of a key, which a read should have returned: it was acknowledged before the read began.
+/// A write that a read should have returned, because it was acknowledged before the read began.
 #[derive(Clone, Debug)]
 pub struct MissedWrite {
     /// The write.
     pub write: WriteSummary,
-    /// How long before the read it was acknowledged.
+    /// The time from its acknowledgement to the start of the read.
     pub before: Time,
 }
 
-/// The answer of an operation that was started without waiting.
+/// The result of a successful client operation.
 #[derive(Clone, Debug)]
 pub enum OpReport {
-    /// Of a put.
+    /// A put or a delete.
     Written(WriteReport),
-    /// Of a get.
+    /// A get.
     Read(ReadReport),
 }
 
-/// A ring change that is complete.
+/// The data movement of a completed or planned ring change.
 #[derive(Clone, Debug)]
 pub struct RingChangeReport {
-    /// The node that came, or those that went.
+    /// The node that joined, or the nodes that left.
     pub nodes: Vec<String>,
-    /// Their tokens.
+    /// The number of their tokens.
     pub tokens: u32,
-    /// Distinct keys whose replica set changed.
+    /// The number of keys whose replica set changed.
     pub moved_keys: u64,
-    /// Distinct (key, receiver) pairs absorbed, counted at the receivers.
+    /// The number of copies transferred: distinct (key, receiver) pairs, counted at the receivers.
     pub copied: u64,
-    /// The same, counted key by key with the naive owner function before and after.
+    /// The number of copies that had to be transferred, computed key by key.
     pub minimum: u64,
-    /// Copies held in all, before or after, whichever is more; those written meanwhile count.
+    /// The number of copies in the cluster before or after the change, whichever is larger.
     pub copies: u64,
-    /// The share of all copies that is due to them by their tokens, 0 to 1.
+    /// The share of all copies that the tokens of `nodes` should own, from 0 to 1.
     pub fair_share: f64,
-    /// Copies that `hash mod N` placement would have moved, of the same moment as `copies`.
+    /// The number of `copies` that `hash mod N` placement would have moved.
     pub modulo_moved: u64,
-    /// What a ring is good for; nothing where it makes no difference: with few keys, with one node before or after, or with no
-    /// more nodes than copies.
+    /// The comparison of the ring with `hash mod N`. `None` if it would say nothing: with few keys, with one node
+    /// before or after, or with no more nodes than copies.
     pub new_primaries: Option<NewPrimaries>,
-    /// Copies that moved between nodes of which neither came or went, though neither gained by it (always 0).
+    /// The number of copies that moved needlessly between uninvolved nodes. It should be 0.
     pub between_others: u64,
-    /// Donor, receiver, keys, bytes.
+    /// The data that each donor sent to each receiver.
     pub pairs: Vec<PairReport>,
     /// The epoch now in force.
     pub epoch: Epoch,
-    /// Keys whose newest version went with nodes that were down.
+    /// The number of keys whose newest version was lost with nodes removed by force.
     pub lost_keys: u64,
     /// The first ten of them, in order.
     pub lost: Vec<Vec<u8>>,
-    /// Whether a client of live nodes has counted. It cannot know `between_others`, `epoch` and the lost keys.
+    /// True if a client of live nodes made the report. It cannot know `between_others`, `epoch` and the lost keys.
     pub is_remote: bool,
     /// Notes such as "2 copies a key, 3 wanted".
     pub notes: Vec<String>,
-    /// How long it took, in virtual time.
+    /// The duration of the change.
     pub took: Time,
 }
 
-/// Keys whose primary, the first of their replicas, is another after a ring change; counted over the keys that had a value when
-/// it began.
+/// The number of keys that get a new primary (first replica) in a ring change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct NewPrimaries {
-    /// All keys.
+    /// The keys that had a value when the change began.
     pub keys: u64,
-    /// Those with another primary on the ring.
+    /// The keys that get a new primary on the ring.
     pub on_ring: u64,
-    /// Those that would have another if the primary were node `hash mod N`.
+    /// The keys that would get a new primary if it were node `hash mod N`.
     pub by_modulo: u64,
 }
 
-/// A ring change that is under way.
+/// The progress of a running ring change.
 #[derive(Clone, Debug, Serialize)]
 pub struct ChangeUnderWay {
     /// `fencing`, `copying`, `reading both`, `retiring` or `settled`.
     pub stage: &'static str,
-    /// How far it has come.
+    /// The progress, from 0 to 100.
     pub percent: u8,
-    /// What it is for: `node4 joins`.
+    /// The purpose of the change, such as `node4 joins`.
     pub what: String,
 }
 
-/// One donor and one receiver of a ring change.
+/// The data that one donor sent to one receiver.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PairReport {
-    /// Donor.
+    /// The donor.
     pub from: String,
-    /// Receiver.
+    /// The receiver.
     pub to: String,
-    /// Keys.
+    /// The number of keys.
     pub keys: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
 }
 
-/// One operation, told from beginning to end.
+/// The course of one operation, for the `explain` command.
 #[derive(Debug)]
 pub struct Explanation {
-    /// Where the key lives.
+    /// The key's place on the ring.
     pub placement: Placement,
-    /// Who coordinated it.
+    /// The node that coordinated the operation.
     pub coordinator: String,
-    /// The levels of requests that name none.
+    /// The cluster's default consistency levels.
     pub levels: crate::types::Levels,
-    /// When it began.
+    /// The start time.
     pub started: Time,
-    /// How long it took, in virtual time.
+    /// The latency of the operation.
     pub took: Time,
-    /// Its messages in the order in which they were sent, as far as the trace still has them. What was still on its
-    /// way when the client was answered arrives later.
+    /// The messages that are still in the trace, in the order of sending. Some may still be in flight.
     pub messages: Vec<TracedMessage>,
-    /// Replicas that the coordinator did not ask because it takes them for dead.
+    /// The replicas that the coordinator skipped because it considers them dead.
     pub taken_for_dead: Vec<String>,
-    /// Replicas for which the coordinator keeps the version until they are back.
+    /// The replicas for which the coordinator stored a hint.
     pub hinted: Vec<String>,
     /// The answer.
     pub answer: Result<OpReport, Error>,
@@ -211,55 +209,54 @@ pub struct Explanation {
 /// A message of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TracedMessage {
-    /// When it was sent.
+    /// The time of sending.
     pub sent: Time,
-    /// What became of it.
+    /// The fate of the message.
     pub end: MessageEnd,
     /// The sender.
     pub from: String,
-    /// The receiver; the sender itself where a coordinator asks its own replica.
+    /// The receiver. It equals the sender if a coordinator asks its own replica.
     pub to: String,
-    /// `put`, `get`, `stored` and so on.
+    /// The message type: `put`, `get`, `stored` and so on.
     pub what: &'static str,
-    /// The version it tells of.
+    /// The version that the message carries.
     pub version: Option<Version>,
 }
 
-/// What became of a message.
+/// The fate of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MessageEnd {
-    /// Nothing yet.
+    /// It has not arrived yet.
     InFlight,
-    /// It arrived then.
+    /// It arrived at this time.
     Arrived(Time),
-    /// It was lost then: at random, to a partition, or because its receiver was down.
+    /// It was lost at this time: at random, to a partition, or because its receiver was down.
     Lost(Time),
 }
 
-/// A change of the ring that was only planned.
+/// The result of a dry run of a ring change.
 #[derive(Clone, Debug)]
 pub struct RingPlan {
-    /// Whether the node joins; else it leaves.
+    /// True if a node joins, false if nodes leave.
     pub joins: bool,
-    /// Whether the nodes that leave are down: it takes `--force`.
+    /// True if the leaving nodes are down, so that the change needs `--force`.
     pub is_forced: bool,
-    /// What the change would report; what would be lost is not foretold. `copied` and `pairs` are what would move from where it is now; a new owner that
-    /// replaces nobody is taken to copy from the key's primary. The epoch is the present one.
+    /// The predicted report, with the current epoch. Lost keys are not predicted.
     pub change: RingChangeReport,
-    /// Every member before or after, by label.
+    /// The members before or after the change, sorted by label.
     pub members: Vec<PlannedMember>,
-    /// Coefficient of variation and maximum over mean of the copies per token, now.
+    /// The coefficient of variation and the maximum over the mean of the copies per token.
     pub balance_before: (f64, f64),
-    /// The same with the new ring.
+    /// The same figures for the new ring.
     pub balance_after: (f64, f64),
 }
 
-/// What a node would send or receive in a plan, to and from all others.
+/// The data that one node would send or receive in a planned change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PlannedTraffic {
-    /// Its label.
+    /// The label of the node.
     pub id: String,
-    /// Keys.
+    /// The number of keys.
     pub keys: u64,
     /// Bytes of keys and values.
     pub bytes: u64,
@@ -268,165 +265,165 @@ pub struct PlannedTraffic {
 /// A member in a plan.
 #[derive(Clone, Debug, Serialize)]
 pub struct PlannedMember {
-    /// Its label.
+    /// The label of the node.
     pub id: String,
     /// `valid`, `joining`, `leaving` or `down`.
     pub status: &'static str,
-    /// The part of all hashes whose primary it is, 0 to 1.
+    /// The share of the hash space for which it is the primary, from 0 to 1.
     pub ring: f64,
-    /// The same with the new ring.
+    /// The same share in the new ring.
     pub pending: f64,
 }
 
 /// A node as `nodetool status` shows it.
 #[derive(Clone, Debug)]
 pub struct StatusReport {
-    /// Its label.
+    /// The label of the node.
     pub id: String,
-    /// Whether it is up: its process, or by the belief of the node that was asked.
+    /// The true state of its process, or the state that the asked node believes.
     pub vitality: NodeStatus,
     /// `N`ormal, `J`oining or `L`eaving.
     pub phase: char,
-    /// Bytes of its log; none while it is down, or where another node was asked.
+    /// The size of its log. `None` if it is down, or if another node was asked.
     pub load_bytes: Option<u64>,
-    /// Its tokens.
+    /// The number of its tokens.
     pub tokens: u16,
-    /// The part of all hashes of which it holds a copy: all nodes add up to the number of copies.
+    /// The share of the hash space that it replicates. The shares add up to the number of copies.
     pub owns: f64,
-    /// The number in every header of its log.
+    /// The identifier in the headers of its log.
     pub host_id: u64,
-    /// Whether it has lost data and answers no reads before it has them back, by its own account.
+    /// True if it has lost data and serves no reads until it is restored.
     pub is_recovering: bool,
-    /// The faults that concern it alone.
+    /// The faults injected into this node.
     pub faults: Vec<Fault>,
 }
 
 /// The ring in force.
 #[derive(Clone, Debug)]
 pub struct RingReport {
-    /// Every owner, by label.
+    /// The members, sorted by label.
     pub owners: Vec<OwnerReport>,
     /// Every token, ascending.
     pub tokens: Vec<TokenReport>,
-    /// Its epoch.
+    /// The epoch of the ring.
     pub epoch: Epoch,
     /// A hash of tokens and owners, equal on all nodes of this epoch.
     pub hash: u64,
 }
 
-/// An owner's part of the ring.
+/// A member's share of the ring.
 #[derive(Clone, Debug, Serialize)]
 pub struct OwnerReport {
-    /// Its label.
+    /// The label of the node.
     pub id: String,
-    /// Its tokens.
+    /// The number of its tokens.
     pub tokens: u16,
-    /// The part of all hashes whose primary it is, 0 to 1: all nodes add up to 1.
+    /// The share of the hash space for which it is the primary. The shares add up to 1.
     pub primary: f64,
-    /// The part of all hashes of which it holds a copy: all nodes add up to the number of copies.
+    /// The share of the hash space that it replicates. The shares add up to the number of copies.
     pub effective: f64,
 }
 
 /// A token of the ring.
 #[derive(Clone, Debug)]
 pub struct TokenReport {
-    /// The place on the ring: keys whose hash is at or before it, and behind the token before, belong to it.
+    /// The position on the ring. It owns the hashes after the previous token, up to and including this one.
     pub token: u64,
-    /// Who holds those keys, in preference order; the token is the first one's.
+    /// The preference list of these hashes. The token belongs to the first node.
     pub replicas: Vec<String>,
 }
 
-/// A repair that is complete.
+/// The result of an anti-entropy repair.
 #[derive(Clone, Debug)]
 pub struct RepairReport {
-    /// Donor, receiver, versions that were news to the receiver (tombstones too), bytes. Only pairs with any.
+    /// The versions and tombstones that each receiver lacked. Pairs that moved nothing are omitted.
     pub pairs: Vec<PairReport>,
-    /// Nodes that did not answer.
+    /// The nodes that did not answer.
     pub left_out: Vec<String>,
-    /// What it took to find that out, and how many tombstones may be dropped now.
+    /// The cost of comparing the replicas, and the number of tombstones that may now be dropped.
     pub compared: RepairStats,
-    /// How long it took, in virtual time.
+    /// The duration of the repair.
     pub took: Time,
 }
 
-/// What passes of repair have done, those of leaders too.
+/// The totals of all repairs, including those that a leader started by itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RepairCounts {
-    /// Those that were completed.
+    /// Completed repairs.
     pub passes: u64,
-    /// Digests asked of replicas.
+    /// Digests requested from replicas.
     pub digests: u64,
-    /// Versions that were news to the replica they were brought to, tombstones too.
+    /// Versions and tombstones sent to a replica that lacked them.
     pub versions_streamed: u64,
-    /// Bytes of keys and values among them.
+    /// Bytes of keys and values in these versions.
     pub bytes_streamed: u64,
-    /// Tombstones that replicas may drop since.
+    /// Tombstones that repairs made safe to drop.
     pub tombstones_collectable: u64,
-    /// Values that replicas have dropped since the others know them to be deleted.
+    /// Values dropped because the other replicas knew that they were deleted.
     pub values_dropped: u64,
 }
 
-/// A node whose power failed.
+/// The result of cutting a node's power.
 #[derive(Clone, Debug)]
 pub struct PowerLossReport {
-    /// Its label.
+    /// The label of the node.
     pub node: String,
-    /// Bytes of its log that were not synced: some of them are gone, or all.
+    /// Bytes of its log that were not synced. Some or all of them are lost.
     pub unsynced_bytes: u64,
 }
 
-/// A node that was restarted.
+/// The result of restarting a node.
 #[derive(Clone, Debug)]
 pub struct RestartReport {
-    /// Its label.
+    /// The label of the node.
     pub node: String,
-    /// Records recovered from its log; where its process had never ended, versions that it was given.
+    /// The number of records recovered from its log.
     pub records: u64,
-    /// Torn tails and the like, as complete sentences.
+    /// Remarks for the user, such as a torn log tail, as complete sentences.
     pub notes: Vec<String>,
 }
 
-/// One event of the run.
+/// One event of the trace.
 #[derive(Clone, Debug, Serialize)]
 pub struct EventReport {
-    /// When.
+    /// The time of the event.
     #[serde(rename = "virtual_us")]
     pub at: Time,
-    /// Where, if at one node.
+    /// The node at which it happened, if any.
     pub node: Option<String>,
     /// One word: `send`, `deliver`, `commit`, `answer`, `kill`, `stage` and so on.
     pub kind: &'static str,
-    /// The rest, for people.
+    /// The rest of the line that describes it.
     pub detail: String,
 }
 
-/// Where a key lives.
+/// The place of a key on the ring.
 #[derive(Clone, Debug)]
 pub struct Placement {
     /// xxh3-64 of the key.
     pub hash: u64,
     /// The token that owns it: the first at or after the hash.
     pub token: u64,
-    /// Preference list, labels.
+    /// The key's preference list.
     pub replicas: Vec<String>,
 }
 
-/// A node, as the operator sees it.
+/// The state and load of a node.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct NodeReport {
-    /// Its label.
+    /// The label of the node.
     pub id: String,
     /// `up`, `down`, `joining`, `leaving`, `recovering`, `read-only`, `stopped`, `paused`.
     pub state: &'static str,
-    /// The faults that concern it alone.
+    /// The faults injected into this node.
     #[serde(skip)]
     pub faults: Vec<Fault>,
-    /// Its tokens.
+    /// The number of its tokens.
     #[serde(skip)]
     pub tokens: u16,
-    /// Copies it holds (live keys; 0 while down).
+    /// The number of keys with a visible value on it; 0 while it is down.
     pub keys: u64,
-    /// Keys whose primary it is.
+    /// The number of keys for which it is the primary.
     pub primaries: u64,
     /// Its share of primaries, 0 to 1.
     pub share: f64,
@@ -438,49 +435,144 @@ pub struct NodeReport {
     pub log_bytes: u64,
 }
 
-/// The cluster in figures.
+/// The size and balance of a cluster.
 #[derive(Clone, Debug)]
 pub struct StatsReport {
     /// Distinct keys.
     pub keys: u64,
     /// Copies on nodes that are up.
     pub copies: u64,
-    /// Per node.
+    /// The nodes, sorted by label.
     pub nodes: Vec<NodeReport>,
     /// Coefficient of variation of copies held per unit of weight.
     pub cv: f64,
-    /// The fullest node over the mean, per unit of weight.
+    /// The load of the fullest node divided by the mean, per unit of weight.
     pub max_over_mean: f64,
-    /// Operations issued, answered, failed (E201), indeterminate (E202).
+    /// The client operations so far.
     pub operations: OperationCounts,
-    /// Which nodes are down, so that what they hold is not counted: a complete sentence.
+    /// A sentence that names the nodes which are down, and so not counted.
     pub notes: Vec<String>,
 }
 
-/// issued = ok + failed + indeterminate + in flight.
+/// Client operations by outcome: `issued = ok + failed + indeterminate + in_flight`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct OperationCounts {
     /// Started.
     pub issued: u64,
-    /// Answered.
+    /// Successful.
     pub ok: u64,
-    /// E201.
+    /// Failed without effect (E201).
     pub failed: u64,
-    /// E202.
+    /// Timed out with an unknown effect (E202).
     pub indeterminate: u64,
     /// Not answered yet.
     pub in_flight: u64,
 }
 
-/// What `check` found.
+/// The result of the `check` command.
 #[derive(Clone, Debug)]
 pub struct CheckReport {
-    /// What was checked: the invariant and over how many things.
+    /// Each invariant that was checked, with the number of items that it covered.
     pub checked: Vec<(&'static str, u64)>,
-    /// The invariants that only campaigns check, each with a few words.
+    /// The invariants that only campaigns check, each with a short description.
     pub unchecked: Vec<(&'static str, &'static str)>,
-    /// Each a sentence beginning with the invariant's name.
+    /// One sentence per violation, beginning with the invariant's name.
     pub violations: Vec<String>,
-    /// What limits the check: nodes that are down, writes still in flight.
+    /// Limits of the check, such as nodes that are down or writes in flight.
     pub notes: Vec<String>,
+}
+
+/// The state of leader election.
+#[derive(Clone, Debug)]
+pub struct LeaderReport {
+    /// The leader, if there is one.
+    pub leader: Option<String>,
+    /// True if the leader accepts ring changes: a majority has accepted its newest topology.
+    pub is_ready: bool,
+    /// The leader's term. Without a leader, the newest term that any node knows.
+    pub term: u64,
+    /// The epoch in force.
+    pub epoch: Epoch,
+    /// The voters, sorted by node id.
+    pub voters: Vec<VoterReport>,
+    /// The members that no longer vote because their vote was lost with a damaged log.
+    pub forgetful: Vec<String>,
+    /// The nodes that know the leader, including itself.
+    pub known_to: Vec<String>,
+    /// The responsive nodes that believe in another leader, or in none.
+    pub others: Vec<LeaderView>,
+    /// The reason why there is no leader.
+    pub absence: Option<NoLeaderReason>,
+}
+
+/// A node that votes.
+#[derive(Clone, Debug, Serialize)]
+pub struct VoterReport {
+    /// The label of the node.
+    pub id: String,
+    /// As in [`NodeReport`].
+    pub state: &'static str,
+}
+
+/// One node's belief about the leader.
+#[derive(Clone, Debug)]
+pub struct LeaderView {
+    /// The node that holds the belief.
+    pub node: String,
+    /// The leader, if the node knows one.
+    pub leader: Option<String>,
+    /// The newest term it knows.
+    pub term: u64,
+}
+
+/// The reason why a cluster has no leader.
+#[derive(Clone, Debug)]
+pub struct NoLeaderReason {
+    /// The cause, such as voters that are down.
+    pub why: String,
+    /// The steps that would bring a leader back.
+    pub remedy: String,
+}
+
+/// The membership as the nodes know it from gossip.
+#[derive(Clone, Debug)]
+pub struct MembersReport {
+    /// One row per member and observer, sorted by member.
+    pub members: Vec<MemberViewReport>,
+    /// The leader that each observer believes in.
+    pub leaders: Vec<LeaderView>,
+    /// The only node that was asked; `None` if all were asked.
+    pub seen_by: Option<String>,
+    /// Sentences that name the nodes which could not be asked.
+    pub notes: Vec<String>,
+}
+
+/// One node's belief about one member.
+#[derive(Clone, PartialEq, Debug)]
+pub struct MemberViewReport {
+    /// The member's label.
+    pub id: String,
+    /// `up`, `suspect`, `down`, or `left`.
+    pub state: &'static str,
+    /// The suspicion level of the failure detector. At 8 the member is suspected. It is 0 for the observer itself.
+    pub phi: f64,
+    /// The member's incarnation; 0 if the observer has not heard from it yet.
+    pub incarnation: u64,
+    /// The epoch that the member last reported.
+    pub epoch: Epoch,
+    /// The observer's label.
+    pub as_seen_by: String,
+}
+
+named_enum! {
+    /// The first column of `nodetool status`.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum NodeStatus {
+        /// `U`
+        Up = "up",
+        /// `D`
+        Down = "down",
+        /// `?`: suspected, or never heard of.
+        Unknown = "unknown",
+    }
 }

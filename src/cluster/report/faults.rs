@@ -1,4 +1,4 @@
-//! Faults that were turned on and ended.
+//! Injected faults, and the reports of turning them on and off.
 
 use std::fmt;
 
@@ -7,43 +7,43 @@ use crate::sim::latency::Latency;
 use crate::topology::Stage;
 use crate::types::{Time, named_enum};
 
-/// A fault. Displayed as what is typed to turn it on.
+/// An injected fault. It is displayed as the command that turns it on.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Fault {
-    /// Nothing gets from one side to another.
+    /// No message gets from one side to another.
     Partition {
-        /// The nodes of each side; who is on none hears and reaches everyone.
+        /// The nodes of each side. A node on no side can talk to all.
         sides: Vec<Vec<String>>,
-        /// Only from the first side to the second nothing gets through.
+        /// True if only messages from the first side to the second are lost.
         is_one_way: bool,
     },
     /// Messages are lost.
     Drop {
-        /// Of 100 messages.
+        /// The share of messages, from 0 to 100.
         percent: f64,
     },
     /// Messages arrive twice.
     Duplicate {
-        /// Of 100 messages.
+        /// The share of messages, from 0 to 100.
         percent: f64,
     },
-    /// Messages take other times than in the beginning.
+    /// Messages have this latency instead of the configured one.
     Latency(Latency),
-    /// Network and disk of a node are slower.
+    /// A node's network and disk are slower.
     Slow {
         /// The node.
         node: String,
-        /// So many times.
+        /// The factor by which its delays grow.
         factor: f64,
     },
     /// A node's clock is wrong.
     Skew {
         /// The node.
         node: String,
-        /// How far it is ahead; behind, if negative.
+        /// The clock's offset in microseconds: positive if it is ahead.
         us: i64,
     },
-    /// A node's process stands still.
+    /// A node's process is paused.
     Pause {
         /// The node.
         node: String,
@@ -52,16 +52,16 @@ pub enum Fault {
     ScheduledKill {
         /// The node.
         node: String,
-        /// When.
+        /// The stage.
         at: KillStage,
-        /// Whether it loses its power.
+        /// True if the node also loses power.
         power_loss: bool,
     },
-    /// A node's disk does not do what it should.
+    /// A node's disk is faulty.
     Disk {
         /// The node.
         node: String,
-        /// What is wrong with it; nothing, where that has ended.
+        /// The fault; `None` if it has just ended.
         fault: Option<DiskFault>,
     },
 }
@@ -70,13 +70,13 @@ named_enum! {
     /// The stage of a ring change at which a node dies.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum KillStage {
-        /// Both rings take writes; old coordinators are being shut out.
+        /// Both rings take writes, and coordinators with the old ring are refused.
         Fencing = "fencing",
         /// The new owners copy.
         Copying = "copying",
         /// Reads ask a quorum of both rings.
         Reading = "reading",
-        /// The old owners hand over what is left.
+        /// The old owners hand over the remaining data.
         Retiring = "retiring",
         /// The ring is the new one, or the old one again.
         Settled = "settled",
@@ -84,12 +84,12 @@ named_enum! {
 }
 
 named_enum! {
-    /// What is wrong with a disk.
+    /// A fault of a running node's disk.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum DiskFault {
-        /// It takes nothing more.
+        /// Appends fail.
         Full = "full",
-        /// It takes a hundred times as long.
+        /// Commits take a hundred times as long.
         Slow = "slow",
         /// Its syncs fail.
         Failing = "failing",
@@ -97,7 +97,7 @@ named_enum! {
 }
 
 named_enum! {
-    /// What happens to a disk at rest.
+    /// Damage to the disk of a node that is switched off.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum DiskCorruption {
         /// A bit of a log flips.
@@ -108,50 +108,50 @@ named_enum! {
 }
 
 named_enum! {
-    /// What `heal` ends.
+    /// The group of faults that `heal` ends.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum HealScope {
         /// Partitions, losses, duplicates, latencies.
         Network = "network",
-        /// What is wrong with disks.
+        /// Disk faults.
         Disk = "disk",
-        /// Wrong clocks.
+        /// Clock skew.
         Clock = "clock",
-        /// All that and slow and paused nodes.
+        /// All of these, and also slow nodes, paused nodes and scheduled kills.
         All = "all",
     }
 }
 
-/// A fault that was turned on, changed or ended just now.
+/// The result of turning a fault on or off.
 #[derive(Clone, Debug)]
 pub struct FaultReport {
     /// The fault as it is now.
     pub fault: Fault,
-    /// Whether it is on.
+    /// True if the fault is now on.
     pub is_on: bool,
-    /// Of a partition: the nodes that are on no side.
+    /// For a partition, the nodes that are on no side.
     pub bystanders: Vec<String>,
-    /// Of a pause that has ended: how many messages waited.
+    /// For a pause that has ended, the number of messages that were waiting.
     pub waited: u64,
-    /// What has not ended with it, as complete sentences.
+    /// Sentences about effects that outlast the fault.
     pub notes: Vec<String>,
-    /// Virtual time.
+    /// The current time.
     pub now: Time,
 }
 
-/// What a healing has done.
+/// The result of `heal`.
 #[derive(Clone, Debug)]
 pub struct HealReport {
     /// The faults that it ended.
     pub ended: Vec<Fault>,
     /// Acknowledged writes that were lost because both sides of a partition wrote the same key.
     pub lost: Vec<LostWrite>,
-    /// What has not ended with them, as complete sentences.
+    /// Sentences about effects that outlast the faults.
     pub notes: Vec<String>,
 }
 
 impl Fault {
-    /// Whether `heal` of `scope` ends it.
+    /// Returns true if healing `scope` ends this fault.
     pub fn is_in(&self, scope: HealScope) -> bool {
         let own = match self {
             Fault::Partition { .. } | Fault::Drop { .. } | Fault::Duplicate { .. } | Fault::Latency(_) => {
@@ -164,7 +164,7 @@ impl Fault {
         scope == HealScope::All || scope == own
     }
 
-    /// It in a few words, where its node is named already.
+    /// Returns a short description that omits the node's name.
     pub fn short(&self) -> String {
         match self {
             Fault::Slow { factor, .. } => format!("slow {factor}x"),
@@ -176,7 +176,7 @@ impl Fault {
         }
     }
 
-    /// The node it concerns; none where it is the network's.
+    /// Returns the affected node, or `None` for a network fault.
     pub fn node(&self) -> Option<&str> {
         match self {
             Fault::Slow { node, .. }
@@ -211,6 +211,7 @@ impl fmt::Display for Fault {
 }
 
 impl KillStage {
+    /// Returns the words for the trace and for `status`.
     pub(in crate::cluster) fn description(self) -> &'static str {
         match self {
             KillStage::Fencing => "dies at fencing",
@@ -221,13 +222,13 @@ impl KillStage {
         }
     }
 
-    /// The stages have the same order; after the last the ring is settled.
+    /// Returns the stage of the topology, or `None` for `Settled`. Both enums list the stages in the same order.
     pub(in crate::cluster) fn stage(self) -> Option<Stage> {
         Stage::ALL.get(self as usize).copied()
     }
 }
 
-/// An offset as it can be typed again.
+/// Formats an offset in microseconds as the `skew` command accepts it.
 fn signed(offset: i64) -> String {
     let sign = if offset < 0 { '-' } else { '+' };
     match offset.unsigned_abs() {

@@ -1,4 +1,4 @@
-//! Operations in figures: the cluster's, those of simulated clients, and writes that were lost.
+//! Metrics of the cluster and of simulated clients, and reports of lost writes.
 
 use serde::Serialize;
 
@@ -7,65 +7,65 @@ use crate::protocol::hints::HintCounts;
 use crate::sim::network::MessageCounts;
 use crate::types::{Level, Time, Version};
 
-/// What simulated clients are to do.
+/// The workload of simulated clients.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct ClientsOptions {
-    /// How many, 1 to [`MAX_CLIENTS`](crate::cluster::MAX_CLIENTS).
+    /// The number of clients, from 1 to [`MAX_CLIENTS`](crate::cluster::MAX_CLIENTS).
     pub clients: usize,
-    /// The part of their operations that are reads, 0 to 1.
+    /// The share of operations that are reads, from 0 to 1.
     pub reads: f64,
-    /// How many replicas have to answer; the cluster's level if they name none.
+    /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
-    /// How long they go on, in virtual time.
+    /// The time for which the clients send requests.
     pub duration: Time,
 }
 
-/// What simulated clients did.
+/// The results of simulated clients.
 #[derive(Clone, Debug)]
 pub struct ClientsReport {
-    /// How many there were.
+    /// The number of clients.
     pub clients: usize,
-    /// How long they took, in virtual time: until the last of them had its last answer.
+    /// The time until the last client had its last answer.
     pub took: Time,
     /// `put` and `get`.
     pub operations: Vec<OperationMetrics>,
-    /// Reads that returned an older version than the newest that had been acknowledged before they began.
+    /// The number of reads that missed a write which was acknowledged before they began.
     pub stale: u64,
 }
 
-/// Operations, messages and caches in figures, since the cluster was opened.
+/// The metrics of a cluster since it was opened.
 #[derive(Clone, Debug)]
 pub struct MetricsReport {
     /// `put`, `get`, `del`.
     pub operations: Vec<OperationMetrics>,
-    /// The same by coordinator: the sums are those of the cluster.
+    /// The same operations by coordinator.
     pub nodes: Vec<NodeMetrics>,
     /// Operations not answered yet.
     pub in_flight: u64,
-    /// What became of the messages between nodes.
+    /// The messages between nodes, by fate.
     pub messages: MessageCounts,
-    /// Answers to an earlier process of a node, which were dropped (ID-1).
+    /// Answers that were dropped because they were meant for an earlier process of a node (ID-1).
     pub late_answers: u64,
-    /// Replicas that a read brought up to date, before its answer or behind it.
+    /// Replicas that read repair updated, before or after the answer.
     pub read_repairs: u64,
-    /// What passes of repair have done.
+    /// The totals of anti-entropy repair.
     pub repairs: RepairCounts,
-    /// Versions kept for replicas that did not get them.
+    /// The totals of hinted handoff.
     pub hints: HintCounts,
-    /// Acknowledged writes that a write which had completed before hides: clocks were wrong.
+    /// Acknowledged writes that an earlier write hides because clocks were skewed.
     pub lost_to_skew: LossesReport,
-    /// Acknowledged writes that lost to one that could not see them, nor they it: at levels below a majority.
+    /// Acknowledged writes that a conflicting write hides. This happens at levels below a quorum.
     pub lost_to_conflict: LossesReport,
     /// Reads of values answered by a node's cache.
     pub cache_hits: u64,
-    /// Reads of values answered by a log, or that found none.
+    /// Reads of values that went to the log, or found no value.
     pub cache_misses: u64,
 }
 
-/// Acknowledged writes that are lost, of one kind.
+/// Acknowledged writes that were lost for one reason.
 #[derive(Clone, Debug)]
 pub struct LossesReport {
-    /// How many.
+    /// The number of lost writes.
     pub count: u64,
     /// The last twenty of them, oldest first.
     pub newest: Vec<LostWrite>,
@@ -80,60 +80,60 @@ pub struct LostWrite {
     pub lost: WriteSummary,
     /// The write that hides it.
     pub winner: WriteSummary,
-    /// How long before the lost write began the winner had been acknowledged; zero if it had not.
+    /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
     pub before: Time,
-    /// By how much the winner's clock was ahead of the lost write's, by their versions; zero if it was not.
+    /// The lead of the winner's clock, judged by the two versions; zero if it was not ahead.
     pub ahead: Time,
 }
 
-/// An acknowledged write, in the story of a loss.
+/// An acknowledged write, as a report shows it.
 #[derive(Clone, Debug)]
 pub struct WriteSummary {
-    /// What it wrote; none for a deletion, or where it is longer than 40 bytes.
+    /// The value; `None` for a delete, or if it is longer than 40 bytes.
     pub value: Option<Vec<u8>>,
-    /// Whether it deleted the key.
+    /// True for a delete.
     pub is_deletion: bool,
-    /// Who gave it its version.
+    /// The coordinator that chose the version.
     pub through: String,
-    /// When it was acknowledged.
+    /// The time of the acknowledgement.
     pub at: Time,
-    /// Its version.
+    /// The version written.
     pub version: Version,
 }
 
-/// The operations that one node has coordinated, in figures.
+/// The metrics of the operations that one node coordinated.
 #[derive(Clone, Debug, Serialize)]
 pub struct NodeMetrics {
-    /// Its label; none for operations that were refused before any node took them.
+    /// The coordinator; `None` for operations that were refused before they had one.
     pub id: Option<String>,
-    /// The kinds that there were, in the order `put`, `get`, `del`.
+    /// The kinds of operation that occurred, in the order `put`, `get`, `del`.
     pub operations: Vec<OperationMetrics>,
 }
 
-/// One kind of operation in figures. Times are virtual, of operations that were answered.
+/// The counts and latencies of one kind of operation.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct OperationMetrics {
-    /// Its name at the prompt.
+    /// The name of the command.
     pub name: &'static str,
-    /// Answered.
+    /// Successful operations.
     pub ok: u64,
-    /// E201.
+    /// Operations that failed without effect (E201).
     pub failed: u64,
-    /// E202.
+    /// Operations that timed out with an unknown effect (E202).
     pub indeterminate: u64,
     /// The mean.
     #[serde(rename = "mean_us")]
     pub mean: Time,
-    /// The median, within 0.1 %, as all quantiles.
+    /// The median. All quantiles are accurate to 0.1 %.
     #[serde(rename = "p50_us")]
     pub p50: Time,
-    /// 95 of 100 took at most this.
+    /// The 95th percentile.
     #[serde(rename = "p95_us")]
     pub p95: Time,
-    /// 99 of 100 took at most this.
+    /// The 99th percentile.
     #[serde(rename = "p99_us")]
     pub p99: Time,
-    /// The longest.
+    /// The maximum.
     #[serde(rename = "max_us")]
     pub max: Time,
 }
