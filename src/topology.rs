@@ -1,10 +1,10 @@
-//! The immutable snapshot of one epoch: who is a member, which ring is in force, which change is under way and at
-//! which stage, and from these the plan of every read and write.
+//! Ownership at one epoch: the members, the ring in force, the ring change under way, and from these the plan of every
+//! read and write. The steps from one topology to the next belong to `protocol::ring_change`.
 //!
-//! A topology never changes; the next one has the next epoch. Whoever holds an `Arc<Topology>` can plan without
-//! asking anyone, and a replica of another epoch refuses the plan instead of serving it wrongly (RING-6).
+//! A topology never changes; the next one has the next epoch. The holder of an `Arc<Topology>` plans without asking anyone.
+//! A replica at another epoch refuses the plan instead of serving it wrongly (RING-6).
 //!
-//! Where a token moves, it has two sets of replicas, and the stage says which of them an operation needs:
+//! A token that moves has two sets of replicas. The stage says which of them an operation needs:
 //!
 //! | stage | writes need | reads need |
 //! |---|---|---|
@@ -12,19 +12,21 @@
 //! | ReadBoth | old and new | old and new |
 //! | Retiring | new | new |
 //!
-//! A level is applied to each set by itself. An empty set is left out: where there are no old replicas (the first
-//! node joins) there is nothing to protect, and the new ones serve from the first stage on. Where a token does not
-//! move, its one set serves at every stage; only its order of preference may change, at Retiring.
+//! A level applies to each set separately. An empty set is left out: when the first node joins there is no data to
+//! protect, so it serves from the first stage on. A token that does not move has one set at every stage; only its order of
+//! preference may change, at Retiring.
 //!
-//! Caveats: both rings are computed when a topology is made, in milliseconds for the largest clusters; planning
-//! costs a ring lookup, and during a change a binary search over what moves. Neither allocates or locks.
+//! Caveats: creating a topology computes both rings, which takes milliseconds for the largest clusters. Planning costs a
+//! ring lookup, plus a binary search during a change. It neither allocates nor locks.
+//!
+//! Tests: `topology/tests.rs` compares all plans with a naive ring; `topology/voters/tests.rs` covers the choice of voters;
+//! `tests/fuzzing/messages.rs` decodes damaged records.
 
-mod replan;
 #[cfg(test)]
 mod tests;
 mod voters;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -38,7 +40,7 @@ use crate::types::{
 };
 
 named_enum! {
-    /// How far a ring change has come. See the table in `protocol/ring_change.rs`.
+    /// The stage of a ring change. See the table in `protocol/ring_change/rebalance.rs`.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
     pub enum Stage {
         /// Writes go to old and new; old coordinators are being shut out.
@@ -55,75 +57,71 @@ named_enum! {
 /// A set of replicas and how many of them must answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Need {
-    /// Whom to ask, in preference order.
+    /// The replicas to ask, in preference order.
     pub replicas: Replicas,
-    /// How many answers decide.
+    /// The number of answers that decide.
     pub need: u8,
 }
 
-/// Where a write goes: to every replica of both sets, acknowledged by enough of each.
+/// The plan of a write: it goes to every replica of both sets, and enough of each must acknowledge it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WritePlan {
-    /// The epoch the plan is of.
+    /// The epoch of the topology that made the plan.
     pub epoch: Epoch,
     /// The owners in force.
     pub current: Need,
-    /// The owners to be, while a change moves this token.
+    /// The next owners, while a change moves this token.
     pub next: Option<Need>,
 }
 
-/// Whom a read asks: enough of each set.
+/// The plan of a read: enough replicas of each set must answer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadPlan {
-    /// The epoch the plan is of.
+    /// The epoch of the topology that made the plan.
     pub epoch: Epoch,
     /// The owners in force.
     pub current: Need,
-    /// The owners to be, at [`Stage::ReadBoth`] where this token moves.
+    /// The next owners, at [`Stage::ReadBoth`] where this token moves.
     pub next: Option<Need>,
-    /// Whether the level is a majority of every set it asks: stale replicas are then repaired before the answer.
+    /// True if the level is a majority of every set. Stale replicas are then repaired before the answer.
     pub blocking_repair: bool,
 }
 
-/// Why there is no plan. Nothing was sent, nothing changed.
+/// The reason why an operation has no plan. Nothing was sent or changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum NoPlan {
     /// The ring has no member (E135).
     NoNodes,
-    /// The level asks for more replicas than the key has (E201).
-    TooFewReplicas {
-        /// Answers the level needs.
-        need: u8,
-        /// Replicas the key has.
-        replicas: Replicas,
-    },
+    /// The level needs `need` answers, but the key has fewer `replicas` (E201).
+    TooFewReplicas { need: u8, replicas: Replicas },
 }
 
-/// What is written to logs and sent to nodes: the rings are computed from it.
+/// The form of a topology that is logged and sent to nodes. The rings are computed from it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TopologyRecord {
     /// The number of this topology.
     pub epoch: Epoch,
-    /// Copies of a key wanted.
+    /// The wanted number of copies of each key.
     pub copies: u8,
     /// Tokens of a node of weight 1.
     pub vnodes: u16,
-    /// The next node number to give: numbers are never reused, and above those of all members.
+    /// The number of the next node to join. Numbers are never reused, so it is above those of all members.
     pub next_node: NodeId,
     /// Versions at or below this are gone (`clear --data`).
     pub cleared_before: Version,
-    /// The nodes that elect the leader and accept topologies, by number: at most [`MAX_VOTERS`]. None in a cluster
-    /// without elections.
+    /// The nodes that elect the leader and accept topologies, ascending; at most [`MAX_VOTERS`]. Empty in a cluster without
+    /// elections.
     pub voters: Vec<NodeId>,
     /// The members of the ring in force, by node number.
     pub members: Vec<Member>,
-    /// The change under way: its stage, and the members of the ring that comes.
+    /// The change under way: its stage, and the members of the next ring.
     pub change: Option<(Stage, Vec<Member>)>,
     /// The nodes that this change removes by force, by number: they are down for good, and nobody asks them.
     pub dead: Vec<NodeId>,
 }
 
-/// One epoch. See the module's page.
+/// The members and rings of one epoch.
 ///
 /// ```
 /// use kvsim::Level;
@@ -157,20 +155,18 @@ pub struct Topology {
     change: Option<RingTransition>,
 }
 
-/// Topologies that were decoded before, by their bytes. The logs of a cluster mostly end with the same one, and each
-/// decoded anew would have rings of its own: megabytes, and milliseconds, in a large cluster.
+/// Decoded topologies, by their bytes. The logs of a cluster mostly end with the same one. Decoding it once per log would
+/// cost megabytes and milliseconds each time in a large cluster.
 #[derive(Debug, Default)]
 pub struct TopologyCache(BTreeMap<Vec<u8>, Arc<Topology>>);
 
 impl TopologyCache {
-    /// As [`Topology::decode`], but the same bytes give the same topology.
+    /// Like [`Topology::decode`], but equal bytes share one topology.
     pub fn decode(&mut self, bytes: &[u8]) -> Option<Arc<Topology>> {
-        if let Some(known) = self.0.get(bytes) {
-            return Some(Arc::clone(known));
+        if !self.0.contains_key(bytes) {
+            self.0.insert(bytes.to_vec(), Arc::new(Topology::decode(bytes)?));
         }
-        let topology = Arc::new(Topology::decode(bytes)?);
-        self.0.insert(bytes.to_vec(), Arc::clone(&topology));
-        Some(topology)
+        self.0.get(bytes).cloned()
     }
 }
 
@@ -178,15 +174,15 @@ impl TopologyCache {
 #[derive(Debug)]
 struct RingTransition {
     stage: Stage,
-    /// The ring that comes.
+    /// The next ring.
     ring: Ring,
-    /// What moves, ascending by range.
+    /// The ranges that move, ascending.
     moves: Vec<RangeMove>,
 }
 
 impl Topology {
-    /// The topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so that every version given is
-    /// above [`Version::ZERO`].
+    /// Returns the topology of a new cluster: no members, epoch 0. Nodes are numbered from 1, so that every version is above
+    /// [`Version::ZERO`].
     pub fn empty(copies: u8, vnodes: u16) -> Topology {
         Topology::new(TopologyRecord {
             epoch: Epoch(0),
@@ -214,60 +210,58 @@ impl Topology {
         Topology { record, ring, change }
     }
 
-    /// The record, to be changed into the next topology's.
+    /// Returns the record that the topology was made from.
     pub fn record(&self) -> &TopologyRecord {
         &self.record
     }
 
-    /// The record as bytes for a log (postcard).
+    /// Returns a copy of the record with the next epoch, from which to make the next topology.
+    pub fn next_record(&self) -> TopologyRecord {
+        TopologyRecord { epoch: self.epoch().next(), ..self.record.clone() }
+    }
+
+    /// Encodes the record for a log, with postcard.
     pub fn encode(&self) -> Vec<u8> {
         self.record.encode()
     }
 
-    /// The topology in `bytes`; `None` when they are not exactly one, or it breaks a limit. Reads a record before it
-    /// computes rings, so hostile bytes cost no more than they are long, or than a cluster within the limits.
+    /// Decodes a topology. Returns `None` unless `bytes` are exactly one record within all limits. The record is checked
+    /// before any ring is computed, so hostile bytes cost no more than a valid cluster would.
     pub fn decode(bytes: &[u8]) -> Option<Topology> {
         TopologyRecord::decode(bytes).map(Topology::new)
     }
 
-    /// The number of this topology.
+    /// Returns the number of this topology.
     pub fn epoch(&self) -> Epoch {
         self.record.epoch
     }
 
-    /// The ring in force.
+    /// Returns the ring in force.
     pub fn ring(&self) -> &Ring {
         &self.ring
     }
 
-    /// The stage of the change under way.
+    /// Returns the stage of the change under way.
     pub fn stage(&self) -> Option<Stage> {
         self.change.as_ref().map(|change| change.stage)
     }
 
-    /// The epoch of the first stage of the change under way: the stages have consecutive epochs. Without a change its own.
+    /// Returns the epoch of the first stage of the change under way (stages have consecutive epochs), or else its own.
     pub fn first_epoch(&self) -> Epoch {
-        let stages_before = match self.stage() {
-            Some(Stage::Fencing) | None => 0,
-            Some(Stage::Copying) => 1,
-            Some(Stage::ReadBoth) => 2,
-            Some(Stage::Retiring) => 3,
-        };
-        Epoch(self.record.epoch.0.saturating_sub(stages_before))
+        Epoch(self.epoch().0.saturating_sub(self.stage().map_or(0, |stage| stage as u64)))
     }
 
-    /// What moves in the change under way, ascending.
+    /// Returns the ranges that the change under way moves, ascending.
     pub fn moves(&self) -> &[RangeMove] {
         self.change.as_ref().map_or(&[], |change| &change.moves)
     }
 
-    /// The ranges of the ring in force that `node` does not own, ascending.
+    /// Returns the ranges of the ring in force that `node` does not own, ascending.
     pub fn foreign_ranges(&self, node: NodeId) -> impl Iterator<Item = TokenRange> {
         self.ring().ranges().filter(move |(_, owners)| !owners.contains(node)).map(|(range, _)| range)
     }
 
-    /// Every node of the ring in force and of the ring that comes, by number, each once. A node whose weight changes
-    /// is shown as it was.
+    /// Returns every node of both rings once, by number. A node whose weight changes appears with its old weight.
     pub fn nodes(&self) -> Vec<Member> {
         let mut nodes: Vec<Member> = self.record.everyone().cloned().collect();
         nodes.sort_by_key(|member| member.id);
@@ -275,42 +269,58 @@ impl Topology {
         nodes
     }
 
-    /// The member called `label` in either ring, without regard to case (labels are directory names).
+    /// Returns the member called `label` in either ring. Case is ignored, because labels are directory names.
     pub fn find(&self, label: &str) -> Option<&Member> {
         self.record.everyone().find(|member| member.label.eq_ignore_ascii_case(label))
     }
 
-    /// The label of `node`.
+    /// Returns the label of `node`, if it is in either ring.
     pub fn label(&self, node: NodeId) -> Option<&Arc<str>> {
         self.record.everyone().find(|member| member.id == node).map(|member| &member.label)
     }
 
-    /// The replicas of `token` that serve reads now (the new ones from Retiring on), in preference order.
+    /// Returns the replicas that serve reads of `token` (the new ones from Retiring on), in preference order.
     pub fn replicas(&self, token: Token) -> &Replicas {
         self.sets(token).0
     }
 
-    /// Whether `node` may hold `token` now: it is in the write plan's current or next set (RING-6).
+    /// Returns true if `node` may hold `token`: it is in one of the write plan's sets (RING-6).
     pub fn is_replica(&self, node: NodeId, token: Token) -> bool {
         let (current, next) = self.sets(token);
         current.contains(node) || next.is_some_and(|next| next.contains(node))
     }
 
-    /// Who must take a write of `token`, by stage: old and new sets with their own needs, only the new from Retiring.
+    /// Plans a write of `token` at `level`.
     pub fn write_plan(&self, token: Token, level: Level) -> Result<WritePlan, NoPlan> {
         self.plan_write(self.sets(token), level)
     }
 
-    /// Who must answer a read of `token`, by stage.
+    /// Plans a read of `token` at `level`.
     pub fn read_plan(&self, token: Token, level: Level) -> Result<ReadPlan, NoPlan> {
         self.plan_read(self.sets(token), level)
     }
 
-    /// As [`Topology::read_plan`], with the plan by which a version that some replica lacks is written back. That is at a
-    /// majority, whatever the level: so the next read at a majority sees it too.
+    /// Plans a read, and the write of its read repair. That write needs a majority whatever the level, so that the next
+    /// majority read sees it too.
     pub fn read_and_repair_plans(&self, token: Token, level: Level) -> Result<(ReadPlan, WritePlan), NoPlan> {
         let sets = self.sets(token);
         Ok((self.plan_read(sets, level)?, self.plan_write(sets, Level::Quorum)?))
+    }
+
+    /// Returns the plan with which a write goes on that began under an older topology.
+    ///
+    /// A shrinking ring does not fail an operation: if the level has become too high, all replicas must answer. If no
+    /// member is left, the plan cannot be won; the operation knows whether it has stored anything before.
+    pub fn next_write_plan(&self, token: Token, level: Level) -> WritePlan {
+        let plan = self.write_plan(token, level).or_else(|_| self.write_plan(token, Level::All));
+        plan.unwrap_or(WritePlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None })
+    }
+
+    /// Like [`Topology::next_write_plan`], for a read.
+    pub fn next_read_and_repair_plans(&self, token: Token, level: Level) -> (ReadPlan, WritePlan) {
+        let plans = self.read_and_repair_plans(token, level).or_else(|_| self.read_and_repair_plans(token, Level::All));
+        let read = ReadPlan { epoch: self.epoch(), current: Need::UNMEETABLE, next: None, blocking_repair: false };
+        plans.unwrap_or_else(|_| (read, self.next_write_plan(token, level)))
     }
 
     fn plan_write(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<WritePlan, NoPlan> {
@@ -333,13 +343,14 @@ impl Topology {
         Ok(ReadPlan { epoch: self.epoch(), current, next, blocking_repair })
     }
 
-    /// The replicas in force, and those to be that must take writes too.
+    /// Returns the replicas in force, and the next ones if they must take writes too.
     fn sets(&self, token: Token) -> (&Replicas, Option<&Replicas>) {
         let Some(change) = &self.change else { return (self.ring.owners(token), None) };
         if change.stage == Stage::Retiring {
             return (change.ring.owners(token), None);
         }
-        match change.find(token) {
+        let index = change.moves.partition_point(|moved| moved.range.last < token);
+        match change.moves.get(index).filter(|moved| moved.range.contains(token)) {
             None => (self.ring.owners(token), None),
             Some(moved) if moved.old.is_empty() => (&moved.new, None),
             Some(moved) if moved.new.is_empty() => (&moved.old, None),
@@ -348,29 +359,24 @@ impl Topology {
     }
 }
 
-/// As the bytes of [`Topology::encode`].
+/// Serializes as the bytes of [`Topology::encode`].
 impl Serialize for Topology {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(&self.encode())
     }
 }
 
-/// From bytes that lie in memory, as [`Topology::decode`].
+/// Deserializes from borrowed bytes, by [`Topology::decode`].
 impl<'de> Deserialize<'de> for Topology {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Topology, D::Error> {
         Topology::decode(<&[u8]>::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("no sound topology"))
     }
 }
 
-impl RingTransition {
-    fn find(&self, token: Token) -> Option<&RangeMove> {
-        let at = self.moves.partition_point(|moved| moved.range.last < token);
-        self.moves.get(at).filter(|moved| moved.range.contains(token))
-    }
-}
-
 impl Need {
-    /// What `level` needs of `replicas`.
+    const UNMEETABLE: Need = Need { replicas: Replicas::NONE, need: 1 };
+
+    /// Returns what `level` needs of `replicas`.
     fn at(level: Level, replicas: &Replicas) -> Result<Need, NoPlan> {
         if replicas.is_empty() {
             return Err(NoPlan::NoNodes);
@@ -389,8 +395,7 @@ impl Need {
 }
 
 impl TopologyRecord {
-    /// The record in `bytes`, without computing its rings: for a log in which only the last one counts. `None` as
-    /// with [`Topology::decode`].
+    /// Like [`Topology::decode`], without computing the rings. This suits a log in which only the last topology counts.
     pub fn decode(bytes: &[u8]) -> Option<TopologyRecord> {
         let record: TopologyRecord = postcard::from_bytes(bytes).ok()?;
         // One record, one encoding: this refuses trailing bytes and padded numbers.
@@ -402,45 +407,32 @@ impl TopologyRecord {
         postcard::to_stdvec(self).expect("a record of plain numbers, text and lists")
     }
 
-    /// The members in force, then those of the ring that comes.
+    /// Returns the members of the next ring; without a change under way, those of the ring in force.
+    pub fn next_members(&self) -> &[Member] {
+        self.change.as_ref().map_or(&self.members, |(_, members)| members)
+    }
+
+    /// Returns the members in force, then those of the next ring.
     fn everyone(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().chain(self.change.iter().flat_map(|(_, members)| members))
     }
 
-    /// Whether every limit holds, and a number means one label and a label one number in both rings.
+    /// Returns true if all limits hold, all lists ascend, and numbers and labels match one to one across both rings.
     fn is_sound(&self) -> bool {
-        let next = self.change.as_ref().map_or(&[][..], |(_, members)| members);
-        let mut named: Vec<_> = self.everyone().map(|member| (member.label.to_ascii_lowercase(), member.id)).collect();
-        named.sort_unstable();
-        named.dedup();
-        let mut numbered: Vec<_> = self.everyone().map(|member| (member.id, &member.label)).collect();
-        numbered.sort_unstable();
-        numbered.dedup();
+        let names: BTreeSet<_> = self.everyone().map(|member| (member.id, &member.label)).collect();
+        let numbers: BTreeSet<_> = names.iter().map(|(number, _)| number).collect();
+        let labels: BTreeSet<_> = names.iter().map(|(_, label)| label.to_ascii_lowercase()).collect();
+        let rings = [&self.members[..], self.next_members()];
+        let leaves = |node: &NodeId| rings.map(|ring| ring.iter().any(|member| member.id == *node)) == [true, false];
         (1..=MAX_COPIES).contains(&usize::from(self.copies))
             && (1..=MAX_VNODES).contains(&self.vnodes)
-            && self.has_sound_voters()
-            && self.has_sound_dead()
-            && [&self.members[..], next].iter().all(|members| self.are_sound(members))
-            && named.windows(2).all(|pair| pair[0].0 != pair[1].0)
-            && numbered.windows(2).all(|pair| pair[0].0 != pair[1].0)
-    }
-
-    /// Only members that the ring that comes is without, ascending, each once.
-    fn has_sound_dead(&self) -> bool {
-        let leaves = |node: &NodeId| {
-            let next = self.change.as_ref().is_some_and(|(_, next)| next.iter().all(|member| member.id != *node));
-            next && self.members.iter().any(|member| member.id == *node)
-        };
-        self.dead.windows(2).all(|pair| pair[0] < pair[1]) && self.dead.iter().all(leaves)
-    }
-
-    fn are_sound(&self, members: &[Member]) -> bool {
-        members.len() <= MAX_NODES
-            && members.windows(2).all(|pair| pair[0].id < pair[1].id)
-            && members.iter().all(|member| {
-                (1..=MAX_VNODES).contains(&member.vnodes)
-                    && member.id < self.next_node
-                    && check_label(&member.label).is_ok()
-            })
+            && rings.iter().all(|ring| ring.len() <= MAX_NODES && ring.is_sorted_by(|a, b| a.id < b.id))
+            && self.everyone().all(|member| (1..=MAX_VNODES).contains(&member.vnodes))
+            && names.iter().all(|(number, label)| *number < self.next_node && check_label(label).is_ok())
+            && [numbers.len(), labels.len()] == [names.len(); 2]
+            && self.voters.len() <= MAX_VOTERS
+            && self.voters.iter().all(|voter| *voter < self.next_node)
+            && [&self.voters, &self.dead].iter().all(|nodes| nodes.is_sorted_by(|a, b| a < b))
+            && self.dead.iter().all(leaves)
     }
 }

@@ -1,15 +1,18 @@
-//! The consistent-hash ring: tokens to owners, and the difference of two rings.
+//! The consistent-hash ring: maps tokens to their owners, and computes the difference of two rings. Epochs and ring
+//! changes belong to `topology`.
 //!
-//! A member puts `vnodes` tokens on a circle of 2^64 places; a key belongs to the first token at or after its hash,
-//! and its replicas are the first distinct nodes met from there on (Karger et al. 1997; DeCandia et al., "Dynamo",
-//! 2007). Tokens depend only on labels, weights and the hash, never on join order (RING-1).
+//! A member puts `vnodes` tokens (virtual nodes) on a circle of 2^64 positions. A key belongs to the first token at or
+//! after its hash, and its replicas are the first distinct nodes from there on (Karger et al. 1997; DeCandia et al.,
+//! "Dynamo", 2007). Tokens depend only on labels and weights, never on the order of joining (RING-1).
 //!
-//! Owners are computed once, token by token against the direction of the walk: the replicas of a token are its own
-//! node, then the replicas of the token behind it. That is linear in the tokens however the weights are spread. A
-//! lookup takes the top bits of a hash to the first token that shares them and looks at a token or two from there.
+//! Owners are computed once, backwards around the circle: the replicas of a token are its own node, then the replicas of
+//! the next token. That takes linear time, however the weights are spread. A lookup uses the top bits of a hash as an
+//! index, and then looks at a token or two.
 //!
-//! Caveats: a token costs about 45 bytes, so the largest cluster (1,024 nodes of 4,096 vnodes) has a ring of 180 MB.
-//! Two members whose tokens collide are told apart by label; the loser has one token less.
+//! Caveats: a token costs about 45 bytes, so the largest cluster (1,024 nodes of 4,096 vnodes) has a ring of 180 MB. If
+//! the tokens of two members collide, the smaller label wins, and the other member has one token less.
+//!
+//! Tests: `ring/tests.rs` compares the ring with the plain model in `ring/naive.rs`; `benches/ring.rs` measures it.
 
 pub mod naive;
 #[cfg(test)]
@@ -25,15 +28,15 @@ use crate::types::{MAX_COPIES, NodeId, Replicas, Token, TokenRange};
 /// A node as the ring sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// The number the node was given.
+    /// The node's number.
     pub id: NodeId,
-    /// The name people gave it: its tokens are hashed from this.
+    /// The node's name. Its tokens are hashed from this.
     pub label: Arc<str>,
-    /// How many tokens it has: `--vnodes` times its weight.
+    /// The number of its tokens: `--vnodes` times its weight.
     pub vnodes: u16,
 }
 
-/// Tokens of all members with their owners, precomputed.
+/// The tokens of all members, with their owners precomputed.
 ///
 /// ```
 /// use kvsim::ring::{Member, Ring};
@@ -55,8 +58,8 @@ pub struct Member {
 pub struct Ring {
     /// Ascending, each once.
     tokens: Box<[Token]>,
-    /// At each token's position, the replicas of the keys from the token before it (not included) up to it. The
-    /// first of them is the node whose token it is.
+    /// For each token, the replicas of the keys after the previous token and up to this one. The first replica is the node
+    /// that the token belongs to.
     owners: Box<[Replicas]>,
     index: PrefixIndex,
 }
@@ -66,42 +69,43 @@ pub struct Ring {
 pub struct RangeMove {
     /// The tokens.
     pub range: TokenRange,
-    /// Replicas in the ring that is left.
+    /// The replicas in the old ring.
     pub old: Replicas,
-    /// Replicas in the ring that comes.
+    /// The replicas in the new ring.
     pub new: Replicas,
 }
 
 impl Ring {
-    /// The ring of `members`, each key on `copies` distinct nodes (fewer when there are fewer members). `copies` is
-    /// taken as 1 to [`MAX_COPIES`]. O(t log t) for t tokens, of which the owners take O(t).
+    /// Builds the ring of `members`, with each key on `copies` distinct nodes, or on all if there are fewer. `copies` is
+    /// clamped to 1 to [`MAX_COPIES`]. Takes O(t log t) for t tokens.
     pub fn new(members: &[Member], copies: u8) -> Ring {
         let claims = members.iter().flat_map(|member| member_tokens(member).map(move |token| (token, member)));
         Ring::place(claims.collect(), copies)
     }
 
-    /// The ring of tokens that members claim, in any order.
-    fn place(claims: Vec<(Token, &Member)>, copies: u8) -> Ring {
-        let placed = settle(claims);
-        let owners = replicas_by_token(&placed, usize::from(copies).clamp(1, MAX_COPIES));
-        let tokens: Box<[Token]> = placed.iter().map(|(token, _)| *token).collect();
-        let index = PrefixIndex::new(&tokens);
-        Ring { tokens, owners, index }
+    /// Builds the ring from the tokens that members claim, in any order.
+    fn place(mut claims: Vec<(Token, &Member)>, copies: u8) -> Ring {
+        // A token that several members claim goes to the smallest label, regardless of who joined first.
+        claims.sort_unstable_by_key(|&(token, member)| (token, &member.label, member.id));
+        claims.dedup_by_key(|(token, _)| *token);
+        let tokens: Box<[Token]> = claims.iter().map(|(token, _)| *token).collect();
+        let owners = replicas_by_token(&claims, usize::from(copies).clamp(1, MAX_COPIES));
+        Ring { index: PrefixIndex::new(&tokens), tokens, owners }
     }
 
-    /// The distinct nodes that hold `token`, in preference order; none only when the ring has no member.
-    /// Expected O(1): an index on the top bits leads to within a token or two.
+    /// Returns the distinct nodes that hold `token`, in preference order; none only if the ring has no member. Takes
+    /// expected O(1).
     pub fn owners(&self, token: Token) -> &Replicas {
         let start = self.index.position(token);
         let passed =
             self.tokens[start..].iter().take_while(|at| **at < token || planted!(L02) && **at == token).count();
-        // Behind the last token the circle closes: the first one owns what is left.
+        // After the last token the circle closes: the first token owns the rest.
         let wrapped = if planted!(L03) { self.owners.last() } else { self.owners.first() };
         self.owners.get(start + passed).or(wrapped).unwrap_or(&Replicas::NONE)
     }
 
-    /// Exactly the ranges whose replica set changes from this ring to `next`, ascending, neighbours with equal
-    /// (old, new) joined. A mere change of preference order is no move. O(tokens of both).
+    /// Returns the ranges whose replica set differs in `next`, ascending. Neighbours with equal old and new replicas are
+    /// joined. A change of preference order alone is no move. Takes O(tokens of both rings).
     pub fn diff(&self, next: &Ring) -> Vec<RangeMove> {
         let mut moves = Vec::new();
         let (mut olds, mut news) = (self.ranges(), next.ranges());
@@ -122,13 +126,10 @@ impl Ring {
         moves
     }
 
-    /// The ranges between neighbouring tokens with their replicas, ascending, covering every token once. What the
-    /// first token owns across zero comes as two ranges; a ring without members is one range without replicas.
+    /// Returns the ranges between neighbouring tokens with their replicas, ascending, covering every token once. The range
+    /// that crosses zero comes as two. A ring without members is one range without replicas.
     pub fn ranges(&self) -> impl Iterator<Item = (TokenRange, &Replicas)> {
-        let behind_last = match self.tokens.last() {
-            Some(last) => last.0.checked_add(1),
-            None => Some(0),
-        };
+        let behind_last = self.tokens.last().map_or(Some(0), |last| last.0.checked_add(1));
         let wrapped = behind_last.map(|first| {
             let range = TokenRange { first: Token(first), last: TokenRange::ALL.last };
             (range, self.owners.first().unwrap_or(&Replicas::NONE))
@@ -142,7 +143,7 @@ impl Ring {
         between.chain(wrapped)
     }
 
-    /// The tokens with the node each belongs to, ascending.
+    /// Returns the tokens with the node that each belongs to, ascending.
     pub fn tokens(&self) -> impl Iterator<Item = (Token, NodeId)> {
         self.tokens.iter().zip(&self.owners).filter_map(|(token, owners)| Some((*token, *owners.as_slice().first()?)))
     }
@@ -152,7 +153,7 @@ impl Ring {
         size_of_val(&*self.tokens) + size_of_val(&*self.owners) + size_of_val(&*self.index.first)
     }
 
-    /// A hash of tokens and owners: equal on all nodes at equal epochs (RING-7). O(tokens).
+    /// Returns a hash of tokens and owners, which is equal on all nodes at equal epochs (RING-7). Takes O(tokens).
     pub fn fingerprint(&self) -> u64 {
         let mut hash = Xxh3::new();
         for (token, owners) in self.tokens.iter().zip(&self.owners) {
@@ -166,8 +167,8 @@ impl Ring {
     }
 }
 
-/// Where in the tokens to start looking, by the top bits of a hash. There are at least as many values of the bits as
-/// tokens, and hashes are uniform, so few tokens share one.
+/// Maps the top bits of a hash to the first token to look at. There are at least as many prefixes as tokens, and hashes
+/// are uniform, so few tokens share one.
 #[derive(Debug)]
 struct PrefixIndex {
     /// For each value of the top bits, how many tokens have lower ones.
@@ -191,48 +192,34 @@ impl PrefixIndex {
         PrefixIndex { first: first.collect(), shift }
     }
 
-    /// The position of the first token with `token`'s top bits or higher ones.
+    /// Returns the position of the first token whose prefix is at least that of `token`.
     fn position(&self, token: Token) -> usize {
         self.first[(token.0 >> self.shift) as usize] as usize
     }
 }
 
-/// The tokens of one member: the hash of its label, a zero byte (no label has one) and the vnode's number, two bytes,
-/// the low one first. A heavier weight adds tokens and moves none. Changing this moves every key of every cluster.
+/// Returns the tokens of one member. Each is the hash of its label, a zero byte (no label has one) and the vnode's number
+/// as two little-endian bytes. A higher weight adds tokens and moves none. Changing this moves every key of every cluster.
 fn member_tokens(member: &Member) -> impl Iterator<Item = Token> {
-    let mut bytes = member.label.as_bytes().to_vec();
-    let number_at = bytes.len() + 1;
+    let mut bytes = [member.label.as_bytes(), &[0; 3]].concat();
     (0..member.vnodes).map(move |vnode| {
-        bytes.truncate(number_at - 1);
-        bytes.push(0);
-        bytes.extend(vnode.to_le_bytes());
+        bytes[member.label.len() + 1..].copy_from_slice(&vnode.to_le_bytes());
         Token(xxh3_64(&bytes))
     })
 }
 
-/// Sorts the claims; a token that several members claim goes to the smallest label, whoever joined first.
-fn settle(mut claims: Vec<(Token, &Member)>) -> Vec<(Token, NodeId)> {
-    claims.sort_unstable_by(|(one, by_one), (two, by_two)| {
-        let by_name = || (&by_one.label, by_one.id).cmp(&(&by_two.label, by_two.id));
-        one.cmp(two).then_with(by_name)
-    });
-    claims.dedup_by_key(|(token, _)| *token);
-    claims.into_iter().map(|(token, member)| (token, member.id)).collect()
-}
-
-/// The first `copies` distinct nodes from each token on, around the circle.
-fn replicas_by_token(placed: &[(Token, NodeId)], copies: usize) -> Box<[Replicas]> {
-    // What is met behind the last token: the nodes from the first token on. A full circle if they are few.
+/// Returns the first `copies` distinct nodes from each token on, around the circle.
+fn replicas_by_token(placed: &[(Token, &Member)], copies: usize) -> Box<[Replicas]> {
+    // After the last token come the nodes from the first token on. `push` skips repeated nodes.
     let mut behind = Replicas::NONE;
-    for (_, node) in placed {
-        if behind.len() == copies {
+    for (_, member) in placed {
+        if behind.push(member.id) && behind.len() == copies {
             break;
         }
-        behind.push(*node);
     }
     let mut owners = vec![Replicas::NONE; placed.len()].into_boxed_slice();
-    for (replicas, (_, node)) in owners.iter_mut().zip(placed).rev() {
-        // Exact: of the distinct nodes behind, at most one is this token's own, so enough others remain.
+    for (replicas, (_, Member { id: node, .. })) in owners.iter_mut().zip(placed).rev() {
+        // At most one of the following nodes is this token's own, so enough others remain.
         let others = behind.as_slice().iter().filter(|other| *other != node || planted!(B08));
         *replicas = std::iter::once(node).chain(others).take(copies).copied().collect();
         behind = *replicas;
@@ -240,7 +227,7 @@ fn replicas_by_token(placed: &[(Token, NodeId)], copies: usize) -> Box<[Replicas
     owners
 }
 
-/// Adds `next` to the end of `moves`, or to the last of them when it goes on where that one ends.
+/// Appends `next` to `moves`, or extends the last move if `next` continues it.
 fn push_joined(moves: &mut Vec<RangeMove>, next: RangeMove) {
     if let Some(last) = moves.last_mut()
         && last.range.last.0.checked_add(1) == Some(next.range.first.0)
