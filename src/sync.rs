@@ -1,12 +1,13 @@
-//! Locks, atomics and threads for the rooms that many threads enter: the standard library's, or shuttle's.
+//! Locks, atomics and threads for the modules that many threads enter: the standard library's, or shuttle's.
 //!
-//! In a build with `--cfg shuttle` every use of one of them is a point at which another thread may go on, and shuttle
-//! says which: `tests/shuttle.rs` plays the store schedule by schedule, on one thread of the machine. In any other build
-//! this module only gives names; there is nothing between the code and the standard library.
+//! In a build with `--cfg shuttle`, every use of one of them is a point at which shuttle may switch threads. In any other
+//! build this module only re-exports the standard library's.
 //!
-//! Caveats: to shuttle every atomic is sequentially consistent, so an ordering that is too weak is not found. The count of
-//! an [`Arc`] and a [`OnceLock`] are no points of a schedule. Shuttle knows no time: a wait that has a limit has reached it as
-//! soon as the waiter is let run again.
+//! Caveats: shuttle treats every atomic as sequentially consistent, so it does not find an ordering that is too weak. The
+//! count of an [`Arc`] and a [`OnceLock`] are no scheduling points. Shuttle knows no time: a wait with a timeout has timed
+//! out as soon as the waiter runs again.
+//!
+//! Tests: `tests/shuttle.rs` runs the store schedule by schedule; `tests/store_process.rs` covers forks.
 
 pub(crate) mod process;
 
@@ -32,34 +33,24 @@ pub(crate) use {
 
 #[cfg(shuttle)]
 pub(crate) mod thread {
-    use std::time::Duration;
-
-    pub(crate) use shuttle::thread::{JoinHandle, scope, spawn, yield_now};
+    pub(crate) use shuttle::thread::{JoinHandle, Scope, ScopedJoinHandle, scope, spawn, yield_now};
     pub(crate) use std::thread::available_parallelism;
 
-    use shuttle::thread::{Scope, ScopedJoinHandle};
-
-    /// Shuttle's own has no scoped threads.
-    pub(crate) struct Builder;
-
-    impl Builder {
-        pub(crate) fn new() -> Builder {
-            Builder
-        }
-
-        pub(crate) fn spawn_scoped<'scope, T: Send + 'scope>(
-            self,
-            scope: &'scope Scope<'scope, '_>,
-            work: impl FnOnce() -> T + Send + 'scope,
-        ) -> std::io::Result<ScopedJoinHandle<'scope, T>> {
-            Ok(scope.spawn(work))
-        }
-    }
-
-    /// Lets the others run: shuttle's own would wait for ever.
-    pub(crate) fn park_timeout(_limit: Duration) {
+    /// Lets the other threads run. Shuttle's own would wait for ever.
+    pub(crate) fn park_timeout(_limit: std::time::Duration) {
         yield_now();
     }
+}
+
+/// Spawns a scoped thread. Returns `None` if the system has no thread to give.
+pub(crate) fn try_spawn<'scope, T: Send + 'scope>(
+    scope: &'scope thread::Scope<'scope, '_>,
+    work: impl FnOnce() -> T + Send + 'scope,
+) -> Option<thread::ScopedJoinHandle<'scope, T>> {
+    #[cfg(shuttle)]
+    return Some(scope.spawn(work));
+    #[cfg(not(shuttle))]
+    thread::Builder::new().spawn_scoped(scope, work).ok()
 }
 
 #[cfg(shuttle)]
@@ -67,11 +58,11 @@ mod swap {
     use super::atomic::{AtomicBool, Ordering};
     use super::{Arc, Guard};
 
-    /// An [`arc_swap::ArcSwap`] of which shuttle knows: before each step on it another thread may go on.
+    /// An [`arc_swap::ArcSwap`] with a scheduling point before each operation.
     #[derive(Debug)]
     pub(crate) struct ArcSwap<T> {
         held: arc_swap::ArcSwap<T>,
-        /// Read for the sake of the point in the schedule.
+        /// Loaded only to make a scheduling point.
         point: AtomicBool,
     }
 

@@ -10,14 +10,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub(crate) struct OwnerProcess(usize);
 
 impl OwnerProcess {
-    /// This process.
+    /// Returns the calling process.
     pub(crate) fn current() -> OwnerProcess {
         #[cfg(all(unix, not(miri)))]
         count_forks();
         OwnerProcess(FORKS.load(Ordering::Relaxed))
     }
 
-    /// Whether this is the calling process, and not one that it was forked from.
+    /// Returns true if this is the calling process, and not one that it was forked from.
     #[inline]
     pub(crate) fn is_current(self) -> bool {
         self.0 == FORKS.load(Ordering::Relaxed)
@@ -39,5 +39,5 @@ fn count_forks() {
     });
 }
 
-/// How many forks lie between the first process and this one.
+/// The number of forks between the first process and this one.
 static FORKS: AtomicUsize = AtomicUsize::new(0);

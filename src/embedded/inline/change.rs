@@ -102,7 +102,7 @@ impl InlineDriver {
         let work = || iter::from_fn(next).map(deliver).collect::<Vec<_>>();
         thread::scope(|scope| {
             // Where the system gives no thread this one does it all.
-            let helper = |_| thread::Builder::new().spawn_scoped(scope, work).ok();
+            let helper = |_| crate::sync::try_spawn(scope, work);
             let helpers: Vec<_> = (1..threads).filter_map(helper).collect();
             let own = work();
             let helped =
