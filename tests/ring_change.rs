@@ -752,7 +752,10 @@ fn a_repair_waits_only_once_for_a_node_that_dies() {
     world.dies_at = Some((NodeId(3), |request| matches!(request, Request::Confirm { .. })));
     let began = world.now;
     let mut repair = RingChange::new(Arc::clone(&world.topology), Change::Repair, began);
-    repair.set_limits(kvsim::types::Limits { streams: 1, ..kvsim::types::Limits::DEFAULT });
+    repair.configure(
+        kvsim::protocol::ring_change::SILENCE_TIMEOUT,
+        kvsim::types::Limits { streams: 1, ..kvsim::types::Limits::DEFAULT },
+    );
     world.drive(repair, |_, _| {});
     assert_eq!(world.now.since(began).0 / kvsim::protocol::ring_change::SILENCE_TIMEOUT.0, 1);
 }

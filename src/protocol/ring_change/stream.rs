@@ -1,151 +1,153 @@
-//! One donor handing ranges to one receiver, page by page: a copy sends every version, a push or a repair only those the
-//! receiver cannot confirm. One request is under way at a time, and any of them can be sent again.
+//! Streams of pages: one donor sends ranges to one receiver.
+//!
+//! A stream has one request in flight at a time, and every request can be sent again.
+//!
+//! A floor moves with its range. The receiver of a copy promises what the donor has promised before it absorbs anything,
+//! and takes the donor's floors once all pages have arrived.
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-use super::PairStats;
+use super::{PairStats, TransferStats};
 use crate::protocol::message::{Reply, Request};
 use crate::types::{Entry, Epoch, Key, NodeId, RangeFloor, TokenRange};
 
-/// What a stream sends.
+/// Selects the entries that a stream sends, and those that it counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum StreamKind {
-    /// Every version; all that arrives is counted: the receiver gets the ranges from this donor alone.
+pub enum StreamKind {
+    /// Sends every entry and counts all of them. The receiver gets the ranges from this donor alone.
     Copy,
-    /// Every version; only keys new to the receiver are counted: other donors send it the same ranges.
+    /// Sends every entry, and counts only new keys. Other donors send the same ranges.
     Merge,
-    /// Only versions the receiver does not confirm; only keys new to it are counted.
+    /// Sends only the entries that the receiver does not confirm, and counts only new keys.
     Push,
-    /// As `Push`; every version that was news to the receiver is counted, tombstones too.
+    /// Sends like `Push`, and counts every entry that the receiver lacked, tombstones included.
     Repair,
 }
 
-/// A stream and how far it has come.
-#[derive(Debug)]
-pub(super) struct Stream {
-    pub(super) kind: StreamKind,
-    pub(super) donor: NodeId,
-    pub(super) receiver: NodeId,
-    ranges: Arc<[TokenRange]>,
-    /// The last key of the page that is on its way; the cursor of the next page once that has arrived.
-    last: Option<Key>,
-    more: bool,
-    /// Keys of the page that the receiver lacks.
-    missing: Vec<Key>,
-    /// What came with the first page of values.
-    floors: Vec<RangeFloor>,
+/// The ranges to stream, by donor, receiver and kind.
+#[derive(Default)]
+pub struct StreamPlan(BTreeMap<(NodeId, NodeId, StreamKind), Vec<TokenRange>>);
+
+impl StreamPlan {
+    /// Plans to send `range` from each of `donors` to each of `receivers` but itself.
+    pub fn add(&mut self, kind: StreamKind, donors: &[NodeId], receivers: &[NodeId], range: TokenRange) {
+        for &donor in donors {
+            for &receiver in receivers.iter().filter(|&&receiver| receiver != donor) {
+                self.0.entry((donor, receiver, kind)).or_default().push(range);
+            }
+        }
+    }
+
+    /// Returns the streams, ordered by donor and receiver.
+    pub fn into_streams(self, epoch: Epoch) -> impl Iterator<Item = Stream> {
+        self.0.into_iter().map(move |((donor, receiver, kind), mut ranges)| {
+            ranges.sort_unstable();
+            let (ranges, floors, missing) = (ranges.into(), Vec::new(), Vec::new());
+            Stream { donor, receiver, floors, kind, epoch, ranges, cursor: None, more: true, missing }
+        })
+    }
 }
 
-/// What a stream wants next.
+/// A stream and its position.
 #[derive(Debug)]
-pub(super) enum Next {
-    /// Send this to that node.
-    Send(NodeId, Request),
-    /// Nothing: all ranges were handed over.
-    Finished,
-    /// Nothing: the reply does not fit the request.
-    Nonsense,
+pub struct Stream {
+    pub donor: NodeId,
+    pub receiver: NodeId,
+    /// The donor's floors, from the first page of values.
+    pub floors: Vec<RangeFloor>,
+    kind: StreamKind,
+    epoch: Epoch,
+    ranges: Arc<[TokenRange]>,
+    /// The last key of the current page. The next page begins after it.
+    cursor: Option<Key>,
+    more: bool,
+    /// The keys of the current page that the receiver lacks.
+    missing: Vec<Key>,
 }
 
 impl Stream {
-    pub(super) fn new(kind: StreamKind, donor: NodeId, receiver: NodeId, ranges: Vec<TokenRange>) -> Stream {
-        Stream {
-            kind,
-            donor,
-            receiver,
-            ranges: ranges.into(),
-            last: None,
-            more: true,
-            missing: Vec::new(),
-            floors: Vec::new(),
-        }
-    }
-
-    /// The request for the page after the last.
-    pub(super) fn next_page(&self, epoch: Epoch) -> Next {
-        if !self.more {
-            return Next::Finished;
-        }
+    /// Returns the request for the next page, or `None` after the last.
+    pub fn next_page(&self) -> Option<(NodeId, Request)> {
         let values = matches!(self.kind, StreamKind::Copy | StreamKind::Merge);
-        let (ranges, after) = (Arc::clone(&self.ranges), self.last.clone());
-        Next::Send(self.donor, Request::Page { epoch, ranges, after, values })
+        let (ranges, after) = (Arc::clone(&self.ranges), self.cursor.clone());
+        self.more.then_some((self.donor, Request::Page { epoch: self.epoch, ranges, after, values }))
     }
 
-    /// Takes the reply to the request under way. What arrived is added to `moved`.
-    pub(super) fn on_reply(&mut self, epoch: Epoch, request: &Request, reply: Reply, moved: &mut PairStats) -> Next {
-        match (request, reply) {
+    /// Handles the reply to `request` and counts what arrived in `moved`. Returns the next request, or `None` at the end.
+    pub fn on_reply(
+        &mut self,
+        request: &Request,
+        reply: Reply,
+        moved: &mut TransferStats,
+    ) -> Option<(NodeId, Request)> {
+        let epoch = self.epoch;
+        let within_page = match (request, reply) {
             (Request::Page { after, .. }, Reply::Page { entries, more, floors }) => {
                 self.turn_page(entries.last().map(|(key, _)| key), more);
                 if after.is_none() {
                     self.floors.clone_from(&floors);
                 }
-                self.absorb(epoch, floors, entries)
+                self.absorb(floors, entries)
             }
             (Request::Page { .. }, Reply::Versions { versions, more }) => {
                 self.turn_page(versions.last().map(|(key, _)| key), more);
-                if versions.is_empty() {
-                    return self.next_page(epoch);
-                }
-                Next::Send(self.receiver, Request::Confirm { epoch, versions })
+                (!versions.is_empty()).then_some((self.receiver, Request::Confirm { epoch, versions }))
             }
             (Request::Confirm { .. }, Reply::Missing { keys, deleted }) => {
                 self.missing = keys;
                 match self.kind {
-                    // The donor was not there when they were deleted.
-                    StreamKind::Repair if !deleted.is_empty() => {
-                        Next::Send(self.donor, Request::Drop { epoch, deleted })
-                    }
-                    _ => self.fetch_missing(epoch),
+                    // The donor was away when these keys were deleted.
+                    StreamKind::Repair if !deleted.is_empty() => Some((self.donor, Request::Drop { epoch, deleted })),
+                    _ => self.fetch_missing(),
                 }
             }
-            (Request::Drop { .. }, Reply::Dropped { .. }) => self.fetch_missing(epoch),
-            (Request::Entries { .. }, Reply::Page { entries, .. }) => self.absorb(epoch, Vec::new(), entries),
-            (Request::Absorb { .. }, Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied }) => {
-                let (keys, bytes) = match self.kind {
-                    StreamKind::Copy => (arrived, bytes),
-                    StreamKind::Merge | StreamKind::Push => (fresh, fresh_bytes),
-                    StreamKind::Repair => (applied, bytes),
-                };
-                moved.keys += keys;
-                moved.bytes += bytes;
-                self.next_page(epoch)
+            (Request::Drop { .. }, Reply::Dropped { dropped }) => {
+                moved.compared.dropped += dropped;
+                self.fetch_missing()
             }
-            _ => Next::Nonsense,
-        }
+            (Request::Entries { .. }, Reply::Page { entries, .. }) => self.absorb(Vec::new(), entries),
+            (Request::Absorb { .. }, Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied }) => {
+                let counted = match self.kind {
+                    StreamKind::Copy => PairStats { keys: arrived, bytes },
+                    StreamKind::Merge | StreamKind::Push => PairStats { keys: fresh, bytes: fresh_bytes },
+                    StreamKind::Repair => PairStats { keys: applied, bytes },
+                };
+                if counted != PairStats::default() {
+                    moved.add((self.donor, self.receiver), counted);
+                }
+                None
+            }
+            // The reply does not fit the request.
+            _ => None,
+        };
+        within_page.or_else(|| self.next_page())
     }
 
-    fn fetch_missing(&mut self, epoch: Epoch) -> Next {
-        match mem::take(&mut self.missing) {
-            keys if keys.is_empty() => self.next_page(epoch),
-            keys => Next::Send(self.donor, Request::Entries { epoch, keys }),
-        }
-    }
-
-    /// Ends the stream before its ranges are handed over.
-    pub(super) fn end(&mut self) {
+    /// Ends the stream before all its pages are sent.
+    pub fn cancel(&mut self) {
         self.more = false;
     }
 
-    pub(super) fn is_between(&self, node: NodeId) -> bool {
+    /// Returns true if `node` is the donor or the receiver.
+    pub fn involves(&self, node: NodeId) -> bool {
         self.donor == node || self.receiver == node
     }
 
     fn turn_page(&mut self, last: Option<&Key>, more: bool) {
-        // A page that says "more" without a key could be asked for for ever.
+        // An empty page that announces more would be requested for ever.
         self.more = more && last.is_some() && !planted!(L23);
-        self.last = last.cloned().or_else(|| self.last.take());
+        self.cursor = last.cloned();
     }
 
-    /// The donor's floors, which the receiver gets once all has arrived.
-    pub(super) fn floors(&self) -> &[RangeFloor] {
-        &self.floors
+    fn fetch_missing(&mut self) -> Option<(NodeId, Request)> {
+        let keys = mem::take(&mut self.missing);
+        (!keys.is_empty()).then_some((self.donor, Request::Entries { epoch: self.epoch, keys }))
     }
 
-    fn absorb(&self, epoch: Epoch, floors: Vec<RangeFloor>, entries: Vec<(Key, Entry)>) -> Next {
-        if entries.is_empty() && floors.is_empty() {
-            return self.next_page(epoch);
-        }
-        Next::Send(self.receiver, Request::Absorb { epoch, floors, entries })
+    fn absorb(&self, floors: Vec<RangeFloor>, entries: Vec<(Key, Entry)>) -> Option<(NodeId, Request)> {
+        let is_empty = entries.is_empty() && floors.is_empty();
+        (!is_empty).then_some((self.receiver, Request::Absorb { epoch: self.epoch, floors, entries }))
     }
 }

@@ -1,7 +1,7 @@
 //! What a leader sees to by itself: it learns of it from the gossip alone.
 
 use super::super::LeaderTask;
-use super::super::leader_tasks::BACKOFF;
+use super::super::leader::BACKOFF;
 use super::*;
 
 const OWING: DataHealth = DataHealth { has_foreign_data: true, recovering: false, lost_vote: false };

@@ -1,0 +1,307 @@
+//! The leader's work: it runs one [`RingChange`] at a time, for an operator or as a [`LeaderTask`] of its own.
+//!
+//! Each topology that the change publishes is proposed to the voters, and the change goes on once it is committed. So the
+//! change lives in the topologies, not in its leader. The next leader resumes the stage that the newest committed topology
+//! names, or finds a whole ring, old or new (MOVE-4). A change without stages, such as a restore, ends with its leader; the
+//! next one finds the same reason for it in the gossip.
+//!
+//! A leader that removes itself stops leading once that is committed. It still announces the new ring, which needs no
+//! agreement.
+//!
+//! Caveat: gossip is late, so a leader may start a task that is already done. That is harmless. After each task it backs
+//! off until the news has spread, or until a node that did not answer may be back.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Agent, AgentEvent, AgentOutbox};
+use crate::protocol::election::{ELECTION_BOUND, ElectionOutbox};
+use crate::protocol::message::{Refusal, Reply, Request};
+use crate::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange};
+use crate::topology::Topology;
+use crate::types::{Epoch, Level, Limits, NodeId, Time};
+
+/// Identifies a change. Answers carry it, so that those to an earlier leader, or an earlier run of this one, are ignored.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct ChangeId {
+    /// The term of the leader that runs it.
+    pub term: u64,
+    /// The number of changes that the node has run since it started.
+    pub number: u64,
+}
+
+/// A request of a change to a replica, possibly the leader's own. Pass the answer to [`Agent::on_answer`].
+#[derive(Clone, Debug)]
+pub struct ChangeRequest {
+    /// The receiver.
+    pub to: NodeId,
+    /// The change that sends it.
+    pub change: ChangeId,
+    /// Its number within the change.
+    pub id: u64,
+    /// The request.
+    pub request: Request,
+}
+
+/// A change that a leader starts on its own, from what the members gossip about themselves. None alters the ring.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum LeaderTask {
+    /// The ring needs other voters.
+    ReplaceVoters,
+    /// The node hands over what it holds outside its own ranges.
+    HandOff(NodeId),
+    /// The node gets back what it lost.
+    Restore(NodeId),
+    /// The replicas of all ranges are made equal. It runs periodically, when nothing else is due.
+    Repair,
+}
+
+impl LeaderTask {
+    /// Returns true if the task serves `node`.
+    pub fn is_for(&self, node: NodeId) -> bool {
+        matches!(self, LeaderTask::HandOff(subject) | LeaderTask::Restore(subject) if *subject == node)
+    }
+}
+
+/// The change that a leader runs.
+#[derive(Debug)]
+pub struct ActiveChange {
+    id: ChangeId,
+    machine: RingChange,
+    /// `None` if an operator asked for it.
+    task: Option<LeaderTask>,
+    /// The epoch that is proposed, and not yet known to be committed.
+    proposed: Option<Epoch>,
+}
+
+impl Agent {
+    /// Sets the limits of the changes that this node starts from now on.
+    pub fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+    }
+
+    /// Returns the id that the next change will get.
+    pub fn next_change(&self) -> ChangeId {
+        ChangeId { term: self.election.hard_state().term, number: self.changes_led }
+    }
+
+    /// Returns the change that this node runs.
+    pub fn change(&self) -> Option<(ChangeId, &RingChange)> {
+        self.active.as_ref().map(|active| (active.id, &active.machine))
+    }
+
+    /// Runs `machine` until [`AgentEvent::ChangeEnded`] or [`AgentEvent::ChangeAbandoned`]. The node must be a leader that
+    /// is ready to propose, and run no other change.
+    pub fn lead(&mut self, now: Time, machine: RingChange, out: &mut AgentOutbox) {
+        self.begin(now, machine, None, out);
+    }
+
+    /// Handles a replica's answer to request `id` of `change`. Late and repeated answers are harmless.
+    pub fn on_answer(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        (change, id): (ChangeId, u64),
+        answer: Result<Reply, Refusal>,
+        out: &mut AgentOutbox,
+    ) {
+        if let Some(active) = self.active.as_mut().filter(|active| active.id == change) {
+            active.machine.on_reply(from, id, answer);
+            self.drive(now, out);
+        }
+    }
+
+    /// Returns the next task that something is amiss for, as far as this node knows. Takes O(members), and O(ranges) for
+    /// each recovering member.
+    pub fn next_task(&self, now: Time) -> Option<LeaderTask> {
+        let record = self.election.committed().record();
+        if record.change.is_some() {
+            return None;
+        }
+        let is_up = |node| self.membership.is_up(node);
+        let members = || record.members.iter().map(|member| member.id).filter(|&node| is_up(node));
+        let voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node)).map(|_| LeaderTask::ReplaceVoters);
+        let foreign = members().filter(|&node| self.membership.self_report(node).condition.has_foreign_data);
+        let restorable = members().filter(|&node| self.is_recovering(node) && self.awaited_by(node).is_empty());
+        let is_backing_off = |task: &LeaderTask| {
+            self.backoffs.get(task).is_some_and(|&(served, until)| now < until && served == self.incarnation_of(*task))
+        };
+        let tasks = voters.into_iter().chain(foreign.map(LeaderTask::HandOff));
+        tasks.chain(restorable.map(LeaderTask::Restore)).find(|task| !is_backing_off(task))
+    }
+
+    /// Returns the nodes that the recovering `node` has to wait for: its fellow replicas that are down, if one of its
+    /// ranges has too few sound ones.
+    pub fn awaited_by(&self, node: NodeId) -> Vec<NodeId> {
+        let (topology, is_up) = (self.election.committed(), |node| self.membership.is_up(node));
+        if topology.record().members.iter().all(|member| is_up(member.id)) {
+            return Vec::new();
+        }
+        let (mut is_short, mut down) = (false, BTreeSet::new());
+        for (_, owners) in topology.ring().ranges().filter(|(_, owners)| owners.contains(node)) {
+            let fellows = || owners.as_slice().iter().copied().filter(|&owner| owner != node);
+            let sound = fellows().filter(|&fellow| is_up(fellow) && !self.is_recovering(fellow)).count();
+            is_short |= sound <= owners.len() - Level::Quorum.need(owners.len());
+            down.extend(fellows().filter(|&fellow| !is_up(fellow)));
+        }
+        if is_short { down.into_iter().collect() } else { Vec::new() }
+    }
+
+    /// Returns true if, by the gossip, `node` has lost its vote.
+    pub fn has_lost_vote(&self, node: NodeId) -> bool {
+        self.membership.self_report(node).condition.lost_vote
+    }
+
+    /// Returns true if, by the gossip, `node` has lost data and not got it back yet.
+    pub fn is_recovering(&self, node: NodeId) -> bool {
+        self.membership.self_report(node).condition.recovering
+    }
+
+    /// Starts the next task, if this node leads and is idle.
+    pub(super) fn start_due_task(&mut self, now: Time, out: &mut AgentOutbox) {
+        let leads = self.election.is_ready_to_propose() && self.ready_term == Some(self.election.hard_state().term);
+        if !leads || self.active.is_some() {
+            return;
+        }
+        let record = self.election.committed().record();
+        // A single node is equal to itself.
+        let needs_repair = now >= self.repair_at && record.change.is_none() && record.members.len() > 1;
+        let repair = (needs_repair && !planted!(L20)).then_some(LeaderTask::Repair);
+        let Some(task) = self.next_task(now).or(repair) else { return };
+        let topology = Arc::clone(self.election.committed());
+        let machine = match task {
+            LeaderTask::ReplaceVoters => RingChange::replace_voters(topology, now),
+            LeaderTask::HandOff(node) => RingChange::new(topology, Change::HandOff(node), now),
+            LeaderTask::Restore(node) => RingChange::restore_or_abort(topology, node, now),
+            LeaderTask::Repair => RingChange::new(topology, Change::Repair, now),
+        };
+        out.events.push(AgentEvent::ChangeBegun { change: self.next_change(), task });
+        self.begin(now, machine, Some(task), out);
+    }
+
+    pub(super) fn on_change_time(&mut self, now: Time, out: &mut AgentOutbox) {
+        if let Some(active) = self.active.as_mut().filter(|active| active.machine.wake_at() <= now) {
+            active.machine.on_time(now);
+            self.drive(now, out);
+        }
+    }
+
+    /// Reacts to the election's events, those from `first_new` on in `out`. This node may have become the leader or been
+    /// deposed, or the topology that the change waits for may be committed.
+    pub(super) fn follow_election(&mut self, now: Time, first_new: usize, out: &mut AgentOutbox) {
+        let (mut committed, mut is_deposed) = (None, false);
+        for event in &out.events[first_new..] {
+            match event {
+                AgentEvent::Committed(topology) => committed = committed.max(Some(topology.epoch())),
+                AgentEvent::Deposed { .. } => is_deposed = true,
+                _ => {}
+            }
+        }
+        if let Some(ActiveChange { machine, proposed, .. }) = &mut self.active {
+            let is_published = proposed.take_if(|epoch| Some(*epoch) == committed).is_some();
+            let is_agreed = proposed.is_none() && machine.topology().epoch() == self.election.committed().epoch();
+            if is_deposed && !(is_agreed && machine.only_announces()) {
+                self.abandon(out);
+            } else if is_published {
+                machine.on_published();
+                self.drive(now, out);
+            }
+        }
+        self.take_over(now, out);
+    }
+
+    /// Starts to lead, once a majority has accepted this leader's newest topology again. Resumes the change under way.
+    fn take_over(&mut self, now: Time, out: &mut AgentOutbox) {
+        let term = self.election.hard_state().term;
+        if !self.election.is_ready_to_propose() || self.ready_term == Some(term) {
+            return;
+        }
+        self.ready_term = Some(term);
+        self.backoffs.clear();
+        self.repair_at = now.plus(self.options.repair_every);
+        self.abandon(out);
+        let committed = Arc::clone(self.election.committed());
+        let resumed = committed.stage().map(|_| self.next_change());
+        out.events.push(AgentEvent::Leads { term, resumed });
+        if resumed.is_some() {
+            self.lead(now, RingChange::resume(committed, now), out);
+        }
+    }
+
+    fn begin(&mut self, now: Time, mut machine: RingChange, task: Option<LeaderTask>, out: &mut AgentOutbox) {
+        debug_assert!(self.active.is_none(), "one change at a time (MOVE-5)");
+        machine.configure(self.options.change_timeout, self.limits);
+        self.active = Some(ActiveChange { id: self.next_change(), machine, task, proposed: None });
+        self.changes_led += 1;
+        self.drive(now, out);
+    }
+
+    /// Polls the change until it waits.
+    fn drive(&mut self, now: Time, out: &mut AgentOutbox) {
+        while let Some(ActiveChange { id: change, machine, proposed, .. }) = &mut self.active {
+            match machine.poll() {
+                ChangeStep::Send { to, id, request } => {
+                    out.requests.push(ChangeRequest { to, change: *change, id, request });
+                }
+                ChangeStep::Publish(topology) if topology.epoch() <= self.election.committed().epoch() => {
+                    machine.on_published();
+                }
+                ChangeStep::Publish(topology) => {
+                    *proposed = Some(topology.epoch());
+                    self.propose(now, topology, out);
+                }
+                ChangeStep::Wait => return,
+                ChangeStep::Done(ended) => self.end(now, ended, out),
+            }
+        }
+    }
+
+    /// Asks the voters to agree on `topology`.
+    fn propose(&mut self, now: Time, topology: Arc<Topology>, out: &mut AgentOutbox) {
+        let mut votes = ElectionOutbox::default();
+        let proposed = self.election.propose(now, topology, &mut votes);
+        out.append(votes);
+        let record = self.election.committed().record();
+        let has_left_voters = record.change.is_none() && !record.voters.contains(&self.me);
+        match (proposed, self.change()) {
+            (Ok(()), _) => {}
+            // The change has removed this node, so it is through.
+            (Err(_), Some((_, machine))) if has_left_voters => {
+                self.end(now, ChangeOutcome::Complete(machine.moved().clone()), out);
+            }
+            (Err(_), _) => self.abandon(out),
+        }
+    }
+
+    /// Ends the change. After a task the next one starts; after an operator's change, the operator may go first.
+    fn end(&mut self, now: Time, ended: ChangeOutcome, out: &mut AgentOutbox) {
+        let Some(ActiveChange { id: change, task, machine, .. }) = self.active.take() else { return };
+        if machine.is_repair() {
+            self.repair_at = now.plus(self.options.repair_every);
+        }
+        out.events.push(AgentEvent::ChangeEnded { change, ended });
+        let Some(task) = task else { return self.backoffs.clear() };
+        self.backoffs.insert(task, (self.incarnation_of(task), now.plus(BACKOFF)));
+        self.start_due_task(now, out);
+    }
+
+    fn abandon(&mut self, out: &mut AgentOutbox) {
+        if let Some(ActiveChange { id: change, machine, .. }) = self.active.take() {
+            let (moved, percent) = (machine.moved().clone(), machine.percent());
+            out.events.push(AgentEvent::ChangeAbandoned { change, moved, percent });
+        }
+    }
+
+    /// Returns the incarnation of the node that `task` serves. A restart of that node ends the task's back-off.
+    fn incarnation_of(&self, task: LeaderTask) -> u64 {
+        match task {
+            LeaderTask::ReplaceVoters | LeaderTask::Repair => 0,
+            LeaderTask::HandOff(node) | LeaderTask::Restore(node) => self.membership.self_report(node).incarnation,
+        }
+    }
+}
+
+/// The time before a task that has ended is tried again: as long as an election may take.
+pub const BACKOFF: Time = ELECTION_BOUND;

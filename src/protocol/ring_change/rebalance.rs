@@ -1,0 +1,255 @@
+//! Rebalancing: takes the cluster from one ring to the next, without failing a read or a write.
+//!
+//! | stage | writes go to | reads ask | ends when |
+//! |---|---|---|---|
+//! | Fencing | old and new | old | a majority of both sets of every moving range has durably raised the epoch |
+//! | Copying | old and new | old | the last page is absorbed and synced |
+//! | ReadBoth | old and new | R of old and R of new | fenced as above |
+//! | Retiring | new | new | fenced, and the old owners have pushed what the new ones do not confirm, and discarded it |
+//!
+//! Each stage is a topology with the next epoch. It is published, then sent to every node as a fence, and only then acted
+//! on. The last topology has no stage, and only needs to be announced. Clearing the data and replacing voters consist of
+//! that last step alone.
+//!
+//! Until ReadBoth is published the change can abort, by publishing the old ring again. After that it only goes forward.
+//! A leaving node that falls silent before ReadBoth stays: a write acknowledged at level ONE may exist only there.
+//!
+//! A forced removal may take away a majority of a range's owners, so only the new owners need a majority at a fence. Each
+//! new owner merges from all survivors, and the survivors merge from each other. Afterwards every quorum holds the
+//! newest version that survived.
+//!
+//! The last node leaves only if it holds no value. It is checked behind the last fence, and otherwise the old ring
+//! returns. No other node can have served a read meanwhile, so this is the one safe abort after ReadBoth.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::run::{ChangePhase, ChangeRun, fence_request};
+use super::stream::{StreamKind, StreamPlan};
+use super::{ChangeMachine, RingChange};
+use crate::protocol::message::Request;
+use crate::topology::{Stage, Topology, TopologyRecord};
+use crate::types::{Level, NodeId, RangeDigest, Replicas, Time, TokenRange};
+
+/// The machine that publishes topologies.
+#[derive(Debug, Default)]
+pub struct Rebalance {
+    /// True if copying was started before. Keys that arrive again must not be counted again.
+    pub has_copied: bool,
+    /// The silent node because of which the old ring was published again.
+    pub aborted_by: Option<NodeId>,
+}
+
+impl Rebalance {
+    /// Starts by publishing `topology`.
+    pub fn start(self, topology: Arc<Topology>, now: Time) -> RingChange {
+        RingChange { run: ChangeRun::new(topology, now), machine: ChangeMachine::Rebalance(self) }
+    }
+
+    /// Starts the phase after the one that is complete. Returns false if the change has to wait.
+    pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
+        let stage = run.topology.stage();
+        if run.phase == ChangePhase::Fence
+            && let Some(node) = missing_at_fence(run)
+        {
+            let can_abort = matches!(stage, Some(Stage::Fencing | Stage::Copying));
+            if can_abort {
+                self.abort(run, node);
+            }
+            return can_abort;
+        }
+        match (stage, &run.phase) {
+            (Some(Stage::Fencing), ChangePhase::Fence) => publish_stage(run, Stage::Copying),
+            (Some(Stage::Copying), ChangePhase::Fence) => self.start_copying(run),
+            (Some(Stage::Copying | Stage::Retiring), ChangePhase::Stream) => run.sync(BTreeMap::new()),
+            (Some(Stage::Copying), ChangePhase::Sync) => publish_stage(run, Stage::ReadBoth),
+            (Some(Stage::ReadBoth), ChangePhase::Fence) => publish_stage(run, Stage::Retiring),
+            (Some(Stage::Retiring), ChangePhase::Fence) => start_retiring(run),
+            (Some(Stage::Retiring), ChangePhase::Sync) => discard_lost_ranges(run),
+            (Some(Stage::Retiring), ChangePhase::Finish) => publish_new_ring(run),
+            (None, ChangePhase::Fence) => self.finish(run),
+            _ => return false,
+        }
+        true
+    }
+
+    /// Aborts, copies from other donors, goes on without `node`, or waits for it. `is_new`: it was not silent before.
+    pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId, is_new: bool) {
+        let receives = run.unfinished_streams().any(|stream| stream.receiver == node);
+        let donates = run.unfinished_streams().any(|stream| stream.donor == node);
+        match (run.topology.stage(), &run.phase) {
+            (Some(Stage::Copying), ChangePhase::Stream) if receives || is_leaving(run, node) => self.abort(run, node),
+            (Some(Stage::Copying), ChangePhase::Stream) if donates && is_new => self.start_copying(run),
+            (Some(Stage::Copying), ChangePhase::Sync) => self.abort(run, node),
+            (_, ChangePhase::Finish) => run.leave_out(node),
+            _ if is_handing_over(run) && new_owners_answer(run) => run.leave_out(node),
+            _ => {}
+        }
+    }
+
+    /// Handles the digest of the last node. It stays if it holds a value, or may have lost one.
+    pub fn on_digests(&mut self, run: &mut ChangeRun, node: NodeId, digests: &[RangeDigest]) {
+        let stays = digests.iter().any(|digest| digest.versions > digest.tombstones) || run.recovering.contains(&node);
+        if stays { self.abort(run, node) } else { run.stream(StreamPlan::default()) }
+    }
+
+    fn start_copying(&mut self, run: &mut ChangeRun) {
+        match self.plan_copies(run) {
+            Ok(plan) => run.stream(plan),
+            Err(node) => self.abort(run, node),
+        }
+        self.has_copied = true;
+    }
+
+    /// Plans the streams of [`Stage::Copying`]. An error names a silent node that is needed.
+    fn plan_copies(&self, run: &ChangeRun) -> Result<StreamPlan, NodeId> {
+        let mut plan = StreamPlan::default();
+        for moved in run.topology.moves() {
+            let (gainers, losers) = (moved.new.without(&moved.old), moved.old.without(&moved.new));
+            for (index, &gainer) in gainers.as_slice().iter().enumerate() {
+                if run.silent.contains(&gainer) {
+                    return Err(gainer);
+                }
+                let donors = choose_donors(run, &moved.old, losers.as_slice().get(index))?;
+                let kind = if donors.len() == 1 && !self.has_copied { StreamKind::Copy } else { StreamKind::Merge };
+                for donor in donors {
+                    // A recovering node refuses pages of values: they would pass for those of a sound node.
+                    let kind = if is_forced(run) && run.recovering.contains(&donor) { StreamKind::Push } else { kind };
+                    plan.add(kind, &[donor], &[gainer], moved.range);
+                }
+            }
+            if is_forced(run) {
+                // The quorum of a write may be gone with the dead, and a new quorum could miss the survivor that has it.
+                let survivors = moved.old.without(&losers);
+                plan.add(StreamKind::Push, survivors.as_slice(), survivors.as_slice(), moved.range);
+            } else if gainers.is_empty() {
+                plan.add(StreamKind::Push, losers.as_slice(), moved.new.as_slice(), moved.range);
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Ends the change, once its last topology is announced. The new ring may need other voters first.
+    fn finish(&self, run: &mut ChangeRun) {
+        let record = run.topology.next_record();
+        match (self.aborted_by, next_voters(run, &record)) {
+            (Some(silent), _) => run.give_up(silent),
+            (None, Some(voters)) => run.publish(TopologyRecord { voters, ..record }),
+            (None, None) => run.complete(),
+        }
+    }
+
+    /// Publishes the old ring again. A node that was to gain ranges drops them when it sees that ring.
+    fn abort(&mut self, run: &mut ChangeRun, silent: NodeId) {
+        self.aborted_by = Some(silent);
+        run.publish(TopologyRecord { change: None, dead: Vec::new(), ..run.topology.next_record() });
+    }
+}
+
+/// Returns a silent node without which a complete fence does not hold.
+///
+/// With a stage, the fence needs the leaving node, and a majority of the old and of the new owners of every moving range.
+/// Without a stage one node is enough: its log tells the others after a restart. With none, the decision would be lost,
+/// and files released that the logs still name.
+fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
+    let lacks = |set: &Replicas, node| set.contains(node) && !run.has_majority(set);
+    let is_short = |node| {
+        run.topology.moves().iter().any(|moved| lacks(&moved.new, node) || !is_forced(run) && lacks(&moved.old, node))
+    };
+    run.silent_targets().find(|&node| match run.topology.stage() {
+        Some(_) => is_leaving(run, node) || is_short(node),
+        None => run.fenced.is_empty(),
+    })
+}
+
+/// Chooses the `old` owners that a new owner copies from (MOVE-2). An error names a silent node that is needed.
+///
+/// The new owner copies from the replica that it has `replaced`. If that one is silent, it merges from a majority. If it
+/// replaces nobody, it merges from all.
+fn choose_donors(run: &ChangeRun, old: &Replicas, replaced: Option<&NodeId>) -> Result<Vec<NodeId>, NodeId> {
+    let answering = run.answering(old);
+    let count = match (replaced, old.without(&answering).as_slice()) {
+        // A single survivor may hold all that is left of a write.
+        _ if is_forced(run) => old.len(),
+        _ if planted!(B01) => 1,
+        (Some(&replaced), _) if answering.contains(replaced) => return Ok(vec![replaced]),
+        (_, &[silent, ..]) if !run.has_majority(old) => return Err(silent),
+        (Some(_), _) => Level::Quorum.need(old.len()),
+        (None, _) => old.len(),
+    };
+    Ok(answering.as_slice().iter().copied().take(count).collect())
+}
+
+/// Starts the last hand-over: each old owner pushes what the new ones do not confirm.
+fn start_retiring(run: &mut ChangeRun) {
+    let record = run.topology.record();
+    if record.next_members().is_empty() && !is_forced(run) {
+        // The last node leaves. The fence follows every write there was, so its digest is final.
+        let request = Request::Digest { epoch: record.epoch, groups: vec![Arc::from([TokenRange::ALL])] };
+        let requests: Vec<_> = record.members.iter().map(|member| (member.id, request.clone())).collect();
+        return run.enter(ChangePhase::Digest, requests);
+    }
+    let mut plan = StreamPlan::default();
+    for moved in run.topology.moves() {
+        plan.add(StreamKind::Push, moved.old.without(&moved.new).as_slice(), moved.new.as_slice(), moved.range);
+    }
+    run.stream(plan);
+}
+
+/// Returns true during the last hand-over, from which there is no way back.
+pub fn is_handing_over(run: &ChangeRun) -> bool {
+    run.topology.stage() == Some(Stage::Retiring) && matches!(run.phase, ChangePhase::Stream | ChangePhase::Sync)
+}
+
+/// Fences the nodes that were left out, if the last hand-over lacks a majority. One of them may be back, while the node
+/// that the change waits for never returns.
+pub fn probe_silent_nodes(run: &mut ChangeRun) {
+    if is_handing_over(run) && !new_owners_answer(run) {
+        let left_out = run.silent_targets().filter(|&node| run.inflight.values().all(|sent| sent.to != node));
+        for node in left_out.collect::<Vec<_>>() {
+            run.send(node, fence_request(&run.topology), None);
+        }
+    }
+}
+
+/// Returns true if a majority of the new owners of every moving range answers, so that the old ones may discard.
+fn new_owners_answer(run: &ChangeRun) -> bool {
+    run.topology.moves().iter().all(|moved| run.has_majority(&moved.new))
+}
+
+fn discard_lost_ranges(run: &mut ChangeRun) {
+    let mut lost: BTreeMap<NodeId, Vec<TokenRange>> = BTreeMap::new();
+    for moved in run.topology.moves() {
+        for &loser in moved.old.without(&moved.new).as_slice() {
+            lost.entry(loser).or_default().push(moved.range);
+        }
+    }
+    run.discard(lost);
+}
+
+fn publish_stage(run: &mut ChangeRun, stage: Stage) {
+    let record = run.topology.next_record();
+    run.publish(TopologyRecord { change: Some((stage, record.next_members().to_vec())), ..record });
+}
+
+fn publish_new_ring(run: &mut ChangeRun) {
+    let record = run.topology.next_record();
+    let record = TopologyRecord { members: record.next_members().to_vec(), change: None, dead: Vec::new(), ..record };
+    // A node that has left the ring no longer votes.
+    run.publish(TopologyRecord { voters: next_voters(run, &record).unwrap_or(record.voters), ..record });
+}
+
+fn next_voters(run: &ChangeRun, record: &TopologyRecord) -> Option<Vec<NodeId>> {
+    record.next_voters(&|node| !run.silent.contains(&node), &|node| run.lost_vote.contains(&node))
+}
+
+fn is_forced(run: &ChangeRun) -> bool {
+    !run.topology.record().dead.is_empty()
+}
+
+/// Returns true if `node` leaves without force, and the change can still abort. It may hold the only copy of a write.
+fn is_leaving(run: &ChangeRun, node: NodeId) -> bool {
+    matches!(run.topology.stage(), Some(Stage::Fencing | Stage::Copying))
+        && !is_forced(run)
+        && run.topology.record().next_members().iter().all(|member| member.id != node)
+}

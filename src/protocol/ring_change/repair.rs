@@ -1,0 +1,265 @@
+//! Anti-entropy: compares the owners of each range by digests, makes them equal, and raises their floors.
+//!
+//! The comparison goes top down. Ranges with the same owners form a group, and each owner sends a digest of the group. If
+//! the digests differ, the group is cut into [parts](crate::types::Limits::repair_parts), which are compared in turn. This
+//! ends when a part has few entries or cannot be cut. Only these parts are streamed. So equal owners cost one message each
+//! way, and a missing entry costs a few more.
+//!
+//! A group with tombstones gets a floor at the time when the pass began. That needs all members to take part, and none
+//! to be recovering or to hold foreign data: a former owner may have a write that no owner has. First the owners promise,
+//! durably, to refuse older writes. The comparison that follows therefore sees everything that can ever exist. Once every
+//! owner has synced, a key that it lacks at or below the floor is known to be deleted, so tombstones need no grace
+//! period. If a member falls silent before that, the pass raises no floor; the promises stay, and are harmless.
+//!
+//! Caveats: a digest is not a snapshot, so a write in flight may cause a needless stream. A put that meets the promise at
+//! only some replicas may end as indeterminate. The count of tombstones is that of the owner with the most.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use super::run::{ChangePhase, ChangeRun};
+use super::stream::{StreamKind, StreamPlan};
+use super::{ChangeMachine, RingChange};
+use crate::protocol::message::Request;
+use crate::topology::Topology;
+use crate::types::{NodeId, RangeDigest, Time, Token, TokenRange, Version};
+
+/// The machine that makes owners equal.
+#[derive(Debug, Default)]
+pub struct Repair {
+    groups: Vec<OwnerGroup>,
+    /// The parts that are being compared, by their first token.
+    parts: BTreeMap<Token, DigestPart>,
+    /// The parts whose owners differ and that are not cut further.
+    unequal: Vec<DigestPart>,
+    /// The time of the new floors, by the clock of versions.
+    floor: Time,
+    may_raise_floors: bool,
+    /// True once the groups that get a floor are chosen, and their owners asked for the promise.
+    has_promised: bool,
+    /// True if the driver knows that a comparison would find no difference.
+    owners_are_equal: bool,
+}
+
+/// All ranges that have the same owners.
+#[derive(Debug)]
+struct OwnerGroup {
+    /// The owners that are not silent.
+    owners: Vec<NodeId>,
+    ranges: Vec<TokenRange>,
+    gets_floor: bool,
+    /// The most collectable tombstones at any one owner.
+    tombstones: u64,
+}
+
+/// Some ranges of a group, and the digests that have arrived for them.
+#[derive(Debug)]
+struct DigestPart {
+    group: usize,
+    ranges: Arc<[TokenRange]>,
+    digests: BTreeMap<NodeId, RangeDigest>,
+}
+
+impl Repair {
+    /// Returns a repair that raises no floor above `floor`.
+    pub fn new(floor: Time, owners_are_equal: bool) -> Repair {
+        Repair { floor, owners_are_equal, ..Repair::default() }
+    }
+
+    /// Starts by fencing all nodes.
+    pub fn start(self, topology: Arc<Topology>, now: Time) -> RingChange {
+        let mut run = ChangeRun::new(topology, now);
+        run.fence_all();
+        RingChange { run, machine: ChangeMachine::Repair(self) }
+    }
+
+    /// Starts the phase after the one that is complete. Returns true: a repair never waits for a silent node.
+    pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
+        let (epoch, version) = (run.topology.epoch(), Version { time: self.floor, ..Version::ZERO });
+        let promise = |ranges| Request::Promise { epoch, ranges, version };
+        match run.phase {
+            ChangePhase::Fence => match run.fence_targets.first() {
+                Some(&silent) if run.fenced.is_empty() => run.give_up(silent),
+                _ => self.start_comparing(run),
+            },
+            ChangePhase::Digest if !self.has_promised => {
+                self.choose_floors();
+                match self.floor_requests(promise) {
+                    promises if promises.is_empty() => self.narrow_down(run),
+                    promises => run.enter(ChangePhase::Promise, promises),
+                }
+            }
+            ChangePhase::Digest => self.narrow_down(run),
+            // The earlier digests do not count: only now can nothing be added unseen.
+            ChangePhase::Promise => self.compare_groups(run, |group| group.gets_floor),
+            // A floor says that all owners have synced what it covers. A promise syncs too. A node that has lost power
+            // since its first promise refuses the second, and then no floor is raised.
+            ChangePhase::Stream if self.has_promised => run.sync(self.floor_requests(promise)),
+            ChangePhase::Stream => run.sync(self.floor_requests(|_| Request::Sync { epoch, floors: Vec::new() })),
+            ChangePhase::Sync if self.may_raise_floors => {
+                run.moved.compared.tombstones = self.groups.iter().map(|group| group.tombstones).sum();
+                let raises = self.floor_requests(|ranges| Request::RaiseFloor { epoch, ranges, version });
+                run.enter(ChangePhase::Finish, raises);
+            }
+            _ => run.complete(),
+        }
+        true
+    }
+
+    /// Goes on without `node`, and without raising floors.
+    pub fn on_silence(&mut self, run: &mut ChangeRun, node: NodeId) {
+        self.groups.iter_mut().for_each(|group| group.owners.retain(|&owner| owner != node));
+        self.may_raise_floors = false;
+        run.moved.left_out.insert(node);
+        run.leave_out(node);
+    }
+
+    /// Records the digests with which `from` answered `request` at the time `now` of its clock.
+    pub fn on_digests(&mut self, from: NodeId, request: &Request, digests: Vec<RangeDigest>, now: Time) {
+        let Request::Digest { groups, .. } = request else { return };
+        // The slowest clock decides, so that no owner sees a floor in its future.
+        if !self.has_promised {
+            self.floor = self.floor.min(now);
+        }
+        for (ranges, digest) in groups.iter().zip(digests) {
+            if let Some(part) = ranges.first().and_then(|range| self.parts.get_mut(&range.first)) {
+                part.digests.insert(from, digest);
+            }
+        }
+    }
+
+    fn start_comparing(&mut self, run: &mut ChangeRun) {
+        self.may_raise_floors =
+            (run.silent.is_empty() || planted!(B14)) && run.recovering.is_empty() && !run.has_foreign_data;
+        let gets_floor = self.owners_are_equal && self.may_raise_floors;
+        let mut by_owners: BTreeMap<Vec<NodeId>, Vec<TokenRange>> = BTreeMap::new();
+        for (range, owners) in run.topology.ring().ranges() {
+            let mut owners = owners.as_slice().to_vec();
+            owners.sort_unstable();
+            by_owners.entry(owners).or_default().push(range);
+        }
+        for (mut owners, ranges) in by_owners {
+            owners.retain(|owner| !run.silent.contains(owner));
+            self.groups.push(OwnerGroup { owners, ranges: join_adjacent(ranges), gets_floor, tombstones: 0 });
+        }
+        run.moved.left_out = run.silent.clone();
+        run.moved.compared.groups = self.groups.len() as u64;
+        if gets_floor { run.stream(StreamPlan::default()) } else { self.compare_groups(run, |_| true) }
+    }
+
+    /// Requests digests of the whole of each group that `selects` accepts.
+    fn compare_groups(&mut self, run: &mut ChangeRun, selects: impl Fn(&OwnerGroup) -> bool) {
+        for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| selects(group)) {
+            // A single owner is equal to itself. Its digest only matters for the floor.
+            if group.owners.len() > 1 || self.may_raise_floors {
+                let chunks = group.ranges.chunks(run.limits.digest_ranges);
+                self.parts.extend(chunks.filter_map(|ranges| new_part(index, ranges.into())));
+            }
+        }
+        self.request_digests(run);
+    }
+
+    /// Requests the digests that are missing, at most `digest_ranges` ranges in one request.
+    fn request_digests(&self, run: &mut ChangeRun) {
+        let mut batches: BTreeMap<NodeId, Vec<Arc<[TokenRange]>>> = BTreeMap::new();
+        let mut full = Vec::new();
+        for part in self.parts.values() {
+            for owner in self.groups[part.group].owners.iter().filter(|owner| !part.digests.contains_key(owner)) {
+                let batch = batches.entry(*owner).or_default();
+                if batch.iter().map(|ranges| ranges.len()).sum::<usize>() + part.ranges.len() > run.limits.digest_ranges
+                {
+                    full.push((*owner, mem::take(batch)));
+                }
+                batch.push(Arc::clone(&part.ranges));
+                run.moved.compared.digests += 1;
+            }
+        }
+        let (epoch, batches) = (run.topology.epoch(), full.into_iter().chain(batches));
+        run.enter(ChangePhase::Digest, batches.map(|(owner, groups)| (owner, Request::Digest { epoch, groups })));
+    }
+
+    /// Chooses the groups that get a floor: those with tombstones, and those in which an owner missed a floor.
+    fn choose_floors(&mut self) {
+        for (index, group) in self.groups.iter_mut().enumerate().filter(|_| self.may_raise_floors) {
+            let mut sums = vec![RangeDigest::default(); group.owners.len()];
+            for part in self.parts.values().filter(|part| part.group == index) {
+                for (sum, owner) in sums.iter_mut().zip(&group.owners) {
+                    sum.add(part.digests.get(owner).copied().unwrap_or_default());
+                }
+            }
+            group.tombstones = sums.iter().map(|sum| sum.tombstones).max().unwrap_or(0);
+            group.gets_floor = group.tombstones > 0 || sums.windows(2).any(|pair| pair[0].floors != pair[1].floors);
+        }
+        self.has_promised = true;
+    }
+
+    /// Returns a `request` for each owner of ranges that get a floor, made from those ranges.
+    fn floor_requests(&self, request: impl Fn(Arc<[TokenRange]>) -> Request) -> BTreeMap<NodeId, Request> {
+        let mut by_owner: BTreeMap<NodeId, Vec<TokenRange>> = BTreeMap::new();
+        for group in self.groups.iter().filter(|group| self.may_raise_floors && group.gets_floor) {
+            for &owner in &group.owners {
+                by_owner.entry(owner).or_default().extend(&group.ranges);
+            }
+        }
+        by_owner.into_iter().map(|(owner, ranges)| (owner, request(join_adjacent(ranges).into()))).collect()
+    }
+
+    /// Cuts the parts whose owners differ and compares the pieces. If none is left to cut, streams the unequal parts.
+    fn narrow_down(&mut self, run: &mut ChangeRun) {
+        for part in mem::take(&mut self.parts).into_values() {
+            let owners = self.groups[part.group].owners.iter();
+            let digests: Vec<&RangeDigest> = owners.filter_map(|owner| part.digests.get(owner)).collect();
+            if digests.windows(2).all(|pair| pair[0].holds_same(pair[1])) {
+                continue;
+            }
+            // An owner without entries lacks all of them, so there is nothing to locate.
+            let is_located = digests.iter().all(|digest| digest.versions <= run.limits.repair_versions)
+                || digests.iter().any(|digest| digest.versions == 0);
+            match cut(&part.ranges, run.limits.repair_parts) {
+                pieces if is_located || pieces.len() < 2 => self.unequal.push(part),
+                pieces => self.parts.extend(pieces.into_iter().filter_map(|ranges| new_part(part.group, ranges))),
+            }
+        }
+        if !self.parts.is_empty() {
+            return self.request_digests(run);
+        }
+        let mut plan = StreamPlan::default();
+        for part in &self.unequal {
+            let owners = &self.groups[part.group].owners;
+            part.ranges.iter().for_each(|&range| plan.add(StreamKind::Repair, owners, owners, range));
+        }
+        run.stream(plan);
+    }
+}
+
+/// Returns a part without digests, and its key in [`Repair::parts`].
+fn new_part(group: usize, ranges: Arc<[TokenRange]>) -> Option<(Token, DigestPart)> {
+    Some((ranges.first()?.first, DigestPart { group, ranges, digests: BTreeMap::new() }))
+}
+
+/// Sorts disjoint ranges and joins those that touch.
+fn join_adjacent(mut ranges: Vec<TokenRange>) -> Vec<TokenRange> {
+    ranges.sort_unstable();
+    ranges.dedup_by(|next, last| {
+        let touches = last.last.0.checked_add(1) == Some(next.first.0);
+        last.last = if touches { next.last } else { last.last };
+        touches
+    });
+    ranges
+}
+
+/// Cuts `ranges` into at most `max` lists. Returns fewer than two if they cannot be cut.
+fn cut(ranges: &[TokenRange], max: usize) -> Vec<Arc<[TokenRange]>> {
+    let [TokenRange { first, last }] = ranges else {
+        return ranges.chunks(ranges.len().div_ceil(max).max(1)).map(Arc::from).collect();
+    };
+    let width = (last.0 - first.0) / max as u64 + 1;
+    let starts = std::iter::successors(Some(first.0), |start| start.checked_add(width).filter(|next| *next <= last.0));
+    let piece =
+        |start: u64| TokenRange { first: Token(start), last: Token(start.saturating_add(width - 1).min(last.0)) };
+    starts.map(|start| Arc::from([piece(start)])).collect()
+}
+
+#[cfg(test)]
+mod tests;

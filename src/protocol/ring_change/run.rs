@@ -1,0 +1,318 @@
+//! The state that all three machines share: the phase, the requests in flight, the fence and the streams.
+//!
+//! A machine starts a phase by one call, such as [`ChangeRun::fence`] or [`ChangeRun::stream`]. It is asked for the next
+//! one when [`ChangeRun::is_phase_complete`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::stream::{Stream, StreamPlan};
+use super::{ChangeOutcome, ChangeStep, SILENCE_TIMEOUT, TransferStats};
+use crate::protocol::message::{Reply, Request};
+use crate::topology::{Topology, TopologyRecord};
+use crate::types::{Level, Limits, NodeId, Replicas, Time, TokenRange};
+
+/// An unanswered request is sent again after this time.
+const RESEND_AFTER: Time = Time(100_000);
+
+/// The step that a change is at. Each stage of a rebalance goes through several of them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ChangePhase {
+    /// The topology has yet to be handed to the driver.
+    Publish,
+    /// The driver is committing the topology.
+    Publishing,
+    /// Nodes durably raise their epoch, which shuts out coordinators with an older topology.
+    Fence,
+    /// Owners summarise what they hold.
+    Digest,
+    /// Owners promise to refuse old writes.
+    Promise,
+    /// Donors send pages to receivers.
+    Stream,
+    /// Receivers make what they got durable.
+    Sync,
+    /// The last requests: discard ranges, end a recovery, or raise floors.
+    Finish,
+    /// The change has ended.
+    Over(ChangeOutcome),
+}
+
+/// A request that has not been answered.
+#[derive(Debug)]
+pub struct InflightRequest {
+    pub to: NodeId,
+    pub request: Request,
+    /// The index of the stream that it belongs to.
+    pub stream: Option<usize>,
+    /// True if the node refused it for lack of the topology. A fence is then sent in its place, until that is answered.
+    pub is_behind: bool,
+    first_sent: Time,
+    last_sent: Time,
+}
+
+/// The progress of one change.
+#[derive(Debug)]
+pub struct ChangeRun {
+    pub topology: Arc<Topology>,
+    pub phase: ChangePhase,
+    pub moved: TransferStats,
+    /// Monotonic time, which says nothing about versions.
+    pub now: Time,
+    pub timeout: Time,
+    pub limits: Limits,
+    /// The unanswered requests of this phase, by id.
+    pub inflight: BTreeMap<u64, InflightRequest>,
+    /// The ids of those that the driver has to send, or to send again.
+    due: BTreeSet<u64>,
+    next_id: u64,
+    /// The nodes that the last fence was sent to, ascending.
+    pub fence_targets: Vec<NodeId>,
+    /// The nodes that have answered that fence.
+    pub fenced: BTreeSet<NodeId>,
+    /// The nodes that have timed out or refused and not answered since, and those that are removed by force.
+    pub silent: BTreeSet<NodeId>,
+    /// The nodes that reported at a fence that they lost data.
+    pub recovering: BTreeSet<NodeId>,
+    /// The nodes that reported at a fence that they lost their vote.
+    pub lost_vote: BTreeSet<NodeId>,
+    /// True if a node reported at a fence that it holds data outside its ranges.
+    pub has_foreign_data: bool,
+    /// The streams of the last `Stream` phase. The first `started` have begun, and `finished` have ended.
+    pub streams: Vec<Stream>,
+    started: usize,
+    pub finished: usize,
+}
+
+impl ChangeRun {
+    /// Returns a run that is about to publish `topology`.
+    pub fn new(topology: Arc<Topology>, now: Time) -> ChangeRun {
+        ChangeRun {
+            silent: topology.record().dead.iter().copied().collect(),
+            topology,
+            phase: ChangePhase::Publish,
+            moved: TransferStats::default(),
+            now,
+            timeout: SILENCE_TIMEOUT,
+            limits: Limits::DEFAULT,
+            inflight: BTreeMap::new(),
+            due: BTreeSet::new(),
+            next_id: 0,
+            fence_targets: Vec::new(),
+            fenced: BTreeSet::new(),
+            recovering: BTreeSet::new(),
+            lost_vote: BTreeSet::new(),
+            has_foreign_data: false,
+            streams: Vec::new(),
+            started: 0,
+            finished: 0,
+        }
+    }
+
+    /// Returns the driver's next action, if this phase has one. Starts streams while the limit allows.
+    pub fn poll(&mut self) -> Option<ChangeStep> {
+        while self.phase == ChangePhase::Stream
+            && self.started < self.streams.len().min(self.finished.saturating_add(self.limits.streams))
+        {
+            self.started += 1;
+            self.continue_stream(self.started - 1, self.streams[self.started - 1].next_page());
+        }
+        while let Some(id) = self.due.pop_first() {
+            let Some(sent) = self.inflight.get_mut(&id) else { continue };
+            sent.last_sent = self.now;
+            let request = if sent.is_behind { fence_request(&self.topology) } else { sent.request.clone() };
+            return Some(ChangeStep::Send { to: sent.to, id, request });
+        }
+        match &self.phase {
+            ChangePhase::Publish => {
+                self.phase = ChangePhase::Publishing;
+                Some(ChangeStep::Publish(Arc::clone(&self.topology)))
+            }
+            ChangePhase::Over(outcome) => Some(ChangeStep::Done(outcome.clone())),
+            _ => None,
+        }
+    }
+
+    /// Returns true if the phase waits for nothing more.
+    pub fn is_phase_complete(&self) -> bool {
+        let is_heard = |node| self.fenced.contains(node) || self.silent.contains(node);
+        match self.phase {
+            ChangePhase::Fence => self.fence_targets.iter().all(is_heard),
+            ChangePhase::Stream => self.finished == self.streams.len(),
+            _ => self.inflight.is_empty(),
+        }
+    }
+
+    /// Starts `phase` with `requests`. Answers to the requests of earlier phases are ignored from now on.
+    pub fn enter(&mut self, phase: ChangePhase, requests: impl IntoIterator<Item = (NodeId, Request)>) {
+        self.phase = phase;
+        self.inflight.clear();
+        for (to, request) in requests {
+            self.send(to, request, None);
+        }
+    }
+
+    /// Publishes the topology of `record`.
+    pub fn publish(&mut self, record: TopologyRecord) {
+        self.topology = Arc::new(Topology::new(record));
+        self.enter(ChangePhase::Publish, []);
+    }
+
+    /// Sends the topology to `targets`.
+    pub fn fence(&mut self, targets: Vec<NodeId>) {
+        let request = fence_request(&self.topology);
+        self.enter(ChangePhase::Fence, targets.iter().map(|&node| (node, request.clone())));
+        self.fence_targets = targets;
+        self.fenced.clear();
+    }
+
+    /// Sends the topology to all nodes, except those that are removed by force.
+    pub fn fence_all(&mut self) {
+        let nodes = self.topology.nodes().into_iter().map(|member| member.id);
+        self.fence(nodes.filter(|node| !self.topology.record().dead.contains(node)).collect());
+    }
+
+    /// Starts the streams of `plan`, except those from or to a silent node.
+    pub fn stream(&mut self, plan: StreamPlan) {
+        let answers = |stream: &Stream| !self.silent.contains(&stream.donor) && !self.silent.contains(&stream.receiver);
+        self.streams = plan.into_streams(self.topology.epoch()).filter(answers).collect();
+        (self.started, self.finished) = (0, 0);
+        self.enter(ChangePhase::Stream, []);
+    }
+
+    /// Tells the receivers of the streams to sync, and gives them their donors' floors. A node in `requests` is sent its
+    /// request from there instead. Skips silent nodes.
+    pub fn sync(&mut self, mut requests: BTreeMap<NodeId, Request>) {
+        let epoch = self.topology.epoch();
+        for stream in &self.streams {
+            let request = requests.entry(stream.receiver).or_insert(Request::Sync { epoch, floors: Vec::new() });
+            if let Request::Sync { floors, .. } = request {
+                floors.extend(&stream.floors);
+            }
+        }
+        requests.retain(|node, _| !self.silent.contains(node));
+        self.enter(ChangePhase::Sync, requests);
+    }
+
+    /// Tells nodes to drop the ranges that they have lost. Silent nodes do so when they return.
+    pub fn discard(&mut self, mut lost: BTreeMap<NodeId, Vec<TokenRange>>) {
+        let epoch = self.topology.epoch();
+        lost.retain(|node, ranges| !ranges.is_empty() && !self.silent.contains(node));
+        let discards = lost.into_iter().map(|(node, ranges)| (node, Request::Discard { epoch, ranges: ranges.into() }));
+        self.enter(ChangePhase::Finish, discards);
+    }
+
+    /// Ends the change with success.
+    pub fn complete(&mut self) {
+        self.enter(ChangePhase::Over(ChangeOutcome::Complete(self.moved.clone())), []);
+    }
+
+    /// Ends the change because it needs the node `silent`.
+    pub fn give_up(&mut self, silent: NodeId) {
+        self.enter(ChangePhase::Over(ChangeOutcome::Aborted { silent }), []);
+    }
+
+    /// Queues a request for the driver.
+    pub fn send(&mut self, to: NodeId, request: Request, stream: Option<usize>) {
+        self.queue(InflightRequest {
+            to,
+            request,
+            stream,
+            is_behind: false,
+            first_sent: self.now,
+            last_sent: self.now,
+        });
+    }
+
+    /// Queues a request again under a new id, with a fresh timeout.
+    pub fn send_again(&mut self, sent: InflightRequest, is_behind: bool) {
+        self.queue(InflightRequest { is_behind, first_sent: self.now, last_sent: self.now, ..sent });
+    }
+
+    fn queue(&mut self, request: InflightRequest) {
+        self.inflight.insert(self.next_id, request);
+        self.due.insert(self.next_id);
+        self.next_id += 1;
+    }
+
+    /// Returns the time of the next resend.
+    pub fn wake_at(&self) -> Time {
+        self.inflight.values().map(|sent| sent.last_sent.plus(RESEND_AFTER)).min().unwrap_or(Time::NEVER)
+    }
+
+    /// Queues the resends that are due. Returns the nodes that have timed out.
+    pub fn on_time(&mut self, now: Time) -> Vec<NodeId> {
+        self.now = self.now.max(now);
+        let mut timed_out = Vec::new();
+        for (&id, sent) in &self.inflight {
+            if sent.last_sent.plus(RESEND_AFTER) <= self.now {
+                self.due.insert(id);
+            }
+            if sent.first_sent.plus(self.timeout) <= self.now && !timed_out.contains(&sent.to) {
+                timed_out.push(sent.to);
+            }
+        }
+        timed_out
+    }
+
+    /// Records an answer to a fence. Ignores other replies.
+    pub fn on_fenced(&mut self, from: NodeId, reply: Reply) {
+        if let Reply::Fenced { epoch, condition } = reply
+            && epoch >= self.topology.epoch()
+        {
+            self.fenced.insert(from);
+            self.recovering.extend(condition.recovering.then_some(from));
+            self.lost_vote.extend(condition.lost_vote.then_some(from));
+            self.has_foreign_data |= condition.has_foreign_data;
+        }
+    }
+
+    /// Passes the reply to `request` on to the stream with that `index`.
+    pub fn on_stream_reply(&mut self, index: usize, request: &Request, reply: Reply) {
+        let next = self.streams[index].on_reply(request, reply, &mut self.moved);
+        self.continue_stream(index, next);
+    }
+
+    fn continue_stream(&mut self, index: usize, next: Option<(NodeId, Request)>) {
+        match next {
+            Some((to, request)) => self.send(to, request, Some(index)),
+            None => self.finished += 1,
+        }
+    }
+
+    /// Returns the streams that are running or have yet to start.
+    pub fn unfinished_streams(&self) -> impl Iterator<Item = &Stream> {
+        let running = self.inflight.values().filter_map(|sent| self.streams.get(sent.stream?));
+        running.chain(&self.streams[self.started..])
+    }
+
+    /// Goes on without `node`: withdraws its requests and ends its streams.
+    pub fn leave_out(&mut self, node: NodeId) {
+        self.inflight.retain(|_, sent| {
+            let ends_stream = sent.stream.is_some_and(|index| self.streams[index].involves(node));
+            self.finished += usize::from(ends_stream);
+            sent.to != node && !ends_stream
+        });
+        self.streams[self.started..].iter_mut().filter(|stream| stream.involves(node)).for_each(Stream::cancel);
+    }
+
+    /// Returns the nodes of `set` that are not silent.
+    pub fn answering(&self, set: &Replicas) -> Replicas {
+        set.as_slice().iter().copied().filter(|node| !self.silent.contains(node)).collect()
+    }
+
+    /// Returns true if more than half of `set` answers, or if it is empty. Such a majority holds every acknowledged write.
+    pub fn has_majority(&self, set: &Replicas) -> bool {
+        set.is_empty() || self.answering(set).len() >= Level::Quorum.need(set.len())
+    }
+
+    /// Returns the silent nodes among the targets of the last fence, ascending.
+    pub fn silent_targets(&self) -> impl Iterator<Item = NodeId> {
+        self.fence_targets.iter().copied().filter(|node| self.silent.contains(node))
+    }
+}
+
+/// Returns the request that brings a node to `topology`.
+pub fn fence_request(topology: &Arc<Topology>) -> Request {
+    Request::Fence { topology: Arc::clone(topology) }
+}
