@@ -7,18 +7,18 @@ use crate::command::findings::{Figure, FigureTable, Findings, Plot};
 use crate::command::render::{chance, counted, significant};
 use crate::command::{CommandError, Query, UsageError};
 
-pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
-    let needs = Requirements::read(inquiry.query)?;
-    let replicas = inquiry.query.counts("--replicas", 1..=MAX_REPLICAS as u64)?;
+pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
+    let needs = Requirements::read(context.query)?;
+    let replicas = context.query.counts("--replicas", 1..=MAX_REPLICAS as u64)?;
     let replicas = replicas.unwrap_or_else(|| (1..=(2 * needs.survive as u64 + 1).max(5)).collect());
-    let model = StalenessModel::read(inquiry)?;
+    let model = StalenessModel::read(context)?;
     if needs.stale.is_some_and(|stale| stale > 0.0 && stale * (model.trials as f64) < 9.999) {
-        return Err(inquiry
+        return Err(context
             .query
             .error("--stale is too small to judge by so few trials; raise --trials, or say --stale 0%")
             .into());
     }
-    let predictions = replicas.iter().map(|n| model.predict(*n as usize, &inquiry.pool));
+    let predictions = replicas.iter().map(|n| model.predict(*n as usize, &context.pool));
     let predictions = predictions.collect::<Result<Vec<_>, _>>()?;
     let (mut possible, others): (Vec<_>, Vec<_>) =
         predictions.iter().flat_map(Prediction::rows).partition(|row| needs.misses(row).is_empty());

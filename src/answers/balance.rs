@@ -4,7 +4,7 @@
 
 mod hashing;
 mod keys;
-pub(super) mod random_rings;
+pub mod random_rings;
 
 use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, featured};
@@ -15,13 +15,13 @@ use hashing::{HashScheme, KeyLocator};
 use keys::KeySource;
 use random_rings::{INTERVAL, RandomRings, loads, quantile, sorted, spread};
 
-pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
-    let layouts = read_layouts(inquiry)?;
+pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
+    let layouts = read_layouts(context)?;
     let largest = &layouts[layouts.len() - 1];
-    let vnodes = largest.vnodes(inquiry, &[1, 16, 64, 256])?;
-    let keys = KeySource::read(inquiry)?;
+    let vnodes = largest.vnodes(context, &[1, 16, 64, 256])?;
+    let keys = KeySource::read(context)?;
     let mut remarks = vec![LOAD_REMARK.to_owned(), INTERVAL_REMARK.to_owned(), MOVE_REMARK.to_owned()];
-    let mut cases = build_cases(inquiry, &layouts, &vnodes)?;
+    let mut cases = build_cases(context, &layouts, &vnodes)?;
     if !cases.iter().any(|case| case.scheme == HashScheme::Jump && case.layout.len() == largest.len()) {
         remarks.push("Jump hash is left out: it has no weights.".to_owned());
     }
@@ -29,20 +29,20 @@ pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandErro
         remarks.push("A node of weight 2 has twice the virtual nodes, and twice the fair share.".to_owned());
     }
     remarks.push("More virtual nodes make a loss of data more likely: see durability.".to_owned());
-    let is_timed = inquiry.query.has("--time");
-    let costs = cases.iter().map(|case| inquiry.pool.check().map(|()| case.cost_row(is_timed)));
+    let is_timed = context.query.has("--time");
+    let costs = cases.iter().map(|case| context.pool.check().map(|()| case.cost_row(is_timed)));
     let costs = costs.collect::<Result<_, _>>()?;
     remarks.push(if is_timed { TIME_REMARK } else { "--time adds the time of a lookup." }.to_owned());
-    let count = keys.as_ref().map(|keys| count_keys(inquiry, keys, &mut cases, &mut remarks)).transpose()?;
+    let count = keys.as_ref().map(|keys| count_keys(context, keys, &mut cases, &mut remarks)).transpose()?;
     let zipf = if let Some(KeySource::Numbered { zipf, .. }) = keys { zipf } else { None };
     let title = match (count, zipf) {
         (None, _) => "load, for uniform keys".to_owned(),
         (Some(count), None) => format!("load, for {}", counted(count, "key")),
         (Some(count), Some(zipf)) => format!("load, for requests to {} (zipfian, {zipf})", counted(count, "key")),
     };
-    let rows = cases.iter().map(|case| case.load_row(inquiry)).collect::<Result<_, _>>()?;
+    let rows = cases.iter().map(|case| case.load_row(context)).collect::<Result<_, _>>()?;
     let by_size: Vec<_> = cases.chunk_by(|one, other| one.layout.len() == other.layout.len()).collect();
-    let main = featured(inquiry, &vnodes);
+    let main = featured(context, &vnodes);
     let (ring, main) = (counted(vnodes[main], "virtual node"), &by_size[by_size.len() - 1][main]);
     let mut plots = vec![main.share_plot()];
     if vnodes.len() > 1 {
@@ -71,14 +71,14 @@ pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandErro
 }
 
 /// Returns the clusters to compare, at least one, from small to large.
-fn read_layouts(inquiry: &QueryContext<'_>) -> Result<Vec<NodeLayout>, UsageError> {
-    let query = inquiry.query;
+fn read_layouts(context: &QueryContext<'_>) -> Result<Vec<NodeLayout>, UsageError> {
+    let query = context.query;
     let weight = |text: &str| units::decimal(text).filter(|weight| (0.01..=100.0).contains(weight));
     let list = |text: &str| text.split(',').map(weight).collect::<Option<Vec<_>>>();
     let weights = query.value("--weights", "a list of weights from 0.01 to 100 (2,2,0.5)", list)?;
     let mut layouts = match query.counts("--nodes", 1..=MAX_DESCRIBED_NODES)? {
         Some(counts) => counts.into_iter().map(NodeLayout::numbered).collect(),
-        None => vec![NodeLayout::of(inquiry, None, 12)?],
+        None => vec![NodeLayout::of(context, None, 12)?],
     };
     let Some(weights) = weights else { return Ok(layouts) };
     if weights.len() > layouts[0].len() {
@@ -93,7 +93,7 @@ fn read_layouts(inquiry: &QueryContext<'_>) -> Result<Vec<NodeLayout>, UsageErro
 
 /// Returns for each cluster its rings, then the other schemes.
 fn build_cases<'a>(
-    inquiry: &QueryContext<'_>,
+    context: &QueryContext<'_>,
     layouts: &'a [NodeLayout],
     vnodes: &[u64],
 ) -> Result<Vec<BalanceCase<'a>>, CommandError> {
@@ -106,14 +106,14 @@ fn build_cases<'a>(
     }
     if tokens > 2 * MAX_TOKENS {
         let problem = format!("all rings together have at most {} tokens; use fewer --vnodes", grouped(2 * MAX_TOKENS));
-        return Err(inquiry.query.error(problem).into());
+        return Err(context.query.error(problem).into());
     }
-    inquiry.pool.map("placements", cases.len(), |index| BalanceCase::new(cases[index].0, cases[index].1))
+    context.pool.map("placements", cases.len(), |index| BalanceCase::new(cases[index].0, cases[index].1))
 }
 
 /// Replaces the shares of all hashes by those of the keys, and returns the number of keys.
 fn count_keys(
-    inquiry: &QueryContext<'_>,
+    context: &QueryContext<'_>,
     keys: &KeySource,
     cases: &mut Vec<BalanceCase<'_>>,
     remarks: &mut Vec<String>,
@@ -126,7 +126,7 @@ fn count_keys(
             .push(format!("Rendezvous is too slow to count these keys on more than {}.", counted(max_nodes, "node")));
     }
     let locators: Vec<_> = cases.iter().map(|case| (&case.locator, case.layout.len())).collect();
-    let (count, shares) = keys.count(inquiry, &locators)?;
+    let (count, shares) = keys.count(context, &locators)?;
     cases.iter_mut().zip(shares).for_each(|(case, shares)| case.shares = shares);
     Ok(count)
 }
@@ -184,9 +184,9 @@ impl BalanceCase<'_> {
         ]
     }
 
-    fn load_row(&self, inquiry: &QueryContext<'_>) -> Result<Vec<Figure>, CommandError> {
+    fn load_row(&self, context: &QueryContext<'_>) -> Result<Vec<Figure>, CommandError> {
         let rings =
-            self.vnodes().map(|vnodes| RandomRings::draw(inquiry, self.layout, vnodes, RANDOM_RINGS)).transpose()?;
+            self.vnodes().map(|vnodes| RandomRings::draw(context, self.layout, vnodes, RANDOM_RINGS)).transpose()?;
         let interval = |field, heading, of: fn(&RandomRings) -> &[f64]| {
             let ends = rings.as_ref().map(|rings| INTERVAL.map(|share| quantile(of(rings), share)));
             Figure::new(

@@ -7,14 +7,14 @@ use crate::command::CommandError;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::render::{chance, counted, significant};
 
-pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
-    let query = inquiry.query;
-    let copies = inquiry
+pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
+    let query = context.query;
+    let copies = context
         .cluster
         .map_or(3, |cluster| u64::from(cluster.config().copies).min(cluster.members().len() as u64).max(1));
     let replicas = query.counts("--replicas", 1..=MAX_REPLICAS as u64)?.unwrap_or(vec![copies]);
-    let (within, model) = (query.milliseconds("--within")?, StalenessModel::read(inquiry)?);
-    let predictions = replicas.iter().map(|n| model.predict(*n as usize, &inquiry.pool));
+    let (within, model) = (query.milliseconds("--within")?, StalenessModel::read(context)?);
+    let predictions = replicas.iter().map(|n| model.predict(*n as usize, &context.pool));
     let predictions = predictions.collect::<Result<Vec<_>, _>>()?;
     let rows: Vec<_> = predictions.iter().flat_map(Prediction::rows).collect();
     // Three is the smallest N whose majorities survive a dead node.
@@ -39,7 +39,7 @@ pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandErro
         has_failed: false,
     };
     if query.has("--measure") {
-        measure::add(inquiry, &model, &rows, within, &mut findings)?;
+        measure::add(context, &model, &rows, within, &mut findings)?;
     }
     Ok(findings)
 }
@@ -88,7 +88,7 @@ fn figures(row: &QuorumTimes<'_>, within: f64) -> Vec<Figure> {
 }
 
 /// Returns the chance of a fresh read. A sample without a stale read does not prove that there is none.
-pub(super) fn fresh(row: &QuorumTimes<'_>, within: f64) -> Figure {
+pub fn fresh(row: &QuorumTimes<'_>, within: f64) -> Figure {
     let share = row.fresh_after.share_within(within);
     let text = match share {
         _ if row.quorums.overlap() => "always".to_owned(),
@@ -105,7 +105,7 @@ pub(super) fn fresh(row: &QuorumTimes<'_>, within: f64) -> Figure {
 }
 
 /// Returns the six columns of latencies: field, heading, times and quantile.
-pub(super) fn percentiles<'a>(
+pub fn percentiles<'a>(
     read: &'a Distribution,
     write: &'a Distribution,
 ) -> [(&'static str, &'static str, &'a Distribution, f64); 6] {

@@ -3,7 +3,7 @@
 //! Both figures come from one curve, the chance of a loss by the number of dead nodes. Every replica set is taken to
 //! hold a key, and nodes die independently: there are no racks.
 
-pub(super) mod sets;
+pub mod sets;
 
 use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, default_copies, featured};
@@ -13,20 +13,20 @@ use crate::command::{CommandError, Query, UsageError, units};
 use crate::types::MAX_COPIES;
 use sets::ReplicaSets;
 
-pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
-    let query = inquiry.query;
-    let layout = NodeLayout::of(inquiry, query.count("--nodes", 1..=MAX_DESCRIBED_NODES)?, 100)?;
+pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
+    let query = context.query;
+    let layout = NodeLayout::of(context, query.count("--nodes", 1..=MAX_DESCRIBED_NODES)?, 100)?;
     let nodes = layout.len() as u64;
-    let vnodes = layout.vnodes(inquiry, &[1, 16, 128])?;
+    let vnodes = layout.vnodes(context, &[1, 16, 128])?;
     let copies = query.counts("--replicas", 1..=nodes.min(MAX_COPIES as u64))?;
-    let copies = copies.unwrap_or_else(|| vec![default_copies(inquiry).min(nodes)]);
+    let copies = copies.unwrap_or_else(|| vec![default_copies(context).min(nodes)]);
     let widths = query.counts("--copysets", 1..=(nodes - 1).clamp(1, MAX_TOKENS / nodes))?.unwrap_or_default();
     let model = FailureModel::read(query, nodes, copies[copies.len() - 1])?;
     let rules = vnodes.iter().copied().map(SetRule::Ring).chain(widths.into_iter().map(SetRule::Copysets));
     let cases = copies.iter().flat_map(|copies| rules.clone().map(|rule| (rule, *copies)));
     let risks =
-        cases.map(|(rule, copies)| model.risk(inquiry, &layout, rule, copies)).collect::<Result<Vec<_>, _>>()?;
-    let main = featured(inquiry, &vnodes);
+        cases.map(|(rule, copies)| model.risk(context, &layout, rule, copies)).collect::<Result<Vec<_>, _>>()?;
+    let main = featured(context, &vnodes);
     let deaths = format!(
         "{} of {} {}",
         grouped(model.dead),
@@ -107,20 +107,20 @@ impl FailureModel {
 
     fn risk(
         &self,
-        inquiry: &QueryContext<'_>,
+        context: &QueryContext<'_>,
         layout: &NodeLayout,
         rule: SetRule,
         copies: u64,
     ) -> Result<LossRisk, CommandError> {
-        inquiry.pool.check()?;
+        context.pool.check()?;
         let sets = match rule {
             SetRule::Ring(vnodes) => ReplicaSets::ring(&layout.members(vnodes), copies as usize),
             SetRule::Copysets(width) => {
-                ReplicaSets::copysets(layout.len(), copies as usize, width as usize, inquiry.seed)
+                ReplicaSets::copysets(layout.len(), copies as usize, width as usize, context.seed)
             }
         };
-        inquiry.pool.check()?;
-        let curve = sets.curve(inquiry, self.trials)?;
+        context.pool.check()?;
+        let curve = sets.curve(context, self.trials)?;
         // Trials that all agree show neither that there is no error nor that a loss is certain.
         let one_trial = 1.0 / self.trials as f64;
         let estimate = |figure: &dyn Fn(&[f64]) -> f64| match (figure(&curve.chances), curve.error(figure)) {
@@ -229,7 +229,7 @@ fn loss_per_year(curve: &[f64], failures: f64, repair_years: f64) -> f64 {
 }
 
 /// Returns the chance that exactly `dead` of `nodes` are dead, if each is dead with a chance below 1.
-pub(super) fn binomial(nodes: usize, dead: usize, chance: f64) -> f64 {
+pub fn binomial(nodes: usize, dead: usize, chance: f64) -> f64 {
     let log_factorial = |number: usize| libm::lgamma(number as f64 + 1.0);
     let ways = log_factorial(nodes) - log_factorial(dead) - log_factorial(nodes - dead);
     let deaths = if dead == 0 { 0.0 } else { dead as f64 * libm::log(chance) };

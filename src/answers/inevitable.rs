@@ -20,13 +20,13 @@ use crate::command::{CommandError, Query, escape};
 use crate::types::Time;
 use crate::types::rng::RngStreams;
 use curve::{ChanceCurve, ChanceJump, HitRate};
-pub(super) use seed::answer;
+pub use seed::answer;
 pub use session::{PastCommand, SessionHistory, answer_session};
 
 /// Plays a run again, until its end or until the second argument says that it is done.
 type Replayer<'a> = &'a (dyn Fn(Branch, &dyn Fn(&Cluster) -> bool) -> Result<Branch, CommandError> + Sync);
 
-/// The study of one bad ending.
+/// The search of one bad ending.
 struct CauseSearch<'a> {
     pool: &'a Pool,
     seed: u64,

@@ -10,25 +10,25 @@ use crate::types::{MAX_NODES, MAX_VNODES, NodeId, TokenRange};
 
 /// Nodes with their labels and weights. A node's number is its position.
 #[derive(Clone)]
-pub(super) struct NodeLayout {
-    pub(super) labels: Vec<Arc<str>>,
-    pub(super) weights: Vec<f64>,
+pub struct NodeLayout {
+    pub labels: Vec<Arc<str>>,
+    pub weights: Vec<f64>,
 }
 
 impl NodeLayout {
     /// Returns `node1`, `node2` and so on, each of weight 1.
-    pub(super) fn numbered(count: u64) -> NodeLayout {
+    pub fn numbered(count: u64) -> NodeLayout {
         let labels = (1..=count).map(|number| format!("node{number}").into()).collect();
         NodeLayout { labels, weights: vec![1.0; count as usize] }
     }
 
     /// Returns `count` nodes if that is given, else the session's nodes, else `default` nodes.
-    pub(super) fn of(inquiry: &QueryContext<'_>, count: Option<u64>, default: u64) -> Result<NodeLayout, UsageError> {
-        let (None, Some(cluster)) = (count, inquiry.cluster) else {
+    pub fn of(context: &QueryContext<'_>, count: Option<u64>, default: u64) -> Result<NodeLayout, UsageError> {
+        let (None, Some(cluster)) = (count, context.cluster) else {
             return Ok(NodeLayout::numbered(count.unwrap_or(default)));
         };
         if cluster.ring_members().is_empty() {
-            return Err(inquiry.query.error("the cluster has no nodes; describe one with --nodes 12"));
+            return Err(context.query.error("the cluster has no nodes; describe one with --nodes 12"));
         }
         let node =
             |member: &Member| (member.label.clone(), f64::from(member.vnodes) / f64::from(cluster.config().vnodes));
@@ -36,17 +36,17 @@ impl NodeLayout {
         Ok(NodeLayout { labels, weights })
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.labels.len()
     }
 
     /// Returns true if a node has this label, in any case.
-    pub(super) fn has(&self, label: &str) -> bool {
+    pub fn has(&self, label: &str) -> bool {
         self.labels.iter().any(|known| known.eq_ignore_ascii_case(label))
     }
 
     /// Returns the layout with one more node. Its default label is the next free `nodeN`.
-    pub(super) fn with(mut self, label: Option<String>, weight: f64) -> NodeLayout {
+    pub fn with(mut self, label: Option<String>, weight: f64) -> NodeLayout {
         let mut numbered = (self.len() + 1..).map(|number| format!("node{number}"));
         let label = label.or_else(|| numbered.find(|label| !self.has(label))).unwrap_or_default();
         self.labels.push(label.into());
@@ -55,35 +55,35 @@ impl NodeLayout {
     }
 
     /// Returns each node's share of all weight.
-    pub(super) fn fair_shares(&self) -> Vec<f64> {
+    pub fn fair_shares(&self) -> Vec<f64> {
         normalized(&self.weights)
     }
 
     /// Returns each node's number of tokens, which is at least 1.
-    pub(super) fn tokens(&self, vnodes: u64) -> impl Iterator<Item = u64> {
+    pub fn tokens(&self, vnodes: u64) -> impl Iterator<Item = u64> {
         self.weights.iter().map(move |weight| ((weight * vnodes as f64).round() as u64).max(1))
     }
 
     /// Returns the members of a ring, for one of [`NodeLayout::vnodes`].
-    pub(super) fn members(&self, vnodes: u64) -> Vec<Member> {
+    pub fn members(&self, vnodes: u64) -> Vec<Member> {
         let nodes = (0..).zip(self.labels.iter().cloned()).zip(self.tokens(vnodes));
         nodes.map(|((id, label), tokens)| Member { id: NodeId(id), label, vnodes: tokens as u16 }).collect()
     }
 
     /// Returns the numbers of virtual nodes to compare, at least one: `--vnodes`, or the defaults and the session's.
-    pub(super) fn vnodes(&self, inquiry: &QueryContext<'_>, defaults: &[u64]) -> Result<Vec<u64>, UsageError> {
+    pub fn vnodes(&self, context: &QueryContext<'_>, defaults: &[u64]) -> Result<Vec<u64>, UsageError> {
         let fits = |vnodes: &u64| {
             self.tokens(*vnodes).all(|tokens| tokens <= MAX_VNODES.into())
                 && self.tokens(*vnodes).sum::<u64>() <= MAX_TOKENS
         };
-        let given = inquiry.query.counts("--vnodes", 1..=MAX_VNODES.into())?;
+        let given = context.query.counts("--vnodes", 1..=MAX_VNODES.into())?;
         let mut list =
-            given.unwrap_or_else(|| defaults.iter().copied().chain(session_vnodes(inquiry)).filter(fits).collect());
+            given.unwrap_or_else(|| defaults.iter().copied().chain(session_vnodes(context)).filter(fits).collect());
         list.sort_unstable();
         list.dedup();
         if list.is_empty() || !list.iter().all(fits) {
             let (node, ring) = (grouped(MAX_VNODES.into()), grouped(MAX_TOKENS));
-            return Err(inquiry
+            return Err(context
                 .query
                 .error(format!("a node has at most {node} tokens and a ring {ring}; use fewer --vnodes")));
         }
@@ -92,31 +92,31 @@ impl NodeLayout {
 }
 
 /// Returns the position of the number of virtual nodes that a headline is about: the session's, else the last.
-pub(super) fn featured(inquiry: &QueryContext<'_>, vnodes: &[u64]) -> usize {
-    vnodes.iter().position(|count| Some(*count) == session_vnodes(inquiry)).unwrap_or(vnodes.len() - 1)
+pub fn featured(context: &QueryContext<'_>, vnodes: &[u64]) -> usize {
+    vnodes.iter().position(|count| Some(*count) == session_vnodes(context)).unwrap_or(vnodes.len() - 1)
 }
 
 /// Returns the copies of a key where `--replicas` is not given.
-pub(super) fn default_copies(inquiry: &QueryContext<'_>) -> u64 {
-    inquiry.cluster.map_or(3, |cluster| cluster.config().copies.into())
+pub fn default_copies(context: &QueryContext<'_>) -> u64 {
+    context.cluster.map_or(3, |cluster| cluster.config().copies.into())
 }
 
 /// Returns a range's share of all hashes.
-pub(super) fn width(range: TokenRange) -> f64 {
+pub fn width(range: TokenRange) -> f64 {
     ((range.last.0 - range.first.0) as f64 + 1.0) / u64::MAX as f64
 }
 
 /// Returns each amount as a share of their sum.
-pub(super) fn normalized(amounts: &[f64]) -> Vec<f64> {
+pub fn normalized(amounts: &[f64]) -> Vec<f64> {
     let total: f64 = amounts.iter().sum();
     amounts.iter().map(|amount| amount / total).collect()
 }
 
-fn session_vnodes(inquiry: &QueryContext<'_>) -> Option<u64> {
-    inquiry.cluster.map(|cluster| cluster.config().vnodes.into())
+fn session_vnodes(context: &QueryContext<'_>) -> Option<u64> {
+    context.cluster.map(|cluster| cluster.config().vnodes.into())
 }
 
 /// The most nodes that flags can describe. A node's number fits a `u16`.
-pub(super) const MAX_DESCRIBED_NODES: u64 = 10_000;
+pub const MAX_DESCRIBED_NODES: u64 = 10_000;
 /// The tokens of the largest real cluster. Its ring takes 180 MB.
-pub(super) const MAX_TOKENS: u64 = MAX_NODES as u64 * MAX_VNODES as u64;
+pub const MAX_TOKENS: u64 = MAX_NODES as u64 * MAX_VNODES as u64;

@@ -22,15 +22,15 @@ use crate::types::rng::RngStreams;
 use crate::types::{Key, Level, Levels, MAX_COPIES, NodeId, Time};
 
 /// Measures the rows of a prediction, and adds the results to its findings.
-pub(super) fn add(
-    inquiry: &QueryContext<'_>,
+pub fn add(
+    context: &QueryContext<'_>,
     model: &StalenessModel,
     rows: &[QuorumTimes<'_>],
     within: Option<f64>,
     findings: &mut Findings,
 ) -> Result<(), CommandError> {
     if rows.iter().any(|row| row.quorums.n > MAX_COPIES) {
-        return Err(inquiry
+        return Err(context
             .query
             .error(format!("a cluster has at most {MAX_COPIES} replicas; leave out --measure"))
             .into());
@@ -42,7 +42,7 @@ pub(super) fn add(
         .chain(within)
         .any(|ms| ms > MAX_MS)
     {
-        return Err(inquiry.query.error("--measure takes times up to 10 s; leave it out, or give shorter ones").into());
+        return Err(context.query.error("--measure takes times up to 10 s; leave it out, or give shorter ones").into());
     }
     // Without a wish, the later read comes when half of the stalest row's stale reads have become fresh.
     let half_life = |row: &QuorumTimes<'_>| row.fresh_after.quantile(row.fresh_after.share_within(0.0).midpoint(1.0));
@@ -54,7 +54,7 @@ pub(super) fn add(
     for row in rows {
         let Some(levels) = levels(row.quorums) else { continue };
         let run = |asks_all_once| {
-            Experiment { model, n: row.quorums.n, levels, asks_all_once, later, trials }.run(&inquiry.pool)
+            Experiment { model, n: row.quorums.n, levels, asks_all_once, later, trials }.run(&context.pool)
         };
         let (cluster, kvsim) = (run(true)?, run(false)?);
         let ranges = allowed_ranges(row, later, trials);
@@ -119,10 +119,10 @@ fn levels(Quorums { n, r, w }: Quorums) -> Option<Levels> {
 
 /// A percentile in milliseconds, or a share of fresh reads.
 #[derive(Clone, Copy)]
-pub(super) struct MeasuredFigure {
-    pub(super) field: &'static str,
+pub struct MeasuredFigure {
+    pub field: &'static str,
     heading: &'static str,
-    pub(super) value: f64,
+    pub value: f64,
 }
 
 impl MeasuredFigure {
@@ -143,7 +143,7 @@ fn summary(read: &Distribution, write: &Distribution, [at_once, later]: [f64; 2]
 }
 
 /// Returns for each figure of a [`summary`] the range in which chance leaves it, given the sizes of both samples.
-pub(super) fn allowed_ranges(row: &QuorumTimes<'_>, later: f64, measured: u64) -> Vec<[f64; 2]> {
+pub fn allowed_ranges(row: &QuorumTimes<'_>, later: f64, measured: u64) -> Vec<[f64; 2]> {
     let range = |share, size: u64| share_range(share, 1.0 / (1.0 / size as f64 + 1.0 / row.trials as f64), ERRORS);
     let times = percentiles(row.read, row.write).map(|(.., times, share)| {
         range(share, measured).map(|share| if share < 1.0 { times.quantile(share) } else { f64::INFINITY })
@@ -154,25 +154,25 @@ pub(super) fn allowed_ranges(row: &QuorumTimes<'_>, later: f64, measured: u64) -
 }
 
 /// Returns the fields of the figures that are not in their ranges.
-pub(super) fn outside(figures: &[MeasuredFigure], ranges: &[[f64; 2]]) -> Vec<&'static str> {
+pub fn outside(figures: &[MeasuredFigure], ranges: &[[f64; 2]]) -> Vec<&'static str> {
     let outside = figures.iter().zip(ranges).filter(|(figure, [low, high])| !(*low..=*high).contains(&figure.value));
     outside.map(|(figure, _)| figure.field).collect()
 }
 
 /// Trials on the simulated cluster.
-pub(super) struct Experiment<'a> {
-    pub(super) model: &'a StalenessModel,
-    pub(super) n: usize,
-    pub(super) levels: Levels,
-    pub(super) asks_all_once: bool,
+pub struct Experiment<'a> {
+    pub model: &'a StalenessModel,
+    pub n: usize,
+    pub levels: Levels,
+    pub asks_all_once: bool,
     /// Half of the reads start at once, the others so many milliseconds after their write.
-    pub(super) later: f64,
+    pub later: f64,
     /// A multiple of [`PART_TRIALS`].
-    pub(super) trials: u64,
+    pub trials: u64,
 }
 
 impl Experiment<'_> {
-    pub(super) fn run(&self, pool: &Pool) -> Result<Vec<MeasuredFigure>, CommandError> {
+    pub fn run(&self, pool: &Pool) -> Result<Vec<MeasuredFigure>, CommandError> {
         let (labels, keys) = self.layout();
         let counters = Mutex::new([TimeCounter::new(), TimeCounter::new()]);
         let label = format!("cluster, N={}, {}", self.n, self.levels);

@@ -1,6 +1,6 @@
 //! Answers for choosing a store: which quorums, how many virtual nodes, how much moves, how much is lost.
 //!
-//! Each command is a module with one function, from an `QueryContext` to [`Findings`]. Its flags are in the grammar.
+//! Each command is a module with one function, from a `QueryContext` to [`Findings`]. Its flags are in the grammar.
 //! The same seed gives the same figures on every machine and with any number of threads: work is cut into numbered
 //! parts, each with its own random numbers, and all functions are `libm`'s.
 //!
@@ -51,15 +51,15 @@ impl<'a> QueryContext<'a> {
 ///
 /// Errors are E401 for a wrong value, E402 for a file, and [`CommandError::Stopped`] once `interrupt` is set.
 pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBool>) -> Result<Findings, CommandError> {
-    let inquiry = QueryContext::new(query, cluster, interrupt)?;
+    let context = QueryContext::new(query, cluster, interrupt)?;
     match query.spec.name {
-        "compare" => compare::answer(&inquiry),
-        "advise" => advise::answer(&inquiry),
-        "balance" => balance::answer(&inquiry),
-        "plan" => plan::answer(&inquiry),
-        "durability" => durability::answer(&inquiry),
-        "inevitable" => inevitable::answer(&inquiry),
-        "validate" => validate::answer(&inquiry),
+        "compare" => compare::answer(&context),
+        "advise" => advise::answer(&context),
+        "balance" => balance::answer(&context),
+        "plan" => plan::answer(&context),
+        "durability" => durability::answer(&context),
+        "inevitable" => inevitable::answer(&context),
+        "validate" => validate::answer(&context),
         name => unreachable!("the grammar makes no query of {name}"),
     }
 }

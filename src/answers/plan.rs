@@ -15,13 +15,13 @@ use crate::error::Error;
 use crate::ring::Ring;
 use crate::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label};
 
-pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
-    let change = DescribedChange::read(inquiry)?;
-    let bandwidth = read_bandwidth(inquiry.query)?;
-    let data = DataVolume::read(inquiry)?;
-    let vnodes = change.layout.vnodes(inquiry, &[16, 64, 256])?;
-    let costs = inquiry.pool.map("rings", vnodes.len(), |row| change.cost(vnodes[row], &data, bandwidth))?;
-    let main = &costs[featured(inquiry, &vnodes)];
+pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
+    let change = DescribedChange::read(context)?;
+    let bandwidth = read_bandwidth(context.query)?;
+    let data = DataVolume::read(context)?;
+    let vnodes = change.layout.vnodes(context, &[16, 64, 256])?;
+    let costs = context.pool.map("rings", vnodes.len(), |row| change.cost(vnodes[row], &data, bandwidth))?;
+    let main = &costs[featured(context, &vnodes)];
     let labels: Vec<&str> = change.changed.iter().map(|node| change.label(*node)).collect();
     let (total, nodes) = (data.within(TokenRange::ALL) as u64, change.layout.len() as u64 - u64::from(change.joins));
     let subject = format!("{} {}", if change.joins { "Adding" } else { "Removing" }, labels.join(" "));
@@ -95,8 +95,8 @@ struct ChangeCost {
 }
 
 impl DescribedChange {
-    fn read(inquiry: &QueryContext<'_>) -> Result<DescribedChange, CommandError> {
-        let query = inquiry.query;
+    fn read(context: &QueryContext<'_>) -> Result<DescribedChange, CommandError> {
+        let query = context.query;
         let refuse = |problem: &str| Err(query.error(problem).into());
         let joins = match query.arguments.first().and_then(|word| grammar::find(word)).map(|spec| spec.name) {
             Some("addnode") => true,
@@ -105,7 +105,7 @@ impl DescribedChange {
         };
         let ids = &query.arguments[1..];
         let count = query.count("--nodes", 1..=MAX_DESCRIBED_NODES)?;
-        let mut layout = NodeLayout::of(inquiry, count, 12)?;
+        let mut layout = NodeLayout::of(context, count, 12)?;
         let is_weight = |weight: &f64| *weight > 0.0 && *weight <= MAX_VNODES.into();
         let weight =
             query.value("--weight", grammar::ArgKind::Weight.name(), |text| text.parse().ok().filter(is_weight))?;
@@ -131,8 +131,8 @@ impl DescribedChange {
         if changed.len() == layout.len() {
             return refuse("no node would be left; keep at least one");
         }
-        let copies = query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(inquiry));
-        let down = inquiry.cluster.filter(|_| count.is_none()).map(|cluster| cluster.down_nodes()).unwrap_or_default();
+        let copies = query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
+        let down = context.cluster.filter(|_| count.is_none()).map(|cluster| cluster.down_nodes()).unwrap_or_default();
         Ok(DescribedChange { layout, changed, joins, copies, down })
     }
 
@@ -198,19 +198,19 @@ enum DataVolume {
 }
 
 impl DataVolume {
-    fn read(inquiry: &QueryContext<'_>) -> Result<DataVolume, CommandError> {
+    fn read(context: &QueryContext<'_>) -> Result<DataVolume, CommandError> {
         let size = |text: &str| {
             units::size(text)
                 .or_else(|| units::size(&format!("{text}B")))
                 .filter(|size| (1..=1_000_000 * TERABYTE).contains(size))
         };
-        let given = inquiry.query.value("--data", "a size from 1B to 1000PB (500GB, 2TB, 1TiB)", size)?;
-        let (None, Some(cluster)) = (given, inquiry.cluster) else {
+        let given = context.query.value("--data", "a size from 1B to 1000PB (500GB, 2TB, 1TiB)", size)?;
+        let (None, Some(cluster)) = (given, context.cluster) else {
             return Ok(DataVolume::Even(given.unwrap_or(TERABYTE)));
         };
         let keys = cluster.key_sizes()?;
         if keys.is_empty() {
-            return Err(inquiry.query.error("the cluster holds no keys; describe its data with --data 2TB").into());
+            return Err(context.query.error("the cluster holds no keys; describe its data with --data 2TB").into());
         }
         Ok(DataVolume::Keys(keys))
     }

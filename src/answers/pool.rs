@@ -10,14 +10,14 @@ use rayon::prelude::*;
 use crate::command::{CommandError, Query};
 
 /// The threads of one command.
-pub(super) struct Pool {
+pub struct Pool {
     command: &'static str,
     threads: rayon::ThreadPool,
-    pub(super) interrupt: Arc<AtomicBool>,
+    pub interrupt: Arc<AtomicBool>,
 }
 
 impl Pool {
-    pub(super) fn new(query: &Query, interrupt: Arc<AtomicBool>) -> Result<Pool, CommandError> {
+    pub fn new(query: &Query, interrupt: Arc<AtomicBool>) -> Result<Pool, CommandError> {
         let count = query.count("--threads", 1..=256)?.unwrap_or(0) as usize;
         let threads = rayon::ThreadPoolBuilder::new().num_threads(count).build();
         let threads =
@@ -26,7 +26,7 @@ impl Pool {
     }
 
     /// Returns the results of the parts `0..count`, in order. Ctrl-C is noticed between parts, so each should be short.
-    pub(super) fn map<T: Send + Sync>(
+    pub fn map<T: Send + Sync>(
         &self,
         label: &str,
         count: usize,
@@ -38,12 +38,7 @@ impl Pool {
     }
 
     /// Runs the parts `0..count` in any order.
-    pub(super) fn for_each(
-        &self,
-        label: &str,
-        count: usize,
-        part: &(dyn Fn(usize) + Sync),
-    ) -> Result<(), CommandError> {
+    pub fn for_each(&self, label: &str, count: usize, part: &(dyn Fn(usize) + Sync)) -> Result<(), CommandError> {
         let style = ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
         let bar = ProgressBar::with_draw_target(Some(count as u64), ProgressDrawTarget::hidden());
         let bar = bar.with_style(style).with_message(label.to_owned());
@@ -63,7 +58,7 @@ impl Pool {
     }
 
     /// Returns an error after Ctrl-C.
-    pub(super) fn check(&self) -> Result<(), CommandError> {
+    pub fn check(&self) -> Result<(), CommandError> {
         if self.interrupt.load(Ordering::Relaxed) {
             return Err(CommandError::Stopped { command: self.command, holds: String::new() });
         }

@@ -19,24 +19,24 @@ use crate::types::rng::{Rng, RngStreams};
 
 /// The number of replicas, and how many of them answer a read and a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Quorums {
-    pub(super) n: usize,
-    pub(super) r: usize,
-    pub(super) w: usize,
+pub struct Quorums {
+    pub n: usize,
+    pub r: usize,
+    pub w: usize,
 }
 
 impl Quorums {
     /// Returns all choices for `n` replicas, by R and then by W.
-    pub(super) fn all(n: usize) -> impl Iterator<Item = Quorums> {
+    pub fn all(n: usize) -> impl Iterator<Item = Quorums> {
         (1..=n).flat_map(move |r| (1..=n).map(move |w| Quorums { n, r, w }))
     }
 
     /// Returns true if every read meets a replica of every finished write.
-    pub(super) fn overlap(self) -> bool {
+    pub fn overlap(self) -> bool {
         self.r + self.w > self.n
     }
 
-    pub(super) fn figures(self) -> Vec<Figure> {
+    pub fn figures(self) -> Vec<Figure> {
         let columns = [("n", "N", self.n), ("r", "R", self.r), ("w", "W", self.w)];
         columns.map(|(field, heading, count)| Figure::count(field, heading, count as u64)).into()
     }
@@ -49,18 +49,18 @@ impl std::fmt::Display for Quorums {
 }
 
 /// The inputs of the model.
-pub(super) struct StalenessModel {
-    pub(super) delays: Delays,
+pub struct StalenessModel {
+    pub delays: Delays,
     /// The delays as they were typed.
-    pub(super) name: String,
-    pub(super) trials: u64,
-    pub(super) seed: u64,
+    pub name: String,
+    pub trials: u64,
+    pub seed: u64,
 }
 
 impl StalenessModel {
     /// Reads `--preset`, `--latency`, `--round-trips`, `--delays` and `--trials`.
-    pub(super) fn read(inquiry: &QueryContext<'_>) -> Result<StalenessModel, CommandError> {
-        let query = inquiry.query;
+    pub fn read(context: &QueryContext<'_>) -> Result<StalenessModel, CommandError> {
+        let query = context.query;
         let presets = format!("one of {}", Delays::PRESETS.join(", "));
         let preset = query.value("--preset", &presets, |name| Delays::preset(&name.to_ascii_lowercase()))?;
         if ["--preset", "--latency", "--round-trips"].iter().filter(|flag| query.has(flag)).count() > 1 {
@@ -76,7 +76,7 @@ impl StalenessModel {
             }
             (None, Some(spec)) => (Delays::equal(&read_latency(query, spec)?), spec.to_owned()),
             (None, None) => {
-                let latency = inquiry.cluster.map_or(Latency::NETWORK, |cluster| cluster.latency().clone());
+                let latency = context.cluster.map_or(Latency::NETWORK, |cluster| cluster.latency().clone());
                 (Delays::equal(&latency), format!("the simulated network ({latency})"))
             }
         };
@@ -95,16 +95,16 @@ impl StalenessModel {
             name = if is_complete { text.to_owned() } else { format!("{text}, otherwise {name}") };
         }
         let trials = query.count("--trials", 1_000..=1_000_000_000)?.unwrap_or(1_000_000);
-        Ok(StalenessModel { delays, name, trials, seed: inquiry.seed })
+        Ok(StalenessModel { delays, name, trials, seed: context.seed })
     }
 
     /// Returns the inputs for JSON.
-    pub(super) fn fields(&self) -> Vec<(&'static str, Value)> {
+    pub fn fields(&self) -> Vec<(&'static str, Value)> {
         vec![("delays", self.name.as_str().into()), ("trials", self.trials.into()), ("seed", self.seed.into())]
     }
 
     /// Returns the inputs for people.
-    pub(super) fn remark(&self) -> String {
+    pub fn remark(&self) -> String {
         let (name, trials) = (&self.name, grouped(self.trials));
         let Delays { write, ack, read, response, .. } = &self.delays;
         let measured =
@@ -119,7 +119,7 @@ impl StalenessModel {
     }
 
     /// Runs the trials for `n` replicas.
-    pub(super) fn predict(&self, n: usize, pool: &Pool) -> Result<Prediction, CommandError> {
+    pub fn predict(&self, n: usize, pool: &Pool) -> Result<Prediction, CommandError> {
         let series = 2 * n + n * (n - 1) / 2;
         let counters: Vec<_> = (0..series).map(|_| Mutex::new(TimeCounter::new())).collect();
         let counter = |index: usize| counters[index].lock().unwrap_or_else(PoisonError::into_inner);
@@ -185,8 +185,8 @@ fn trial(delays: &Delays, n: usize, rng: &mut Rng, series: &mut [Vec<u64>]) {
 }
 
 /// The results of the trials for one N.
-pub(super) struct Prediction {
-    pub(super) n: usize,
+pub struct Prediction {
+    pub n: usize,
     trials: u64,
     reads: Vec<Distribution>,
     writes: Vec<Distribution>,
@@ -195,30 +195,30 @@ pub(super) struct Prediction {
 
 impl Prediction {
     /// Returns the results for one R and W.
-    pub(super) fn of(&self, r: usize, w: usize) -> QuorumTimes<'_> {
+    pub fn of(&self, r: usize, w: usize) -> QuorumTimes<'_> {
         let (read, write, fresh_after) =
             (&self.reads[r - 1], &self.writes[w - 1], &self.fresh_after[(r - 1) * self.n + w - 1]);
         QuorumTimes { quorums: Quorums { n: self.n, r, w }, trials: self.trials, read, write, fresh_after }
     }
 
-    pub(super) fn rows(&self) -> impl Iterator<Item = QuorumTimes<'_>> {
+    pub fn rows(&self) -> impl Iterator<Item = QuorumTimes<'_>> {
         Quorums::all(self.n).map(|Quorums { r, w, .. }| self.of(r, w))
     }
 }
 
 /// The predicted times for one N, R and W.
 #[derive(Clone, Copy)]
-pub(super) struct QuorumTimes<'a> {
-    pub(super) quorums: Quorums,
-    pub(super) trials: u64,
-    pub(super) read: &'a Distribution,
-    pub(super) write: &'a Distribution,
+pub struct QuorumTimes<'a> {
+    pub quorums: Quorums,
+    pub trials: u64,
+    pub read: &'a Distribution,
+    pub write: &'a Distribution,
     /// The time after the acknowledgement of a write from which a read is fresh.
-    pub(super) fresh_after: &'a Distribution,
+    pub fresh_after: &'a Distribution,
 }
 
 /// The largest N of the paper.
-pub(super) const MAX_REPLICAS: usize = 10;
+pub const MAX_REPLICAS: usize = 10;
 /// Some milliseconds of work.
 const PART_TRIALS: u64 = 20_000;
 

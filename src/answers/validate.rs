@@ -47,20 +47,20 @@ const SOURCES: &[(&str, Claims)] = &[
     ("backblaze", |_| Ok(placement::backblaze())),
 ];
 
-pub(super) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
-    claims(inquiry).map(|claims| judge(&claims))
+pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
+    claims(context).map(|claims| judge(&claims))
 }
 
-fn claims(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
+fn claims(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     let mut claims = Vec::new();
     for (name, compute) in SOURCES {
-        if inquiry.query.arguments.iter().all(|wanted| wanted.eq_ignore_ascii_case(name)) {
-            claims.extend(compute(inquiry)?);
+        if context.query.arguments.iter().all(|wanted| wanted.eq_ignore_ascii_case(name)) {
+            claims.extend(compute(context)?);
         }
     }
     if claims.is_empty() {
         let names: Vec<_> = SOURCES.iter().map(|(name, _)| *name).collect();
-        return Err(inquiry.query.error(format!("there is no such source; choose one of {}", names.join(", "))).into());
+        return Err(context.query.error(format!("there is no such source; choose one of {}", names.join(", "))).into());
     }
     Ok(claims)
 }

@@ -14,7 +14,7 @@ use crate::types::{Replicas, Time, Token};
 
 /// A kind of consistent hashing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum HashScheme {
+pub enum HashScheme {
     /// kvsim's ring with so many virtual nodes.
     Ring(u64),
     /// Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm", 2014. It has no weights.
@@ -26,7 +26,7 @@ pub(super) enum HashScheme {
 }
 
 /// The data that a scheme needs for a lookup.
-pub(super) enum KeyLocator {
+pub enum KeyLocator {
     Ring(Ring),
     /// The number of nodes.
     Jump(usize),
@@ -38,7 +38,7 @@ pub(super) enum KeyLocator {
 
 impl HashScheme {
     /// Returns Maglev with the paper's 65,537 slots, or more so that a node has at least 100.
-    pub(super) fn maglev(nodes: usize) -> HashScheme {
+    pub fn maglev(nodes: usize) -> HashScheme {
         let mut slots = (100 * nodes as u64).max(65_537);
         while (2..=slots.isqrt()).any(|divisor| slots.is_multiple_of(divisor)) {
             slots += 1;
@@ -46,7 +46,7 @@ impl HashScheme {
         HashScheme::Maglev(slots)
     }
 
-    pub(super) fn build(self, layout: &NodeLayout) -> KeyLocator {
+    pub fn build(self, layout: &NodeLayout) -> KeyLocator {
         let labels = layout.labels.iter().map(|label| label.as_bytes());
         match self {
             HashScheme::Ring(vnodes) => KeyLocator::Ring(Ring::new(&layout.members(vnodes), 1)),
@@ -69,7 +69,7 @@ impl HashScheme {
 impl KeyLocator {
     /// Returns the number of the node that a key with this hash belongs to.
     #[inline]
-    pub(super) fn node(&self, hash: u64) -> usize {
+    pub fn node(&self, hash: u64) -> usize {
         match self {
             KeyLocator::Ring(ring) => primary(ring.owners(Token(hash))),
             KeyLocator::Jump(nodes) => jump(hash, *nodes),
@@ -79,7 +79,7 @@ impl KeyLocator {
     }
 
     /// Returns each node's share of all hashes. Jump hash and rendezvous give the fair share by construction.
-    pub(super) fn shares(&self, layout: &NodeLayout) -> Vec<f64> {
+    pub fn shares(&self, layout: &NodeLayout) -> Vec<f64> {
         let mut amounts = vec![0.0; layout.len()];
         match self {
             KeyLocator::Ring(ring) => {
@@ -92,7 +92,7 @@ impl KeyLocator {
     }
 
     /// Returns the share of all hashes that move when the last node joins or leaves, and the minimum: that node's share.
-    pub(super) fn moved(&self, layout: &NodeLayout, without_last: &KeyLocator) -> (f64, f64) {
+    pub fn moved(&self, layout: &NodeLayout, without_last: &KeyLocator) -> (f64, f64) {
         let minimum = self.shares(layout)[layout.len() - 1];
         let moved = match (self, without_last) {
             (KeyLocator::Ring(with), KeyLocator::Ring(without)) => {
@@ -107,7 +107,7 @@ impl KeyLocator {
     }
 
     /// Returns the bytes of its tables.
-    pub(super) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         match self {
             KeyLocator::Ring(ring) => ring.bytes(),
             KeyLocator::Jump(_) => 0,
@@ -117,7 +117,7 @@ impl KeyLocator {
     }
 
     /// Returns the wall-clock microseconds of a lookup, from the fastest of 20 short rounds.
-    pub(super) fn lookup_time(&self) -> f64 {
+    pub fn lookup_time(&self) -> f64 {
         let mut rng = Rng::from_seed(0);
         let round = |_| {
             let (clock, mut lookups) = (MonotonicClock::start(), 0.0);
@@ -162,7 +162,7 @@ fn rendezvous(hash: u64, groups: &[(f64, Vec<(u64, usize)>)]) -> usize {
 }
 
 /// The nodes take turns, heavier ones more often. Each takes the next free slot of its walk: a first slot and a step.
-pub(super) fn maglev_table(slots: u64, mut walks: Vec<(u64, u64)>, weights: &[f64]) -> Vec<u16> {
+pub fn maglev_table(slots: u64, mut walks: Vec<(u64, u64)>, weights: &[f64]) -> Vec<u16> {
     const FREE: u16 = u16::MAX;
     let mut table = vec![FREE; slots as usize];
     // Times are kept as bits, which sort as positive numbers do.

@@ -14,7 +14,7 @@ use crate::command::{CommandError, escape, units};
 use crate::types::{Key, MAX_VALUE_CAP};
 
 /// The keys to count.
-pub(super) enum KeySource {
+pub enum KeySource {
     /// `key:000000000000` and so on. With `zipf`, the i-th key counts 1/i^zipf.
     Numbered { count: u64, zipf: Option<f64> },
     /// A file with a key on each line. A tab ends the key, so a file of `dump` will do.
@@ -28,13 +28,13 @@ type WeightedHash = (u64, u64);
 
 impl KeySource {
     /// Returns `None` if no keys were asked for.
-    pub(super) fn read(inquiry: &QueryContext<'_>) -> Result<Option<KeySource>, CommandError> {
-        let query = inquiry.query;
+    pub fn read(context: &QueryContext<'_>) -> Result<Option<KeySource>, CommandError> {
+        let query = context.query;
         let zipf =
             query.value("--zipf", "a number from 0 to 5", |text| units::decimal(text).filter(|zipf| *zipf <= 5.0))?;
         let own = match query.text("--keys") {
             Some("session") => {
-                let keys = inquiry.cluster.map(|cluster| cluster.key_sizes()).transpose()?.unwrap_or_default();
+                let keys = context.cluster.map(|cluster| cluster.key_sizes()).transpose()?.unwrap_or_default();
                 KeySource::Session(keys.iter().map(|(token, _)| token.0).collect())
             }
             Some(text) if let Some(path) = text.strip_prefix("file:") => KeySource::File(path.to_owned()),
@@ -51,7 +51,7 @@ impl KeySource {
     }
 
     /// Returns the number of keys, which is guessed from the size for a file.
-    pub(super) fn rough_count(&self) -> u64 {
+    pub fn rough_count(&self) -> u64 {
         match self {
             KeySource::Numbered { count, .. } => *count,
             KeySource::File(path) => fs::metadata(path).map_or(0, |file| file.len() / 16),
@@ -60,9 +60,9 @@ impl KeySource {
     }
 
     /// Returns the number of keys, and the shares of the nodes for each locator, which comes with its number of nodes.
-    pub(super) fn count(
+    pub fn count(
         &self,
-        inquiry: &QueryContext<'_>,
+        context: &QueryContext<'_>,
         locators: &[(&KeyLocator, usize)],
     ) -> Result<(u64, Vec<Vec<f64>>), CommandError> {
         let totals: Vec<_> = locators.iter().map(|(_, nodes)| Mutex::new(vec![0_u128; *nodes])).collect();
@@ -76,18 +76,18 @@ impl KeySource {
         };
         let in_parts = |count: u64, keys: &(dyn Fn(Range<u64>) -> Vec<WeightedHash> + Sync)| {
             let part = |part: usize| add(&keys(part as u64 * PART_KEYS..count.min((part as u64 + 1) * PART_KEYS)));
-            inquiry.pool.for_each("keys", count.div_ceil(PART_KEYS) as usize, &part).map(|()| count)
+            context.pool.for_each("keys", count.div_ceil(PART_KEYS) as usize, &part).map(|()| count)
         };
         let add_hashes = |hashes: &[u64]| {
             in_parts(hashes.len() as u64, &|part| part.map(|index| (hashes[index as usize], 1)).collect())
         };
         let count = match self {
             KeySource::Numbered { count, zipf } => in_parts(*count, &|part| numbered(part, *zipf))?,
-            KeySource::File(path) => read_file(path, &inquiry.pool, add_hashes)?,
+            KeySource::File(path) => read_file(path, &context.pool, add_hashes)?,
             KeySource::Session(hashes) => add_hashes(hashes)?,
         };
         if count == 0 {
-            return Err(inquiry.query.error("there are no keys to count; try --keys 1M").into());
+            return Err(context.query.error("there are no keys to count; try --keys 1M").into());
         }
         let totals = totals.into_iter().map(|totals| totals.into_inner().unwrap_or_else(PoisonError::into_inner));
         Ok((

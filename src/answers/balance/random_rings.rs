@@ -9,22 +9,22 @@ use crate::command::CommandError;
 use crate::types::rng::{Rng, RngStreams};
 
 /// Loads in many random rings, sorted.
-pub(in crate::answers) struct RandomRings {
+pub struct RandomRings {
     /// The loads of single nodes.
-    pub(in crate::answers) loads: Vec<f64>,
+    pub loads: Vec<f64>,
     /// The highest load of each ring.
-    pub(super) fullest: Vec<f64>,
+    pub fullest: Vec<f64>,
 }
 
 impl RandomRings {
-    pub(in crate::answers) fn draw(
-        inquiry: &QueryContext<'_>,
+    pub fn draw(
+        context: &QueryContext<'_>,
         layout: &NodeLayout,
         vnodes: u64,
         rings: usize,
     ) -> Result<RandomRings, CommandError> {
-        let (fair, seed) = (layout.fair_shares(), RngStreams::new(inquiry.seed).number("rings"));
-        let rings = inquiry.pool.map("random rings", rings, |ring| {
+        let (fair, seed) = (layout.fair_shares(), RngStreams::new(context.seed).number("rings"));
+        let rings = context.pool.map("random rings", rings, |ring| {
             let mut rng = Rng::from_seed(seed.wrapping_add(ring as u64));
             let sizes: Vec<f64> = layout.tokens(vnodes).map(|tokens| gamma(tokens as f64, &mut rng)).collect();
             let loads = loads(&normalized(&sizes), &fair);
@@ -36,21 +36,21 @@ impl RandomRings {
 }
 
 /// Returns each node's load: its share divided by its fair share.
-pub(super) fn loads(shares: &[f64], fair: &[f64]) -> Vec<f64> {
+pub fn loads(shares: &[f64], fair: &[f64]) -> Vec<f64> {
     shares.iter().zip(fair).map(|(share, fair)| share / fair).collect()
 }
 
 /// Returns the standard deviation of loads from the fair load, 1.
-pub(in crate::answers) fn spread(loads: &[f64]) -> f64 {
+pub fn spread(loads: &[f64]) -> f64 {
     (loads.iter().map(|load| (load - 1.0) * (load - 1.0)).sum::<f64>() / loads.len() as f64).sqrt()
 }
 
 /// Returns the number that has this share of the others below it.
-pub(in crate::answers) fn quantile(sorted: &[f64], share: f64) -> f64 {
+pub fn quantile(sorted: &[f64], share: f64) -> f64 {
     sorted[((sorted.len() - 1) as f64 * share).round() as usize]
 }
 
-pub(super) fn sorted(numbers: impl IntoIterator<Item = f64>) -> Vec<f64> {
+pub fn sorted(numbers: impl IntoIterator<Item = f64>) -> Vec<f64> {
     let mut numbers = Vec::from_iter(numbers);
     numbers.sort_unstable_by(f64::total_cmp);
     numbers
@@ -70,6 +70,6 @@ fn gamma(shape: f64, rng: &mut Rng) -> f64 {
 }
 
 /// The ends of an interval that holds 99 %.
-pub(in crate::answers) const INTERVAL: [f64; 2] = [0.005, 0.995];
+pub const INTERVAL: [f64; 2] = [0.005, 0.995];
 /// Rings beyond so many loads only add their fullest node.
 const MAX_LOADS: usize = 500_000;

@@ -42,7 +42,7 @@ fn computed_shares_and_moves_agree_with_lookups() {
 #[test]
 fn random_rings_are_like_real_rings_with_other_names() {
     let mut layout = NodeLayout::numbered(5).with(None, 3.0);
-    let drawn = with_seed(1, |inquiry| RandomRings::draw(inquiry, &layout, 2, 4_000)).unwrap();
+    let drawn = with_seed(1, |context| RandomRings::draw(context, &layout, 2, 4_000)).unwrap();
     let real = Vec::from_iter((0..4_000).map(|ring| {
         layout.labels = (0..6).map(|node| format!("ring{ring}-{node}").into()).collect();
         sorted(loads(&HashScheme::Ring(2).build(&layout).shares(&layout), &layout.fair_shares()))
@@ -103,7 +103,7 @@ fn memory_is_counted_and_lookups_are_timed_on_request() {
 fn rendezvous_is_left_out_where_it_would_take_long() {
     let (layout, keys) = (NodeLayout::numbered(10_000), KeySource::Session(vec![0; 250_000]));
     let (mut cases, mut remarks) = (vec![BalanceCase::new(&layout, HashScheme::Rendezvous)], Vec::new());
-    with_seed(1, |inquiry| count_keys(inquiry, &keys, &mut cases, &mut remarks)).unwrap();
+    with_seed(1, |context| count_keys(context, &keys, &mut cases, &mut remarks)).unwrap();
     assert!(cases.is_empty() && remarks[0].ends_with("more than 8,000 nodes."));
 }
 

@@ -11,12 +11,12 @@ use crate::types::MAX_COPIES;
 use crate::types::rng::{Rng, RngStreams};
 
 /// The distinct replica sets of a placement.
-pub(in crate::answers) struct ReplicaSets {
+pub struct ReplicaSets {
     nodes: usize,
     /// At most `nodes`.
     copies: usize,
     /// The first `copies` entries of each are its nodes.
-    pub(super) sets: Vec<[u16; MAX_COPIES]>,
+    pub sets: Vec<[u16; MAX_COPIES]>,
     /// The most sets that one node is in.
     max_degree: usize,
     /// True if the sets are all runs of neighbours on a circle.
@@ -24,15 +24,15 @@ pub(in crate::answers) struct ReplicaSets {
 }
 
 /// The chance of a loss for each number of dead nodes, from none to all.
-pub(in crate::answers) struct LossCurve {
-    pub(in crate::answers) chances: Vec<f64>,
+pub struct LossCurve {
+    pub chances: Vec<f64>,
     /// Independent samples of the curve, whose mean it is. An exact curve has none.
-    pub(super) batches: Vec<Vec<f64>>,
+    pub batches: Vec<Vec<f64>>,
 }
 
 impl ReplicaSets {
     /// Returns the sets of kvsim's ring. The members are numbered from 0.
-    pub(super) fn ring(members: &[Member], copies: usize) -> ReplicaSets {
+    pub fn ring(members: &[Member], copies: usize) -> ReplicaSets {
         let ring = Ring::new(members, copies as u8);
         let sets = ring.ranges().map(|(_, owners)| sorted_set(copies, |index| owners.as_slice()[index].0 as u16));
         ReplicaSets::new(members.len(), copies, sets.collect(), members.iter().all(|member| member.vnodes == 1))
@@ -40,7 +40,7 @@ impl ReplicaSets {
 
     /// Returns copysets (Cidon et al. 2013): the nodes are shuffled and cut into sets, once for every `copies - 1` of
     /// the scatter width. A last set that is too small is filled from the first.
-    pub(in crate::answers) fn copysets(nodes: usize, copies: usize, scatter_width: usize, seed: u64) -> ReplicaSets {
+    pub fn copysets(nodes: usize, copies: usize, scatter_width: usize, seed: u64) -> ReplicaSets {
         let mut rng = RngStreams::new(seed).stream("copysets");
         let mut order: Vec<u16> = (0..nodes as u16).collect();
         let mut sets = Vec::new();
@@ -62,7 +62,7 @@ impl ReplicaSets {
     }
 
     /// Returns the exact curve if possible, else one from at least `trials` trials.
-    pub(in crate::answers) fn curve(&self, inquiry: &QueryContext<'_>, trials: u64) -> Result<LossCurve, CommandError> {
+    pub fn curve(&self, context: &QueryContext<'_>, trials: u64) -> Result<LossCurve, CommandError> {
         let chances = if let Some(chances) = (0..=self.nodes).map(|dead| self.obvious(dead)).collect() {
             chances
         } else if self.is_circle || self.max_degree == 1 {
@@ -70,13 +70,13 @@ impl ReplicaSets {
         } else if self.nodes <= MAX_ENUMERATED_NODES {
             self.by_enumeration()
         } else {
-            return self.by_sampling(inquiry, trials);
+            return self.by_sampling(context, trials);
         };
         Ok(LossCurve { chances, batches: Vec::new() })
     }
 
     /// Returns the chance of a loss where counting the sets decides it.
-    pub(super) fn obvious(&self, dead: usize) -> Option<f64> {
+    pub fn obvious(&self, dead: usize) -> Option<f64> {
         let has_every_set = self.mean_dead_sets(self.copies) > 1.0 - 1e-12;
         let survivors_miss_a_set = (self.nodes - dead) * self.max_degree < self.sets.len();
         if survivors_miss_a_set || (has_every_set && dead >= self.copies) {
@@ -90,7 +90,7 @@ impl ReplicaSets {
     }
 
     /// Uses inclusion and exclusion: over the sets if they do not overlap, else over the gaps between survivors.
-    pub(super) fn by_formula(&self) -> Vec<f64> {
+    pub fn by_formula(&self) -> Vec<f64> {
         let series = |dead: usize| {
             let (groups, nodes) =
                 if self.is_circle { (self.nodes - dead, self.nodes - 1) } else { (self.sets.len(), self.nodes) };
@@ -111,7 +111,7 @@ impl ReplicaSets {
     }
 
     /// Looks at every subset of the nodes, as a bit mask.
-    pub(super) fn by_enumeration(&self) -> Vec<f64> {
+    pub fn by_enumeration(&self) -> Vec<f64> {
         let mut loses = vec![false; 1 << self.nodes];
         for set in &self.sets {
             loses[set[..self.copies].iter().map(|node| 1 << node).sum::<usize>()] = true;
@@ -127,12 +127,12 @@ impl ReplicaSets {
     }
 
     /// Needs two copies or more.
-    pub(super) fn by_sampling(&self, inquiry: &QueryContext<'_>, trials: u64) -> Result<LossCurve, CommandError> {
+    pub fn by_sampling(&self, context: &QueryContext<'_>, trials: u64) -> Result<LossCurve, CommandError> {
         let mut partners = vec![Vec::new(); self.nodes];
         for set in self.sets.iter().map(|set| &set[..self.copies]) {
             set.iter().for_each(|node| partners[usize::from(*node)].extend(set.iter().filter(|other| *other != node)));
         }
-        let (pool, streams) = (&inquiry.pool, RngStreams::new(inquiry.seed));
+        let (pool, streams) = (&context.pool, RngStreams::new(context.seed));
         let batches = pool.map("failures", BATCHES, |batch| {
             let rng = streams.stream(&format!("failures {batch}"));
             self.sample(&partners, rng, trials.div_ceil(BATCHES as u64), || pool.check().is_ok())
@@ -181,7 +181,7 @@ impl ReplicaSets {
 
 impl LossCurve {
     /// Returns the standard error of a figure that is computed from the curve, or `None` if the curve is exact.
-    pub(super) fn error(&self, figure: impl Fn(&[f64]) -> f64) -> Option<f64> {
+    pub fn error(&self, figure: impl Fn(&[f64]) -> f64) -> Option<f64> {
         let mean = figure(&self.chances);
         let squares = self.batches.iter().map(|batch| figure(batch) - mean).map(|difference| difference * difference);
         squares.reduce(|sum, square| sum + square).map(|sum| (sum / (BATCHES * (BATCHES - 1)) as f64).sqrt())
@@ -189,7 +189,7 @@ impl LossCurve {
 }
 
 /// Returns the chance that `copies` given nodes are all among `dead` random ones of `nodes`.
-pub(in crate::answers) fn all_dead(copies: usize, dead: usize, nodes: usize) -> f64 {
+pub fn all_dead(copies: usize, dead: usize, nodes: usize) -> f64 {
     (0..copies).map(|taken| dead.saturating_sub(taken) as f64 / (nodes - taken) as f64).product()
 }
 

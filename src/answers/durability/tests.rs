@@ -41,7 +41,7 @@ fn formulas_agree_with_enumeration() {
 #[test]
 fn sampling_agrees_with_enumeration_within_its_error() {
     for sets in [ring(14, 3, 3), ring(14, 8, 5), ReplicaSets::copysets(13, 2, 2, 1)] {
-        let curve = with_seed(1, |inquiry| sets.by_sampling(inquiry, 4_000)).unwrap();
+        let curve = with_seed(1, |context| sets.by_sampling(context, 4_000)).unwrap();
         for (dead, exact) in sets.by_enumeration().into_iter().enumerate() {
             let error = curve.error(|curve| curve[dead]).unwrap();
             assert!(

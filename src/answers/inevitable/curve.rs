@@ -13,22 +13,22 @@ use std::fmt;
 use crate::command::CommandError;
 
 /// The chance of an ending over the moments of a run.
-pub(super) struct ChanceCurve {
-    pub(super) points: BTreeMap<u64, HitRate>,
+pub struct ChanceCurve {
+    pub points: BTreeMap<u64, HitRate>,
     /// In the order of their moments.
-    pub(super) jumps: Vec<ChanceJump>,
+    pub jumps: Vec<ChanceJump>,
 }
 
 /// A moment that made the ending more likely.
-pub(super) struct ChanceJump {
-    pub(super) moment: u64,
-    pub(super) before: HitRate,
-    pub(super) after: HitRate,
+pub struct ChanceJump {
+    pub moment: u64,
+    pub before: HitRate,
+    pub after: HitRate,
 }
 
 impl ChanceCurve {
     /// Measures the moments from 0 to `end`. `measure` gets a moment and the number of a set of random numbers.
-    pub(super) fn measure(
+    pub fn measure(
         end: u64,
         measure: impl Fn(u64, u64) -> Result<HitRate, CommandError>,
     ) -> Result<ChanceCurve, CommandError> {
@@ -54,7 +54,7 @@ impl ChanceCurve {
     }
 
     /// Returns the largest jump.
-    pub(super) fn cause(&self) -> Option<&ChanceJump> {
+    pub fn cause(&self) -> Option<&ChanceJump> {
         self.jumps.iter().max_by_key(|jump| jump.after.hits - jump.before.hits)
     }
 
@@ -69,18 +69,18 @@ impl ChanceCurve {
 
 /// A chance as it was sampled. It is displayed in whole percent, as 0 % only without hits and 100 % only without misses.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct HitRate {
-    pub(super) hits: u64,
-    pub(super) trials: u64,
+pub struct HitRate {
+    pub hits: u64,
+    pub trials: u64,
 }
 
 impl HitRate {
-    pub(super) fn share(self) -> f64 {
+    pub fn share(self) -> f64 {
         self.hits as f64 / self.trials as f64
     }
 
     /// Returns the 95 % score interval (Wilson 1927), which has a width at 0 % and 100 % too.
-    pub(super) fn interval(self) -> (f64, f64) {
+    pub fn interval(self) -> (f64, f64) {
         let (share, weight) = (self.share(), 1.96 * 1.96 / self.trials as f64);
         let spread = libm::sqrt(weight * share * (1.0 - share) + weight * weight / 4.0);
         let bound = |spread: f64| (share + weight / 2.0 + spread) / (1.0 + weight);
@@ -88,12 +88,12 @@ impl HitRate {
     }
 
     /// Returns the interval in words, rounded outwards.
-    pub(super) fn range(self) -> String {
+    pub fn range(self) -> String {
         let (low, high) = self.interval();
         format!("{} to {} %", (low * 100.0).floor(), (high * 100.0).ceil())
     }
 
-    pub(super) fn is_clearly_below(self, other: HitRate) -> bool {
+    pub fn is_clearly_below(self, other: HitRate) -> bool {
         self.interval().1 < other.interval().0
     }
 }

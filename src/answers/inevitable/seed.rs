@@ -13,8 +13,8 @@ use crate::command::CommandError;
 use crate::command::findings::Findings;
 use crate::types::MAX_NODES;
 
-pub(in crate::answers) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings, CommandError> {
-    let QueryContext { query, seed, ref pool, .. } = *inquiry;
+pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
+    let QueryContext { query, seed, ref pool, .. } = *context;
     if !query.has("--seed") {
         let problem =
             "there is no run to explain; name a script or a --seed, or type it at the prompt after a bad ending";
@@ -48,9 +48,9 @@ pub(in crate::answers) fn answer(inquiry: &QueryContext<'_>) -> Result<Findings,
     };
     // A panic was printed once, and would be for every replay.
     let hook = (invariant == Some("PANIC")).then(panic::take_hook).inspect(|_| panic::set_hook(Box::new(|_| {})));
-    let studied = CauseSearch { pool, seed, trials, original, mishap, name }.run(&replay);
+    let searched = CauseSearch { pool, seed, trials, original, mishap, name }.run(&replay);
     hook.into_iter().for_each(panic::set_hook);
-    let (mut findings, _) = studied?;
+    let (mut findings, _) = searched?;
     findings.remarks.extend(violation.as_ref().map(|violation| format!("The violation: {}", violation.what)));
     findings.remarks.push(format!("This is seed {seed} of kvsim simulate. A replay keeps its requests. Later faults, delays and losses are drawn anew."));
     Ok(findings)

@@ -55,11 +55,11 @@ pub fn answer_session(
     let hint = "cause one first: kill two nodes, then get a key";
     let mishap = choose(query, original, |kind, moment| (Reverse(moment), kind), hint)?;
     let name = name(mishap.kind, &history.describe(&mishap.request));
-    let study = CauseSearch { pool, seed: history.config.seed, trials, original, mishap, name };
+    let search = CauseSearch { pool, seed: history.config.seed, trials, original, mishap, name };
     let (mut findings, start) =
-        study.run(&|branch, is_done| Ok(history.replay(pool, branch, &|_| false, is_done)?.into_branch()))?;
+        search.run(&|branch, is_done| Ok(history.replay(pool, branch, &|_| false, is_done)?.into_branch()))?;
     if start.share() >= LIKELY {
-        history.leave_out_commands(&study, start, &mut findings)?;
+        history.leave_out_commands(&search, start, &mut findings)?;
     }
     findings.remarks.push("A replay keeps the commands. Later delays, losses and timers are drawn anew.".to_owned());
     Ok(findings)
@@ -107,20 +107,20 @@ impl SessionHistory<'_> {
     /// Adds the chance without each command to the findings. `start` is the chance with all of them.
     fn leave_out_commands(
         &self,
-        study: &CauseSearch<'_>,
+        search: &CauseSearch<'_>,
         start: HitRate,
         findings: &mut Findings,
     ) -> Result<(), CommandError> {
-        let own = study.mishap.request.command;
+        let own = search.mishap.request.command;
         let without = |first: usize, last: usize| {
             let is_left_out = |nth| (first..=last).contains(&nth) && Some(nth) != own;
-            study.measure(
-                &|branch, is_done| Ok(self.replay(study.pool, branch, &is_left_out, is_done)?.into_branch()),
+            search.measure(
+                &|branch, is_done| Ok(self.replay(search.pool, branch, &is_left_out, is_done)?.into_branch()),
                 0,
                 0,
             )
         };
-        let suspects = self.suspects(study, &mut findings.remarks);
+        let suspects = self.suspects(search, &mut findings.remarks);
         let (mut rows, mut bars, mut needed) = (Vec::new(), Vec::new(), Vec::new());
         for (nth, past) in &suspects {
             let (rate, text) = (without(*nth, *nth)?, escape::abbreviated(past.text.as_bytes()));
@@ -150,16 +150,16 @@ impl SessionHistory<'_> {
                 key_columns: 1,
                 rows,
             });
-            let title = format!("chance of {} without one command", study.name);
+            let title = format!("chance of {} without one command", search.name);
             findings.plots.push(Plot::Bars { title, bars, limit: Some((start.share(), "with all".to_owned())) });
         }
         Ok(())
     }
 
     /// Returns the commands to leave out: those up to the ending, but not the request itself.
-    fn suspects(&self, study: &CauseSearch<'_>, remarks: &mut Vec<String>) -> Vec<(usize, &PastCommand<'_>)> {
-        let (RequestName { command, key }, (end, _)) = (&study.mishap.request, study.original.mishaps[study.mishap]);
-        let begun = self.commands.iter().enumerate().take(study.original.steps.partition_point(|first| *first < end));
+    fn suspects(&self, search: &CauseSearch<'_>, remarks: &mut Vec<String>) -> Vec<(usize, &PastCommand<'_>)> {
+        let (RequestName { command, key }, (end, _)) = (&search.mishap.request, search.original.mishaps[search.mishap]);
+        let begun = self.commands.iter().enumerate().take(search.original.steps.partition_point(|first| *first < end));
         // Without the node that it names, the request could not be typed.
         let request = command.and_then(|nth| self.commands.get(nth)).map_or("", |past| past.text);
         let is_named = |past: &PastCommand<'_>| matches!(past.command, Command::AddNode { id, .. } if request.split([' ', '=']).any(|word| word == id));

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::StalenessModel;
 use crate::answers::measure::{Experiment, allowed_ranges, outside};
-use crate::answers::testing::{ask, ask_json, with_inquiry};
+use crate::answers::testing::{ask, ask_json, with_context};
 use crate::sim::delays::Delays;
 use crate::types::{Level, Levels};
 
@@ -71,12 +71,12 @@ fn the_cluster_agrees_with_the_model_for_every_preset() {
 
 #[test]
 fn a_cluster_that_reads_and_retries_in_its_own_way_differs() {
-    with_inquiry("compare --preset ymmr --trials 50k", |inquiry| {
-        let model = StalenessModel::read(inquiry).unwrap();
-        let ranges = allowed_ranges(&model.predict(3, &inquiry.pool).unwrap().of(1, 3), 0.0, 2_000);
+    with_context("compare --preset ymmr --trials 50k", |context| {
+        let model = StalenessModel::read(context).unwrap();
+        let ranges = allowed_ranges(&model.predict(3, &context.pool).unwrap().of(1, 3), 0.0, 2_000);
         let levels = Levels { read: Level::One, write: Level::All };
         let experiment = Experiment { model: &model, n: 3, levels, asks_all_once: false, later: 0.0, trials: 2_000 };
-        let differing = outside(&experiment.run(&inquiry.pool).unwrap(), &ranges);
+        let differing = outside(&experiment.run(&context.pool).unwrap(), &ranges);
         assert!(differing.contains(&"read_p50_ms") && differing.contains(&"write_p99_ms"), "{differing:?}");
     });
 }

@@ -43,7 +43,7 @@ const YMMR_WRITE: &str = "mix:93.9%pareto:3,3.5+6.1%exp:0.0028";
 const MISPRINT: &str = "The paper prints Pareto(3, 3.35) for the writes of YMMR, as the preset has it. The authors' program has 3.5, and so have all YMMR figures here.";
 const BIAS: &str = "t is the time until 99.9 % of reads are fresh. The printed t is too low: the authors raised t in steps, and stopped at the first step where a new sample of 50,000 trials was 99.9 % fresh. Ours is the mean result of that search; the true t stands beside it.";
 
-pub(super) fn staleness(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
+pub fn staleness(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     let (mut claims, mut fresh_claims) = (Vec::new(), Vec::new());
     for (name, source, step, rows) in TABLE {
         let Some(mut delays) = Delays::preset(name) else { unreachable!("{name} is a preset") };
@@ -51,8 +51,8 @@ pub(super) fn staleness(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, Comman
         if name == "ymmr" {
             (delays.write, misprint) = (latency::read(YMMR_WRITE)?, MISPRINT);
         }
-        let model = StalenessModel { delays, name: name.to_owned(), trials: OUR_TRIALS, seed: inquiry.seed };
-        let prediction = model.predict(3, &inquiry.pool)?;
+        let model = StalenessModel { delays, name: name.to_owned(), trials: OUR_TRIALS, seed: context.seed };
+        let prediction = model.predict(3, &context.pool)?;
         for ((r, w), row) in QUORUMS.into_iter().zip(rows) {
             let times = prediction.of(r, w);
             let true_t = times.fresh_after.quantile(0.999);
@@ -88,7 +88,7 @@ pub(super) fn staleness(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, Comman
             if name.starts_with("lnkd") && later == 0.0 {
                 let levels = Levels::both(Level::One);
                 let measured = Experiment { model: &model, n: 3, levels, asks_all_once: true, later, trials: 200_000 }
-                    .run(&inquiry.pool)?;
+                    .run(&context.pool)?;
                 let halves = measured.iter().filter(|figure| figure.field.starts_with("fresh"));
                 fresh_claims.push(Claim {
                     ours: halves.map(|half| half.value / 2.0).sum(),
@@ -108,7 +108,7 @@ fn p999(times: &Distribution) -> (f64, f64) {
 }
 
 /// Returns the mean and the standard deviation of the t at which the authors' search stops.
-pub(super) fn stepwise_search(fresh_after: &Distribution, step: f64) -> (f64, f64) {
+pub fn stepwise_search(fresh_after: &Distribution, step: f64) -> (f64, f64) {
     let (mut goes_on, mut mean, mut mean_square, mut t) = (1.0, 0.0, 0.0, 0.0);
     while goes_on > 1e-12 {
         // The number of stale reads in a sample has a Poisson distribution.
@@ -126,7 +126,7 @@ pub(super) fn stepwise_search(fresh_after: &Distribution, step: f64) -> (f64, f6
     (mean, f64::max(mean_square - mean * mean, 0.0).sqrt())
 }
 
-pub(super) fn tail_at_scale() -> Vec<Claim> {
+pub fn tail_at_scale() -> Vec<Claim> {
     vec![Claim {
         source: "The Tail at Scale (Dean and Barroso 2013, 100 servers, 1 % of answers slow)",
         what: "slow requests".to_owned(),

@@ -10,7 +10,7 @@ use crate::command::CommandError;
 use crate::command::render::counted;
 
 /// Figure 2 of "A Fast, Minimal Memory, Consistent Hash Algorithm".
-pub(super) fn jump_hash(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
+pub fn jump_hash(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     /// The largest power of ten whose sampling error explains all twelve figures.
     const SAMPLE: f64 = 10_000.0;
     let table = [
@@ -21,7 +21,7 @@ pub(super) fn jump_hash(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, Comman
     ];
     let mut claims = Vec::new();
     for (vnodes, published, ends) in table {
-        let loads = RandomRings::draw(inquiry, &NodeLayout::numbered(1_000), vnodes, 500)?.loads;
+        let loads = RandomRings::draw(context, &NodeLayout::numbered(1_000), vnodes, 500)?.loads;
         let claim = |what, published, ours, standard_error| Claim {
             source: "Jump hash (Lamping and Veach 2014)",
             what: format!("{}: {what}", counted(vnodes, "vnode")),
@@ -45,10 +45,10 @@ pub(super) fn jump_hash(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, Comman
 }
 
 /// The abstract of "Copysets: Reducing the Frequency of Data Loss in Cloud Storage": 50 of 5,000 nodes die.
-pub(super) fn copysets(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
+pub fn copysets(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     let source = "Copysets (Cidon et al. 2013)";
     let loss = |width| {
-        ReplicaSets::copysets(5_000, 3, width, inquiry.seed).curve(inquiry, 3_000).map(|curve| curve.chances[50])
+        ReplicaSets::copysets(5_000, 3, width, context.seed).curve(context, 3_000).map(|curve| curve.chances[50])
     };
     // A node holds 8,000 chunks, and each chunk is on three random nodes.
     let random = at_least_once(all_dead(3, 50, 5_000), 5_000.0 * 8_000.0 / 3.0);
@@ -66,7 +66,7 @@ pub(super) fn copysets(inquiry: &QueryContext<'_>) -> Result<Vec<Claim>, Command
 
 /// "Cassandra Availability with Virtual Nodes" and its notebook: 96 nodes in three racks. Each fails 25 times a century
 /// and is back after 2,457 s. An outage is the failure of a neighbour within that time.
-pub(super) fn virtual_nodes() -> Vec<Claim> {
+pub fn virtual_nodes() -> Vec<Claim> {
     let source = "Cassandra vnodes (Lynch and Snyder 2018)";
     // Each token draws four neighbours from the 64 nodes of the other racks.
     let neighbours = |draws: f64| 64.0 * at_least_once(1.0 / 64.0, draws);
@@ -89,7 +89,7 @@ pub(super) fn virtual_nodes() -> Vec<Claim> {
 }
 
 /// The README of Backblaze's `erasure-coding-durability`: 20 shards, 0.405 % fail a year, a repair takes 6.5 days.
-pub(super) fn backblaze() -> Vec<Claim> {
+pub fn backblaze() -> Vec<Claim> {
     let (source, periods) = ("Backblaze durability (2018)", 365.0 / 6.5);
     let failure = -libm::expm1(-0.00405 / periods);
     let loss = |parity: usize| at_least_once((parity + 1..=20).map(|dead| binomial(20, dead, failure)).sum(), periods);

@@ -1,9 +1,9 @@
 use super::{Claim, claims, judge, latency};
 use crate::answers::distribution::TimeCounter;
-use crate::answers::testing::{ask, with_inquiry};
+use crate::answers::testing::{ask, with_context};
 
 fn computed(source: &str) -> Vec<Claim> {
-    with_inquiry(&format!("validate {source}"), |inquiry| claims(inquiry).unwrap())
+    with_context(&format!("validate {source}"), |context| claims(context).unwrap())
 }
 
 /// Returns true if the verdict is red with the figure 5 % lower, and with it 5 % higher.
