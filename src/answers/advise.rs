@@ -1,25 +1,21 @@
 //! `advise`: the choices of N, R and W that meet given limits, and why the others do not.
 
 use super::distribution::{Distribution, share_range};
-use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel};
-use super::{QueryContext, compare};
-use crate::command::findings::{Figure, FigureTable, Findings, Plot};
+use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel, milliseconds_bar};
+use super::{QueryContext, bar_plot, table};
+use crate::command::findings::{Figure, Findings, Plot};
 use crate::command::render::{chance, counted, significant};
 use crate::command::{CommandError, Query, UsageError};
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let needs = Requirements::read(context.query)?;
-    let replicas = context.query.counts("--replicas", 1..=MAX_REPLICAS as u64)?;
-    let replicas = replicas.unwrap_or_else(|| (1..=(2 * needs.survive as u64 + 1).max(5)).collect());
+    let default = || (1..=(2 * needs.survive as u64 + 1).max(5)).collect();
+    let replicas = context.query.counts("--replicas", 1..=MAX_REPLICAS as u64)?.unwrap_or_else(default);
     let model = StalenessModel::read(context)?;
     if needs.stale.is_some_and(|stale| stale > 0.0 && stale * (model.trials as f64) < 9.999) {
-        return Err(context
-            .query
-            .error("--stale is too small to judge by so few trials; raise --trials, or say --stale 0%")
-            .into());
+        return context.refuse("--stale is too small to judge by so few trials; raise --trials, or say --stale 0%");
     }
-    let predictions = replicas.iter().map(|n| model.predict(*n as usize, &context.pool));
-    let predictions = predictions.collect::<Result<Vec<_>, _>>()?;
+    let predictions = model.predict_each(&replicas, &context.pool)?;
     let (mut possible, others): (Vec<_>, Vec<_>) =
         predictions.iter().flat_map(Prediction::rows).partition(|row| needs.misses(row).is_empty());
     possible.sort_by(|one, other| one.quorums.n.cmp(&other.quorums.n).then(latency(one).total_cmp(&latency(other))));
@@ -28,12 +24,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let cheapest = possible.first().map(|row| row.quorums);
     for (title, rows) in [("Possible, cheapest first. Times in ms.", &possible), ("Not possible:", &others)] {
         let rows: Vec<_> = rows.iter().map(|row| needs.figures(row, cheapest)).collect();
-        findings.tables.extend((!rows.is_empty()).then(|| FigureTable {
-            field: "rows",
-            title: title.to_owned(),
-            key_columns: 3,
-            rows,
-        }));
+        findings.tables.extend((!rows.is_empty()).then(|| table("rows", title, 3, rows)));
     }
     let mut nearest = others.clone();
     nearest.sort_by_key(|row| needs.misses(row).len());
@@ -49,11 +40,8 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         );
         findings.remarks = needs.remarks(best);
     } else if let Some(near) = nearest.first() {
-        findings.headline = format!(
-            "No choice meets your limits. {} misses the fewest: {}.",
-            near.quorums,
-            needs.misses(near).join(", ")
-        );
+        let misses = needs.misses(near).join(", ");
+        findings.headline = format!("No choice meets your limits. {} misses the fewest: {misses}.", near.quorums);
     }
     findings.remarks.push(model.remark());
     Ok(findings)
@@ -64,9 +52,8 @@ fn latency(row: &QuorumTimes<'_>) -> f64 {
 }
 
 fn plot(kind: &str, rows: &[QuorumTimes<'_>]) -> Plot {
-    let bars =
-        rows.iter().take(10).map(|row| (row.quorums.to_string(), latency(row), significant(latency(row)) + " ms"));
-    Plot::Bars { title: format!("read p99.9 + write p99.9 of the {kind} choices"), bars: bars.collect(), limit: None }
+    let bars = rows.iter().take(10).map(|row| milliseconds_bar(row.quorums.to_string(), latency(row)));
+    bar_plot(&format!("read p99.9 + write p99.9 of the {kind} choices"), bars.collect(), None)
 }
 
 /// A latency that can be limited.
@@ -129,13 +116,11 @@ impl Requirements {
         });
         let stale = match (1.0 - row.fresh_after.share_within(self.within), self.stale) {
             (0.0, Some(0.0)) if !row.quorums.overlap() => Some("reads can be stale".to_owned()),
-            (stale, limit) => limit.filter(|limit| stale > *limit).map(|_| {
-                format!(
-                    "{}{} stale",
-                    if limit.map(chance) == Some(chance(stale)) { "over " } else { "" },
-                    chance(stale)
-                )
-            }),
+            (stale, Some(limit)) if stale > limit => {
+                let over = if chance(limit) == chance(stale) { "over " } else { "" };
+                Some(format!("{over}{} stale", chance(stale)))
+            }
+            _ => None,
         };
         let spare = row.quorums.n - row.quorums.r.max(row.quorums.w);
         let fragile = (spare < self.survive).then(|| format!("fails with {}", counted(spare as u64 + 1, "dead node")));
@@ -148,7 +133,7 @@ impl Requirements {
         let mut figures = vec![
             Figure::number("read_p999_ms", "read\np99.9", row.read.quantile(0.999)),
             Figure::number("write_p999_ms", "write\np99.9", row.write.quantile(0.999)),
-            compare::fresh(row, self.within),
+            row.fresh(self.within),
             Figure::count("survives", "dead nodes\nsurvived", (n - r.max(w)) as u64),
             Figure::new("cheapest", " ", is_cheapest, if is_cheapest { "<- cheapest" } else { "" }),
             Figure::new("possible", "", misses.is_empty(), ""),
@@ -159,14 +144,11 @@ impl Requirements {
     }
 
     fn remarks(&self, best: &QuorumTimes<'_>) -> Vec<String> {
+        let (choice, w) = (best.quorums, best.quorums.w);
         let mut remarks = vec![
-            format!(
-                "{} is the cheapest: it has the fewest replicas, then the lowest sum of the two latencies.",
-                best.quorums
-            ),
+            format!("{choice} is the cheapest: it has the fewest replicas, then the lowest sum of the two latencies."),
             format!("fresh: the chance that a read sees a write, {} ms after its acknowledgement.", self.within),
         ];
-        let w = best.quorums.w;
         if w <= self.survive {
             let nodes = counted(w as u64, "node");
             remarks.push(format!(
@@ -174,14 +156,10 @@ impl Requirements {
             ));
         }
         let at_least = |times: &Distribution, ms| share_range(times.share_within(ms), best.trials as f64, 3.0)[0];
-        let is_close =
-            self.latencies.iter().any(|(percentile, ms)| at_least(percentile.times(best), *ms) < percentile.share)
-                || self.stale.is_some_and(|stale| {
-                    !best.quorums.overlap() && at_least(best.fresh_after, self.within) < 1.0 - stale
-                });
-        if is_close {
-            remarks
-                .push(format!("{} is within the sampling error of a limit: raise --trials to be sure.", best.quorums));
+        let is_near = |(limit, ms): &(&Percentile, f64)| at_least(limit.times(best), *ms) < limit.share;
+        let may_be_stale = |stale| !choice.overlap() && at_least(best.fresh_after, self.within) < 1.0 - stale;
+        if self.latencies.iter().any(is_near) || self.stale.is_some_and(may_be_stale) {
+            remarks.push(format!("{choice} is within the sampling error of a limit: raise --trials to be sure."));
         }
         remarks
     }

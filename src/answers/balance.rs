@@ -6,9 +6,9 @@ mod hashing;
 mod keys;
 pub mod random_rings;
 
-use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, featured};
-use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
+use super::{QueryContext, bar_plot, line_plot, table};
+use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::render::{bytes, chance, counted, grouped, percent, significant};
 use crate::command::{CommandError, UsageError, units};
 use hashing::{HashScheme, KeyLocator};
@@ -60,10 +60,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             ("keys", count.into()),
             ("zipf", zipf.into()),
         ],
-        tables: vec![
-            FigureTable { field: "rows", title, key_columns: 2, rows },
-            FigureTable { field: "costs", title: "costs, for uniform keys".to_owned(), key_columns: 2, rows: costs },
-        ],
+        tables: vec![table("rows", &title, 2, rows), table("costs", "costs, for uniform keys", 2, costs)],
         plots,
         remarks,
         has_failed: false,
@@ -106,7 +103,7 @@ fn build_cases<'a>(
     }
     if tokens > 2 * MAX_TOKENS {
         let problem = format!("all rings together have at most {} tokens; use fewer --vnodes", grouped(2 * MAX_TOKENS));
-        return Err(context.query.error(problem).into());
+        return context.refuse(problem);
     }
     context.pool.map("placements", cases.len(), |index| BalanceCase::new(cases[index].0, cases[index].1))
 }
@@ -189,12 +186,8 @@ impl BalanceCase<'_> {
             self.vnodes().map(|vnodes| RandomRings::draw(context, self.layout, vnodes, RANDOM_RINGS)).transpose()?;
         let interval = |field, heading, of: fn(&RandomRings) -> &[f64]| {
             let ends = rings.as_ref().map(|rings| INTERVAL.map(|share| quantile(of(rings), share)));
-            Figure::new(
-                field,
-                heading,
-                ends.map(Vec::from),
-                ends.map_or("-".to_owned(), |[low, high]| format!("{low:.2} to {high:.2}")),
-            )
+            let text = ends.map_or("-".to_owned(), |[low, high]| format!("{low:.2} to {high:.2}"));
+            Figure::new(field, heading, ends.map(Vec::from), text)
         };
         let (loads, mut row) = (self.sorted_loads(), self.key_cells());
         let load = |name, load: f64| Figure::new(name, name, load, format!("{load:.2}"));
@@ -231,20 +224,14 @@ impl BalanceCase<'_> {
     fn share_plot(&self) -> Plot {
         let (name, fair) = (self.names().1, self.layout.fair_shares());
         if self.layout.len() > MAX_BARS {
-            return Plot::Lines {
-                title: "load of each node".to_owned(),
-                x_label: "nodes, from the emptiest to the fullest".to_owned(),
-                scales: (Scale::Linear, Scale::Linear),
-                curves: vec![(name, (1..).map(f64::from).zip(self.sorted_loads()).collect())],
-                marks: Vec::new(),
-            };
+            let curves = vec![(name, (1..).map(f64::from).zip(self.sorted_loads()).collect())];
+            let labels = ["load of each node", "nodes, from the emptiest to the fullest"];
+            return line_plot(labels, (Scale::Linear, Scale::Linear), curves, Vec::new());
         }
         let nodes = self.layout.labels.iter().zip(&self.shares);
-        Plot::Bars {
-            title: format!("share of each node with {name}"),
-            bars: nodes.map(|(label, share)| (label.to_string(), *share, chance(*share))).collect(),
-            limit: fair.iter().all(|share| *share == fair[0]).then(|| (fair[0], "fair share".to_owned())),
-        }
+        let bars = nodes.map(|(label, share)| (label.to_string(), *share, chance(*share))).collect();
+        let limit = fair.iter().all(|share| *share == fair[0]).then_some((fair[0], "fair share"));
+        bar_plot(&format!("share of each node with {name}"), bars, limit)
     }
 }
 
@@ -253,13 +240,8 @@ fn vnodes_plot(by_size: &[&[BalanceCase<'_>]], vnodes: &[u64]) -> Plot {
         let points = vnodes.iter().zip(*cases).map(|(vnodes, case)| (*vnodes as f64, case.fullest()));
         (counted(cases[0].layout.len() as u64, "node"), points.collect())
     };
-    Plot::Lines {
-        title: "load of the fullest node".to_owned(),
-        x_label: "virtual nodes".to_owned(),
-        scales: (Scale::Log, Scale::Linear),
-        curves: by_size.iter().map(curve).collect(),
-        marks: Vec::new(),
-    }
+    let labels = ["load of the fullest node", "virtual nodes"];
+    line_plot(labels, (Scale::Log, Scale::Linear), by_size.iter().map(curve).collect(), Vec::new())
 }
 
 const LOAD_REMARK: &str =

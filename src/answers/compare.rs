@@ -1,34 +1,28 @@
 //! `compare`: latency, staleness and fault tolerance for every N, R and W.
 
-use super::distribution::Distribution;
-use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel};
-use super::{QueryContext, measure};
+use super::layout::default_copies;
+use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel, milliseconds_bar, percentiles};
+use super::{QueryContext, bar_plot, line_plot, measure, table};
 use crate::command::CommandError;
-use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
+use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::render::{chance, counted, significant};
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let query = context.query;
-    let copies = context
-        .cluster
-        .map_or(3, |cluster| u64::from(cluster.config().copies).min(cluster.members().len() as u64).max(1));
+    let members = context.cluster.map_or(u64::MAX, |cluster| cluster.members().len() as u64);
+    let copies = default_copies(context).min(members).max(1);
     let replicas = query.counts("--replicas", 1..=MAX_REPLICAS as u64)?.unwrap_or(vec![copies]);
     let (within, model) = (query.milliseconds("--within")?, StalenessModel::read(context)?);
-    let predictions = replicas.iter().map(|n| model.predict(*n as usize, &context.pool));
-    let predictions = predictions.collect::<Result<Vec<_>, _>>()?;
+    let predictions = model.predict_each(&replicas, &context.pool)?;
     let rows: Vec<_> = predictions.iter().flat_map(Prediction::rows).collect();
     // Three is the smallest N whose majorities survive a dead node.
     let main = predictions.iter().find(|prediction| prediction.n >= 3).unwrap_or(&predictions[predictions.len() - 1]);
     let when = within.map_or("right".to_owned(), |ms| format!("{ms} ms"));
+    let title = "N replicas; a read waits for R of them, a write for W. Times in ms.";
     let mut findings = Findings {
         headline: headline(main, within.unwrap_or(0.0), &when),
         fields: [model.fields(), vec![("within_ms", within.unwrap_or(0.0).into())]].concat(),
-        tables: vec![FigureTable {
-            field: "rows",
-            title: "N replicas; a read waits for R of them, a write for W. Times in ms.".to_owned(),
-            key_columns: 3,
-            rows: rows.iter().map(|row| figures(row, within.unwrap_or(0.0))).collect(),
-        }],
+        tables: vec![table("rows", title, 3, rows.iter().map(|row| figures(row, within.unwrap_or(0.0))).collect())],
         plots: staleness_plot(&rows, model.trials).into_iter().chain([latency_plot(main)]).collect(),
         remarks: vec![
             format!("fresh: the chance that a read sees a write, {when} after its acknowledgement."),
@@ -70,13 +64,10 @@ fn figures(row: &QuorumTimes<'_>, within: f64) -> Vec<Figure> {
         Figure::new(field, heading, age, age.map_or("-".to_owned(), significant))
     };
     let mut figures = row.quorums.figures();
-    figures.extend(
-        percentiles(row.read, row.write)
-            .map(|(field, heading, times, share)| Figure::number(field, heading, times.quantile(share))),
-    );
+    figures.extend(percentiles(row.read, row.write).map(|(field, heading, ms)| Figure::number(field, heading, ms)));
     figures.extend([
         Figure::chance("fresh_at_0", "", row.fresh_after.share_within(0.0)),
-        fresh(row, within),
+        row.fresh(within),
         Figure::number("t_999_ms", "ms to\n99.9%\nfresh", row.fresh_after.quantile(0.999)),
         age("stale_age_p50_ms", "stale\nage", 0.5),
         age("stale_age_p90_ms", "", 0.9),
@@ -85,38 +76,6 @@ fn figures(row: &QuorumTimes<'_>, within: f64) -> Vec<Figure> {
         Figure::words("", "may\ndie", &format!("{}/{}", n - r, n - w)),
     ]);
     figures
-}
-
-/// Returns the chance of a fresh read. A sample without a stale read does not prove that there is none.
-pub fn fresh(row: &QuorumTimes<'_>, within: f64) -> Figure {
-    let share = row.fresh_after.share_within(within);
-    let text = match share {
-        _ if row.quorums.overlap() => "always".to_owned(),
-        // The bound has as many nines as the trials can show.
-        _ if let Some((_, bound)) =
-            [(30_000, ">99.99%"), (3_000, ">99.9%"), (0, ">99%")].iter().find(|(least, _)| row.trials >= *least)
-            && share >= 0.9999 =>
-        {
-            (*bound).to_owned()
-        }
-        _ => chance(share),
-    };
-    Figure::new("fresh", "fresh", share, text)
-}
-
-/// Returns the six columns of latencies: field, heading, times and quantile.
-pub fn percentiles<'a>(
-    read: &'a Distribution,
-    write: &'a Distribution,
-) -> [(&'static str, &'static str, &'a Distribution, f64); 6] {
-    [
-        ("read_p50_ms", "read\np50", read, 0.5),
-        ("read_p99_ms", "read\np99", read, 0.99),
-        ("read_p999_ms", "read\np99.9", read, 0.999),
-        ("write_p50_ms", "write\np50", write, 0.5),
-        ("write_p99_ms", "write\np99", write, 0.99),
-        ("write_p999_ms", "write\np99.9", write, 0.999),
-    ]
 }
 
 /// Draws the choices with the smallest quorums, down to the chance that ten trials stand for.
@@ -132,22 +91,13 @@ fn staleness_plot(rows: &[QuorumTimes<'_>], trials: u64) -> Option<Plot> {
             (0..=120).map(|step| end * f64::from(step) / 120.0).map(|ms| (ms, 1.0 - row.fresh_after.share_within(ms)));
         (row.quorums.to_string(), points.take_while(|point| point.1 >= least).collect())
     };
-    Some(Plot::Lines {
-        title: "chance of a stale read".to_owned(),
-        x_label: "ms after the write was acknowledged".to_owned(),
-        scales: (Scale::Linear, Scale::LogPercent),
-        curves: stale.iter().take(6).map(curve).collect(),
-        marks: Vec::new(),
-    })
+    let labels = ["chance of a stale read", "ms after the write was acknowledged"];
+    Some(line_plot(labels, (Scale::Linear, Scale::LogPercent), stale.iter().take(6).map(curve).collect(), Vec::new()))
 }
 
 fn latency_plot(prediction: &Prediction) -> Plot {
-    let bar = |label, times: &Distribution| (label, times.quantile(0.999), significant(times.quantile(0.999)) + " ms");
-    let reads = (1..=prediction.n).map(|r| bar(format!("read, R={r}"), prediction.of(r, 1).read));
-    let writes = (1..=prediction.n).map(|w| bar(format!("write, W={w}"), prediction.of(1, w).write));
-    Plot::Bars {
-        title: format!("latency at p99.9, N={}", prediction.n),
-        bars: reads.chain(writes).collect(),
-        limit: None,
-    }
+    let Prediction { n, reads, writes, .. } = prediction;
+    let reads = (1..).zip(reads).map(|(r, times)| milliseconds_bar(format!("read, R={r}"), times.quantile(0.999)));
+    let writes = (1..).zip(writes).map(|(w, times)| milliseconds_bar(format!("write, W={w}"), times.quantile(0.999)));
+    bar_plot(&format!("latency at p99.9, N={n}"), reads.chain(writes).collect(), None)
 }

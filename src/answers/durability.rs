@@ -5,9 +5,9 @@
 
 pub mod sets;
 
-use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, default_copies, featured};
-use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
+use super::{QueryContext, line_plot, table};
+use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::render::{chance, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, units};
 use crate::types::MAX_COPIES;
@@ -27,12 +27,8 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let risks =
         cases.map(|(rule, copies)| model.risk(context, &layout, rule, copies)).collect::<Result<Vec<_>, _>>()?;
     let main = featured(context, &vnodes);
-    let deaths = format!(
-        "{} of {} {}",
-        grouped(model.dead),
-        counted(nodes, "node"),
-        if model.dead == 1 { "dies" } else { "die" }
-    );
+    let verb = if model.dead == 1 { "dies" } else { "die" };
+    let deaths = format!("{} of {} {verb}", grouped(model.dead), counted(nodes, "node"));
     let setting = format!("{}, {}", counted(copies[0], "copy"), counted(vnodes[main], "virtual node"));
     let [at_once, per_year] = [risks[main].at_once, risks[main].per_year].map(shown);
     Ok(Findings {
@@ -46,12 +42,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             ("repair_hours", model.repair_hours.into()),
             ("trials", model.trials.into()),
         ],
-        tables: vec![FigureTable {
-            field: "rows",
-            title: String::new(),
-            key_columns: 2,
-            rows: risks.iter().map(LossRisk::row).collect(),
-        }],
+        tables: vec![table("rows", "", 2, risks.iter().map(LossRisk::row).collect())],
         plots: risks.chunks(8).map(|risks| plot(risks, model.dead)).collect(),
         remarks: model.remarks(&risks),
         has_failed: false,
@@ -67,7 +58,7 @@ enum SetRule {
     Copysets(u64),
 }
 
-/// The failures that are asked about.
+/// The failures that the flags describe.
 struct FailureModel {
     /// Nodes that die at once.
     dead: u64,
@@ -203,13 +194,8 @@ fn plot(risks: &[LossRisk], dead: u64) -> Plot {
         let points = (0..last).step_by(last / 200 + 1).chain([last]).map(|dead| (dead as f64, risk.curve[dead]));
         (format!("{}, {}", risk.name(), counted(risk.copies, "copy")), points.collect())
     };
-    Plot::Lines {
-        title: "chance to lose some key".to_owned(),
-        x_label: "nodes that die at once".to_owned(),
-        scales: (Scale::Linear, Scale::Percent),
-        curves: risks.iter().map(curve).collect(),
-        marks: vec![(dead as f64, format!("{} dead", grouped(dead)))],
-    }
+    let (labels, mark) = (["chance to lose some key", "nodes that die at once"], format!("{} dead", grouped(dead)));
+    line_plot(labels, (Scale::Linear, Scale::Percent), risks.iter().map(curve).collect(), vec![(dead as f64, mark)])
 }
 
 /// Returns the chance of a loss within a year. `curve` has the chance of a loss by the number of dead nodes.

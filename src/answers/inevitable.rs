@@ -12,9 +12,9 @@ mod session;
 
 use std::sync::atomic::Ordering;
 
-use super::Pool;
+use super::{Pool, line_plot, table};
 use crate::cluster::{Branch, Cluster, Fork, Mishap, MishapKind};
-use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
+use crate::command::findings::{Figure, Findings, Scale};
 use crate::command::render::{counted, timespan};
 use crate::command::{CommandError, Query, escape};
 use crate::types::Time;
@@ -26,7 +26,7 @@ pub use session::{PastCommand, SessionHistory, answer_session};
 /// Plays a run again, until its end or until the second argument says that it is done.
 type Replayer<'a> = &'a (dyn Fn(Branch, &dyn Fn(&Cluster) -> bool) -> Result<Branch, CommandError> + Sync);
 
-/// The search of one bad ending.
+/// The search for the cause of one bad ending.
 struct CauseSearch<'a> {
     pool: &'a Pool,
     seed: u64,
@@ -86,15 +86,12 @@ impl CauseSearch<'_> {
             ("curve", points.clone().map(point).collect()),
         ];
         let milliseconds = |time: Time| time.0 as f64 / 1_000.0;
-        let plot = Plot::Lines {
-            title: format!("chance of {name}"),
-            x_label: "virtual time, ms".to_owned(),
-            scales: (Scale::Linear, Scale::Percent),
-            curves: vec![(String::new(), points.map(|(at, rate)| (milliseconds(at), rate.share())).collect())],
-            marks: cause.iter().map(|(_, (time, _))| (milliseconds(*time), "cause".to_owned())).collect(),
-        };
+        let curves = vec![(String::new(), points.map(|(at, rate)| (milliseconds(at), rate.share())).collect())];
+        let marks = cause.iter().map(|(_, (time, _))| (milliseconds(*time), "cause".to_owned())).collect();
+        let labels = [&format!("chance of {name}"), "virtual time, ms"];
+        let plot = line_plot(labels, (Scale::Linear, Scale::Percent), curves, marks);
         let rows = curve.jumps.iter().map(|jump| jump_row(jump, &moments[&jump.moment])).collect();
-        let mut tables = vec![FigureTable { field: "rows", key_columns: 1, rows, ..FigureTable::default() }];
+        let mut tables = vec![table("rows", "", 1, rows)];
         if curve.jumps.is_empty() {
             tables.clear();
             fields.push(("rows", serde_json::json!([])));

@@ -83,9 +83,8 @@ impl NodeLayout {
         list.dedup();
         if list.is_empty() || !list.iter().all(fits) {
             let (node, ring) = (grouped(MAX_VNODES.into()), grouped(MAX_TOKENS));
-            return Err(context
-                .query
-                .error(format!("a node has at most {node} tokens and a ring {ring}; use fewer --vnodes")));
+            let problem = format!("a node has at most {node} tokens and a ring {ring}; use fewer --vnodes");
+            return Err(context.query.error(problem));
         }
         Ok(list)
     }

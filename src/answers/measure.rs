@@ -7,13 +7,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
-use super::compare::percentiles;
 use super::distribution::{Distribution, TimeCounter, share_range};
-use super::staleness::{QuorumTimes, Quorums, StalenessModel};
-use super::{Pool, QueryContext};
+use super::staleness::{QUANTILES, QuorumTimes, Quorums, StalenessModel, milliseconds_bar, percentiles};
+use super::{Pool, QueryContext, bar_plot, table};
 use crate::cluster::{Backing, Cluster, ClusterConfig, OpReport, RequestOptions};
 use crate::command::CommandError;
-use crate::command::findings::{Figure, FigureTable, Findings, Plot};
+use crate::command::findings::{Figure, Findings};
 use crate::command::render::{chance, grouped, significant, timespan};
 use crate::error::Error;
 use crate::protocol::operation::{RETRY_EVERY, WIDEN_AFTER};
@@ -30,26 +29,18 @@ pub fn add(
     findings: &mut Findings,
 ) -> Result<(), CommandError> {
     if rows.iter().any(|row| row.quorums.n > MAX_COPIES) {
-        return Err(context
-            .query
-            .error(format!("a cluster has at most {MAX_COPIES} replicas; leave out --measure"))
-            .into());
+        return context.refuse(format!("a cluster has at most {MAX_COPIES} replicas; leave out --measure"));
     }
-    if rows
-        .iter()
-        .flat_map(|row| [row.read, row.write])
-        .map(|times| times.quantile(0.999))
-        .chain(within)
-        .any(|ms| ms > MAX_MS)
-    {
-        return Err(context.query.error("--measure takes times up to 10 s; leave it out, or give shorter ones").into());
+    let slowest = rows.iter().flat_map(|row| [row.read, row.write]).map(|times| times.quantile(0.999));
+    if slowest.chain(within).any(|ms| ms > MAX_MS) {
+        return context.refuse("--measure takes times up to 10 s; leave it out, or give shorter ones");
     }
-    // Without a wish, the later read comes when half of the stalest row's stale reads have become fresh.
+    // Without --within, the later read comes when half of the stalest row's stale reads have become fresh.
     let half_life = |row: &QuorumTimes<'_>| row.fresh_after.quantile(row.fresh_after.share_within(0.0).midpoint(1.0));
     let later = within.or(rows.iter().find(|row| !row.quorums.overlap()).map(half_life)).unwrap_or(0.0).min(MAX_MS);
     let trials = (model.trials / 50).next_multiple_of(PART_TRIALS);
     let title = format!("The model beside the simulated cluster, {} writes and reads a row:", grouped(trials));
-    let mut table = FigureTable { field: "measured", title, key_columns: 4, rows: Vec::new() };
+    let mut table = table("measured", &title, 4, Vec::new());
     let (mut differing, mut bars) = (Vec::new(), Vec::new());
     for row in rows {
         let Some(levels) = levels(row.quorums) else { continue };
@@ -61,12 +52,11 @@ pub fn add(
         let outside = outside(&cluster, &ranges);
         differing.extend(outside.iter().map(|field| format!("{field} of {}", row.quorums)));
         let predicted = summary(row.read, row.write, [0.0, later].map(|ms| row.fresh_after.share_within(ms)));
-        let bound = |side: usize| {
-            let cells =
-                predicted.iter().zip(&ranges).map(|(figure, range)| MeasuredFigure { value: range[side], ..*figure });
-            cells.collect::<Vec<_>>()
-        };
-        let (low, high) = (bound(0), bound(1));
+        let [low, high] = [0, 1].map(|side| {
+            Vec::from_iter(
+                predicted.iter().zip(&ranges).map(|(one, range)| MeasuredFigure { value: range[side], ..*one }),
+            )
+        });
         let lines = [("model", &predicted), ("low", &low), ("high", &high), ("cluster", &cluster), ("own way", &kvsim)];
         for (source, figures) in lines {
             let mut cells = row.quorums.figures();
@@ -75,11 +65,7 @@ pub fn add(
             cells.extend(figures.iter().map(MeasuredFigure::cell));
             table.rows.push(cells);
             if row.quorums.r == row.quorums.w && !["low", "high"].contains(&source) {
-                bars.push((
-                    format!("{} {source}", row.quorums),
-                    figures[1].value,
-                    significant(figures[1].value) + " ms",
-                ));
+                bars.push(milliseconds_bar(format!("{} {source}", row.quorums), figures[1].value));
             }
         }
     }
@@ -88,13 +74,10 @@ pub fn add(
         true => " A simulated cluster that works as the model assumes agrees with it.".to_owned(),
         false => format!(" The simulated cluster differs from the model in {}.", differing.join(", ")),
     };
-    findings.fields.extend([
-        ("agrees", differing.is_empty().into()),
-        ("measured_trials", trials.into()),
-        ("later_ms", later.into()),
-    ]);
+    let agrees = differing.is_empty().into();
+    findings.fields.extend([("agrees", agrees), ("measured_trials", trials.into()), ("later_ms", later.into())]);
     findings.tables.push(table);
-    findings.plots.insert(0, Plot::Bars { title: "reads at p99".to_owned(), bars, limit: None });
+    findings.plots.insert(0, bar_plot("reads at p99", bars, None));
     findings.remarks.extend(remarks(later));
     if rows.iter().any(|row| levels(row.quorums).is_none()) {
         findings.remarks.push("Only R and W that are levels of kvsim were measured: 1, 2, 3, quorum, all.".to_owned());
@@ -137,20 +120,19 @@ impl MeasuredFigure {
 }
 
 fn summary(read: &Distribution, write: &Distribution, [at_once, later]: [f64; 2]) -> Vec<MeasuredFigure> {
-    let times = percentiles(read, write).map(|(field, heading, times, share)| (field, heading, times.quantile(share)));
-    let all = times.into_iter().chain([("fresh_at_0", "fresh\nat once", at_once), ("fresh_later", "later", later)]);
+    let fresh = [("fresh_at_0", "fresh\nat once", at_once), ("fresh_later", "later", later)];
+    let all = percentiles(read, write).into_iter().chain(fresh);
     all.map(|(field, heading, value)| MeasuredFigure { field, heading, value }).collect()
 }
 
 /// Returns for each figure of a [`summary`] the range in which chance leaves it, given the sizes of both samples.
 pub fn allowed_ranges(row: &QuorumTimes<'_>, later: f64, measured: u64) -> Vec<[f64; 2]> {
     let range = |share, size: u64| share_range(share, 1.0 / (1.0 / size as f64 + 1.0 / row.trials as f64), ERRORS);
-    let times = percentiles(row.read, row.write).map(|(.., times, share)| {
-        range(share, measured).map(|share| if share < 1.0 { times.quantile(share) } else { f64::INFINITY })
-    });
+    let ends = |times: &Distribution, share| if share < 1.0 { times.quantile(share) } else { f64::INFINITY };
+    let times = [row.read, row.write].map(|times| QUANTILES.map(|at| range(at, measured).map(|end| ends(times, end))));
     let fresh =
         |ms| if row.quorums.overlap() { [1.0; 2] } else { range(row.fresh_after.share_within(ms), measured / 2) };
-    times.into_iter().chain([0.0, later].map(fresh)).collect()
+    times.into_iter().flatten().chain([0.0, later].map(fresh)).collect()
 }
 
 /// Returns the fields of the figures that are not in their ranges.
@@ -216,6 +198,7 @@ impl Experiment<'_> {
         let mut rng = RngStreams::new(seed).stream("coordinators");
         let mut via =
             || RequestOptions { via: Some(labels[rng.below(n as u64) as usize].clone()), ..Default::default() };
+        let later = Time((self.later * 1e3).round() as u64);
         let (mut open, mut waiting) = (BTreeMap::new(), VecDeque::new());
         for (trial, key) in keys.iter().enumerate() {
             open.insert(cluster.start_put(key.bytes(), b"new", &via())?, trial);
@@ -231,30 +214,22 @@ impl Experiment<'_> {
             cluster.step();
             for (id, answer) in cluster.take_answers(|_| true) {
                 let Some(trial) = open.remove(&id) else { continue };
-                let is_fresh = match answer {
+                match answer {
                     Ok(OpReport::Written(report)) => {
                         writes.push(report.took.0);
                         match trial % 2 {
                             0 => waiting.push_front((cluster.now(), trial)),
-                            _ => {
-                                waiting.push_back((cluster.now().plus(Time((self.later * 1e3).round() as u64)), trial))
-                            }
+                            _ => waiting.push_back((cluster.now().plus(later), trial)),
                         }
                         continue;
                     }
-                    Ok(OpReport::Read(report)) => {
-                        reads.push(report.took.0);
-                        report.value.is_some()
-                    }
-                    // A request that ran out of time has shown nobody a stale value.
-                    Err(error @ (Error::ReadTimeout { .. } | Error::WriteTimeout { .. })) => {
-                        if matches!(error, Error::ReadTimeout { .. }) { &mut reads } else { &mut writes }
-                            .push(TIMEOUT.0);
-                        true
-                    }
+                    Ok(OpReport::Read(ref report)) => reads.push(report.took.0),
+                    Err(Error::ReadTimeout { .. }) => reads.push(TIMEOUT.0),
+                    Err(Error::WriteTimeout { .. }) => writes.push(TIMEOUT.0),
                     Err(error) => return Err(error),
-                };
-                fresh[trial % 2] += u64::from(is_fresh);
+                }
+                // A request that ran out of time has shown nobody a stale value.
+                fresh[trial % 2] += u64::from(!matches!(answer, Ok(OpReport::Read(report)) if report.value.is_none()));
             }
         }
         Ok(([reads, writes], fresh))

@@ -4,7 +4,9 @@
 //! The same seed gives the same figures on every machine and with any number of threads: work is cut into numbered
 //! parts, each with its own random numbers, and all functions are `libm`'s.
 //!
-//! `kvsim guide answers` explains the models. `tests/cli_answers.rs` runs the commands, and `validate` compares their
+//! `kvsim guide answers` explains the models.
+//!
+//! Tests: `tests.rs` of each command; `tests/cli_answers.rs` runs the examples of their help; `validate` compares their
 //! figures with published ones.
 
 mod advise;
@@ -26,12 +28,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use crate::cluster::Cluster;
-use crate::command::findings::Findings;
+use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::{CommandError, Query};
 pub use inevitable::{PastCommand, SessionHistory, answer_session};
 use pool::Pool;
 
-/// A query and the means to answer it.
+/// A query, with the cluster, the seed and the threads that answer it.
 struct QueryContext<'a> {
     query: &'a Query,
     /// The session's cluster. Its settings count where no flag is given.
@@ -44,6 +46,11 @@ impl<'a> QueryContext<'a> {
     fn new(query: &'a Query, cluster: Option<&'a Cluster>, interrupt: Arc<AtomicBool>) -> Result<Self, CommandError> {
         let seed = query.count("--seed", 0..=u64::MAX)?.or(cluster.map(|cluster| cluster.config().seed)).unwrap_or(1);
         Ok(QueryContext { query, cluster, seed, pool: Pool::new(query, interrupt)? })
+    }
+
+    /// Returns E401. A hint may follow the problem after a semicolon.
+    fn refuse<T>(&self, problem: impl Into<String>) -> Result<T, CommandError> {
+        Err(self.query.error(problem).into())
     }
 }
 
@@ -63,3 +70,20 @@ pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBoo
         name => unreachable!("the grammar makes no query of {name}"),
     }
 }
+
+fn table(field: &'static str, title: &str, key_columns: usize, rows: Vec<Vec<Figure>>) -> FigureTable {
+    FigureTable { field, title: title.to_owned(), key_columns, rows }
+}
+
+/// Returns a plot of named curves. `labels` are those of the vertical and the horizontal axis.
+fn line_plot(labels: [&str; 2], scales: (Scale, Scale), curves: Vec<Curve>, marks: Vec<(f64, String)>) -> Plot {
+    Plot::Lines { title: labels[0].to_owned(), x_label: labels[1].to_owned(), scales, curves, marks }
+}
+
+/// Returns a plot of bars, each with its label, its length and the text beside it.
+fn bar_plot(title: &str, bars: Vec<(String, f64, String)>, limit: Option<(f64, &str)>) -> Plot {
+    Plot::Bars { title: title.to_owned(), bars, limit: limit.map(|(at, label)| (at, label.to_owned())) }
+}
+
+/// A name, and points from left to right.
+type Curve = (String, Vec<(f64, f64)>);

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use super::QueryContext;
 use super::layout::{MAX_DESCRIBED_NODES, NodeLayout, default_copies, featured, width};
+use super::{QueryContext, bar_plot, table};
 use crate::cluster::transfers;
-use crate::command::findings::{Figure, FigureTable, Findings, Plot};
+use crate::command::findings::{Figure, Findings};
 use crate::command::render::{bytes, counted, significant};
 use crate::command::{CommandError, Query, UsageError, escape, grammar, units};
 use crate::error::Error;
@@ -26,32 +26,27 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let (total, nodes) = (data.within(TokenRange::ALL) as u64, change.layout.len() as u64 - u64::from(change.joins));
     let subject = format!("{} {}", if change.joins { "Adding" } else { "Removing" }, labels.join(" "));
     let (moved, time, ring) = (bytes(main.moved), duration(main.seconds), counted(main.vnodes, "virtual node"));
-    let bars = |title: &str, of: fn(&ChangeCost) -> u64| Plot::Bars {
-        title: title.to_owned(),
-        bars: costs.iter().map(|cost| (counted(cost.vnodes, "vnode"), of(cost) as f64, bytes(of(cost)))).collect(),
-        limit: None,
+    let bars = |title: &str, of: fn(&ChangeCost) -> u64| {
+        let bars = costs.iter().map(|cost| (counted(cost.vnodes, "vnode"), of(cost) as f64, bytes(of(cost))));
+        bar_plot(title, bars.collect(), None)
     };
+    let copies = counted(change.copies.min(nodes), "copy");
     let mut remarks = vec![
-        format!(
-            "Before: {} with {} of {}.",
-            counted(nodes, "node"),
-            counted(change.copies.min(nodes), "copy"),
-            bytes(total)
-        ),
+        format!("Before: {} with {copies} of {}.", counted(nodes, "node"), bytes(total)),
         format!("A node sends or receives at most {}/s. The busiest node sets the time.", bytes(bandwidth)),
     ];
     if !change.down.is_empty() {
         remarks.push(format!("Nodes that are down send nothing: {}.", change.down.join(" ")));
     }
+    let mut headline = match main.moved {
+        0 => format!("{subject} moves nothing with {ring}."),
+        _ => format!("{subject} moves {moved} and takes at least {time} at {}/s, with {ring}.", bytes(bandwidth)),
+    };
+    if main.stranded > 0 {
+        headline += &format!(" {} has no live copy, and cannot move.", bytes(main.stranded));
+    }
     Ok(Findings {
-        headline: match main.moved {
-            0 => format!("{subject} moves nothing with {ring}."),
-            _ => format!("{subject} moves {moved} and takes at least {time} at {}/s, with {ring}.", bytes(bandwidth)),
-        } + &if main.stranded > 0 {
-            format!(" {} has no live copy, and cannot move.", bytes(main.stranded))
-        } else {
-            String::new()
-        },
+        headline,
         fields: vec![
             ("change", if change.joins { "addnode" } else { "removenode" }.into()),
             ("ids", labels.into()),
@@ -60,12 +55,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             ("data_bytes", total.into()),
             ("bytes_per_second", bandwidth.into()),
         ],
-        tables: vec![FigureTable {
-            field: "rows",
-            title: String::new(),
-            key_columns: 1,
-            rows: costs.iter().map(|cost| change.row(cost)).collect(),
-        }],
+        tables: vec![table("rows", "", 1, costs.iter().map(|cost| change.row(cost)).collect())],
         plots: vec![bars("bytes of the busiest pair", |cost| cost.pair_bytes), bars("bytes moved", |cost| cost.moved)],
         remarks,
         has_failed: false,
@@ -97,11 +87,11 @@ struct ChangeCost {
 impl DescribedChange {
     fn read(context: &QueryContext<'_>) -> Result<DescribedChange, CommandError> {
         let query = context.query;
-        let refuse = |problem: &str| Err(query.error(problem).into());
+
         let joins = match query.arguments.first().and_then(|word| grammar::find(word)).map(|spec| spec.name) {
             Some("addnode") => true,
             Some("removenode") => false,
-            _ => return refuse("the change must be addnode or removenode"),
+            _ => return context.refuse("the change must be addnode or removenode"),
         };
         let ids = &query.arguments[1..];
         let count = query.count("--nodes", 1..=MAX_DESCRIBED_NODES)?;
@@ -112,15 +102,15 @@ impl DescribedChange {
         for id in ids {
             check_label(&escape::abbreviated(id.as_bytes())).map_err(Error::from)?;
             if joins && layout.has(id) {
-                return refuse(&format!("{id} is a member already; choose another name"));
+                return context.refuse(format!("{id} is a member already; choose another name"));
             } else if !joins && !layout.labels.contains(&id.as_str().into()) {
-                return refuse(&format!("{id} is not a member; name one, such as {}", layout.labels[0]));
+                return context.refuse(format!("{id} is not a member; name one, such as {}", layout.labels[0]));
             }
         }
         match joins {
-            true if ids.len() > 1 => return refuse("only one node joins at a time"),
+            true if ids.len() > 1 => return context.refuse("only one node joins at a time"),
             true => layout = layout.with(ids.first().cloned(), weight.unwrap_or(1.0)),
-            false if weight.is_some() => return refuse("--weight goes with addnode"),
+            false if weight.is_some() => return context.refuse("--weight goes with addnode"),
             false => {}
         }
         let is_changed = |node: &usize| match ids {
@@ -129,7 +119,7 @@ impl DescribedChange {
         };
         let changed: Vec<_> = (0..layout.len()).filter(is_changed).map(|node| NodeId(node as u32)).collect();
         if changed.len() == layout.len() {
-            return refuse("no node would be left; keep at least one");
+            return context.refuse("no node would be left; keep at least one");
         }
         let copies = query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
         let down = context.cluster.filter(|_| count.is_none()).map(|cluster| cluster.down_nodes()).unwrap_or_default();
@@ -210,7 +200,7 @@ impl DataVolume {
         };
         let keys = cluster.key_sizes()?;
         if keys.is_empty() {
-            return Err(context.query.error("the cluster holds no keys; describe its data with --data 2TB").into());
+            return context.refuse("the cluster holds no keys; describe its data with --data 2TB");
         }
         Ok(DataVolume::Keys(keys))
     }

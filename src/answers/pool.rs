@@ -26,35 +26,28 @@ impl Pool {
     }
 
     /// Returns the results of the parts `0..count`, in order. Ctrl-C is noticed between parts, so each should be short.
-    pub fn map<T: Send + Sync>(
+    pub fn map<T: Send>(
         &self,
         label: &str,
         count: usize,
         part: impl Fn(usize) -> T + Sync,
     ) -> Result<Vec<T>, CommandError> {
-        let results: Vec<OnceLock<T>> = (0..count).map(|_| OnceLock::new()).collect();
-        self.for_each(label, count, &|index| drop(results[index].set(part(index))))?;
-        Ok(results.into_iter().filter_map(OnceLock::into_inner).collect())
-    }
-
-    /// Runs the parts `0..count` in any order.
-    pub fn for_each(&self, label: &str, count: usize, part: &(dyn Fn(usize) + Sync)) -> Result<(), CommandError> {
         let style = ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
         let bar = ProgressBar::with_draw_target(Some(count as u64), ProgressDrawTarget::hidden());
         let bar = bar.with_style(style).with_message(label.to_owned());
         let shown = OnceLock::new();
         let run = |index| {
             self.check().ok()?;
-            part(index);
+            let result = part(index);
             if bar.elapsed() > BAR_DELAY {
                 shown.get_or_init(|| bar.set_draw_target(ProgressDrawTarget::stderr()));
             }
             bar.inc(1);
-            Some(())
+            Some(result)
         };
-        self.threads.install(|| (0..count).into_par_iter().with_max_len(1).try_for_each(run));
+        let results: Option<_> = self.threads.install(|| (0..count).into_par_iter().with_max_len(1).map(run).collect());
         bar.finish_and_clear();
-        self.check()
+        self.check().map(|()| results.unwrap_or_default())
     }
 
     /// Returns an error after Ctrl-C.

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::distribution::{Distribution, TimeCounter};
 use super::{Pool, QueryContext};
 use crate::command::findings::Figure;
-use crate::command::render::{counted, grouped};
+use crate::command::render::{chance, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, latency};
 use crate::sim::delays::Delays;
 use crate::sim::latency::Latency;
@@ -85,9 +85,9 @@ impl StalenessModel {
             let mut unset = vec![("w=", write), ("a=", ack), ("r=", read), ("s=", response)];
             for word in text.split_whitespace() {
                 let Some((prefix, delay)) = unset.extract_if(.., |(prefix, _)| word.starts_with(*prefix)).next() else {
-                    let problem =
-                        "--delays takes w=, a=, r= and s=, each once; for example --delays 'w=exp:0.2 r=const:1'";
-                    return Err(query.error(problem).into());
+                    return context.refuse(
+                        "--delays takes w=, a=, r= and s=, each once; for example --delays 'w=exp:0.2 r=const:1'",
+                    );
                 };
                 *delay = read_latency(query, &word[prefix.len()..])?;
             }
@@ -118,12 +118,17 @@ impl StalenessModel {
         format!("One-way delays: {name}. Model of Bailis et al. (VLDB 2012), all nodes up, {trials} trials.{caution}")
     }
 
+    /// Runs the trials for each number of replicas.
+    pub fn predict_each(&self, replicas: &[u64], pool: &Pool) -> Result<Vec<Prediction>, CommandError> {
+        replicas.iter().map(|n| self.predict(*n as usize, pool)).collect()
+    }
+
     /// Runs the trials for `n` replicas.
     pub fn predict(&self, n: usize, pool: &Pool) -> Result<Prediction, CommandError> {
         let series = 2 * n + n * (n - 1) / 2;
         let counters: Vec<_> = (0..series).map(|_| Mutex::new(TimeCounter::new())).collect();
         let counter = |index: usize| counters[index].lock().unwrap_or_else(PoisonError::into_inner);
-        pool.for_each(&format!("trials for N={n}"), self.trials.div_ceil(PART_TRIALS) as usize, &|part| {
+        pool.map(&format!("trials for N={n}"), self.trials.div_ceil(PART_TRIALS) as usize, |part| {
             let mut rng = RngStreams::new(self.seed).stream(&format!("staleness {n} {part}"));
             let mut times = vec![Vec::new(); series];
             for _ in 0..PART_TRIALS.min(self.trials - part as u64 * PART_TRIALS) {
@@ -134,13 +139,8 @@ impl StalenessModel {
         let mut all = (0..series).map(|index| counter(index).distribution());
         let (reads, writes) = (all.by_ref().take(n).collect(), all.by_ref().take(n).collect());
         let fresh_after = Quorums::all(n).map(|quorums| if quorums.overlap() { None } else { all.next() });
-        Ok(Prediction {
-            n,
-            trials: self.trials,
-            reads,
-            writes,
-            fresh_after: fresh_after.map(Option::unwrap_or_default).collect(),
-        })
+        let fresh_after = fresh_after.map(Option::unwrap_or_default).collect();
+        Ok(Prediction { n, trials: self.trials, reads, writes, fresh_after })
     }
 }
 
@@ -188,8 +188,10 @@ fn trial(delays: &Delays, n: usize, rng: &mut Rng, series: &mut [Vec<u64>]) {
 pub struct Prediction {
     pub n: usize,
     trials: u64,
-    reads: Vec<Distribution>,
-    writes: Vec<Distribution>,
+    /// The latencies for each R, from 1.
+    pub reads: Vec<Distribution>,
+    /// The latencies for each W, from 1.
+    pub writes: Vec<Distribution>,
     fresh_after: Vec<Distribution>,
 }
 
@@ -215,6 +217,45 @@ pub struct QuorumTimes<'a> {
     pub write: &'a Distribution,
     /// The time after the acknowledgement of a write from which a read is fresh.
     pub fresh_after: &'a Distribution,
+}
+
+impl QuorumTimes<'_> {
+    /// Returns the chance of a fresh read, `within` milliseconds after a write.
+    ///
+    /// A sample without a stale read does not prove that there is none. Then the text is a bound, with as many nines as the
+    /// trials can show.
+    pub fn fresh(&self, within: f64) -> Figure {
+        let share = self.fresh_after.share_within(within);
+        let text = match self.trials {
+            _ if self.quorums.overlap() => "always",
+            _ if share < 0.9999 => &chance(share),
+            30_000.. => ">99.99%",
+            3_000.. => ">99.9%",
+            _ => ">99%",
+        };
+        Figure::new("fresh", "fresh", share, text)
+    }
+}
+
+/// The quantiles of the columns of latencies.
+pub const QUANTILES: [f64; 3] = [0.5, 0.99, 0.999];
+
+/// Returns the [`QUANTILES`] of reads, then those of writes: field, heading and milliseconds.
+pub fn percentiles(read: &Distribution, write: &Distribution) -> [(&'static str, &'static str, f64); 6] {
+    let [read, write] = [read, write].map(|times| QUANTILES.map(|share| times.quantile(share)));
+    [
+        ("read_p50_ms", "read\np50", read[0]),
+        ("read_p99_ms", "read\np99", read[1]),
+        ("read_p999_ms", "read\np99.9", read[2]),
+        ("write_p50_ms", "write\np50", write[0]),
+        ("write_p99_ms", "write\np99", write[1]),
+        ("write_p999_ms", "write\np99.9", write[2]),
+    ]
+}
+
+/// Returns the bar of a latency, for a plot.
+pub fn milliseconds_bar(label: String, ms: f64) -> (String, f64, String) {
+    (label, ms, significant(ms) + " ms")
 }
 
 /// The largest N of the paper.

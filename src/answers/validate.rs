@@ -3,9 +3,9 @@
 mod latency;
 mod placement;
 
-use super::QueryContext;
+use super::{QueryContext, bar_plot, table};
 use crate::command::CommandError;
-use crate::command::findings::{Figure, FigureTable, Findings, Plot};
+use crate::command::findings::{Figure, Findings};
 use crate::command::render::counted;
 
 /// A published figure and ours.
@@ -20,19 +20,10 @@ struct Claim {
     ours: f64,
     /// The standard error of the published sample, or 0 for a formula.
     standard_error: f64,
-    method: Method,
+    /// The origin of our figure: a `formula`, `sampling` of a model, or requests to the simulated `cluster`.
+    method: &'static str,
     /// Explains a bias or a misprint.
     remark: &'static str,
-}
-
-/// The origin of our figure.
-#[derive(Clone, Copy)]
-enum Method {
-    Formula,
-    /// Random trials of a model.
-    Sampling,
-    /// Requests to the simulated cluster.
-    Cluster,
 }
 
 type Claims = fn(&QueryContext<'_>) -> Result<Vec<Claim>, CommandError>;
@@ -60,7 +51,7 @@ fn claims(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     }
     if claims.is_empty() {
         let names: Vec<_> = SOURCES.iter().map(|(name, _)| *name).collect();
-        return Err(context.query.error(format!("there is no such source; choose one of {}", names.join(", "))).into());
+        return context.refuse(format!("there is no such source; choose one of {}", names.join(", ")));
     }
     Ok(claims)
 }
@@ -73,10 +64,10 @@ fn judge(claims: &[Claim]) -> Findings {
         }
     }
     for group in claims.chunk_by(|one, next| one.source == next.source) {
-        let (title, rows) = (group[0].source.to_owned(), group.iter().map(|claim| claim.figures(&footnotes)).collect());
+        let (title, rows) = (group[0].source, group.iter().map(|claim| claim.figures(&footnotes)).collect());
         let worst = group.iter().map(Claim::distance).fold(0.0, f64::max);
         bars.push((title.split(" (").next().unwrap_or_default().to_owned(), worst, format!("{worst:.2}")));
-        tables.push(FigureTable { field: "rows", title, key_columns: 1, rows });
+        tables.push(table("rows", title, 1, rows));
     }
     let mut remarks: Vec<_> = (1..).zip(footnotes).map(|(number, text)| format!("[{number}] {text}")).collect();
     remarks.push("tolerance: three standard errors of the published sample, plus its rounding.".to_owned());
@@ -85,17 +76,27 @@ fn judge(claims: &[Claim]) -> Findings {
         headline: format!("kvsim reproduces {agreeing} of {}.", counted(claims.len() as u64, "published figure")),
         fields: Vec::new(),
         tables,
-        plots: vec![Plot::Bars {
-            title: "largest difference, in tolerances".to_owned(),
-            bars,
-            limit: Some((1.0, "tolerance".to_owned())),
-        }],
+        plots: vec![bar_plot("largest difference, in tolerances", bars, Some((1.0, "tolerance")))],
         remarks,
         has_failed: agreeing < claims.len(),
     }
 }
 
 impl Claim {
+    /// Returns a claim whose two figures are exact.
+    fn formula(source: &'static str, what: &str, published: &'static str, ours: f64) -> Claim {
+        Claim { source, what: what.to_owned(), published, ours, standard_error: 0.0, method: "formula", remark: "" }
+    }
+
+    /// Returns a claim whose figure was sampled, with the standard error of the published sample.
+    fn sampled(source: &'static str, what: &str, published: &'static str, (ours, standard_error): (f64, f64)) -> Claim {
+        Claim { standard_error, method: "sampling", ..Claim::formula(source, what, published, ours) }
+    }
+
+    fn remark(self, remark: &'static str) -> Claim {
+        Claim { remark, ..self }
+    }
+
     /// Splits the published figure into its digits, its suffix (` %`, `e-12`), and the factor that the suffix stands for.
     fn printed(&self) -> (&'static str, &'static str, f64) {
         let (digits, suffix) = self.published.split_at(self.published.find([' ', 'e']).unwrap_or(self.published.len()));
@@ -129,11 +130,7 @@ impl Claim {
         let like_published = |name, number: f64| {
             Figure::new(name, name, number, format!("{:.*}{suffix}", self.decimals() + 1, number / factor))
         };
-        let method = match self.method {
-            Method::Formula => "formula",
-            Method::Sampling => "sampling",
-            Method::Cluster => "cluster",
-        };
+
         let verdict = if self.agrees() { "ok" } else { "DIFFERS" };
         let footnote =
             footnotes.iter().position(|text| *text == self.remark).map_or(String::new(), |at| format!(" [{}]", at + 1));
@@ -143,7 +140,7 @@ impl Claim {
             Figure::new("published", "published", self.published_value(), self.published),
             like_published("ours", self.ours),
             like_published("tolerance", self.tolerance()),
-            Figure::words("method", "by", method),
+            Figure::words("method", "by", self.method),
             Figure::new("verdict", "verdict", verdict.to_lowercase(), format!("{verdict}{footnote}")),
             Figure::words("remark", "", self.remark),
         ]

@@ -76,7 +76,7 @@ impl KeySource {
         };
         let in_parts = |count: u64, keys: &(dyn Fn(Range<u64>) -> Vec<WeightedHash> + Sync)| {
             let part = |part: usize| add(&keys(part as u64 * PART_KEYS..count.min((part as u64 + 1) * PART_KEYS)));
-            context.pool.for_each("keys", count.div_ceil(PART_KEYS) as usize, &part).map(|()| count)
+            context.pool.map("keys", count.div_ceil(PART_KEYS) as usize, part).map(|_| count)
         };
         let add_hashes = |hashes: &[u64]| {
             in_parts(hashes.len() as u64, &|part| part.map(|index| (hashes[index as usize], 1)).collect())
@@ -87,13 +87,11 @@ impl KeySource {
             KeySource::Session(hashes) => add_hashes(hashes)?,
         };
         if count == 0 {
-            return Err(context.query.error("there are no keys to count; try --keys 1M").into());
+            return context.refuse("there are no keys to count; try --keys 1M");
         }
         let totals = totals.into_iter().map(|totals| totals.into_inner().unwrap_or_else(PoisonError::into_inner));
-        Ok((
-            count,
-            totals.map(|totals| normalized(&Vec::from_iter(totals.iter().map(|total| *total as f64)))).collect(),
-        ))
+        let shares = totals.map(|totals| normalized(&Vec::from_iter(totals.iter().map(|total| *total as f64))));
+        Ok((count, shares.collect()))
     }
 }
 

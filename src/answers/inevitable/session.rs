@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use super::{CauseSearch, HitRate, choose, name, quoted, trials};
-use crate::answers::Pool;
+use crate::answers::{Pool, bar_plot, table};
 use crate::cluster::{Backing, Branch, Cluster, ClusterConfig, ReplayPoint, RequestName};
-use crate::command::findings::{Figure, FigureTable, Findings, Plot};
+use crate::command::findings::{Figure, Findings};
 use crate::command::{Command, CommandError, Query, escape, repeat};
 use crate::storage::disk::MemoryDisk;
 
-/// All that is needed to replay a session.
+/// The settings, files and commands from which a session is replayed.
 #[derive(Debug)]
 pub struct SessionHistory<'a> {
     /// The settings that its cluster was opened with.
@@ -114,11 +114,9 @@ impl SessionHistory<'_> {
         let own = search.mishap.request.command;
         let without = |first: usize, last: usize| {
             let is_left_out = |nth| (first..=last).contains(&nth) && Some(nth) != own;
-            search.measure(
-                &|branch, is_done| Ok(self.replay(search.pool, branch, &is_left_out, is_done)?.into_branch()),
-                0,
-                0,
-            )
+            let replay =
+                |branch, is_done: &dyn Fn(&Cluster) -> bool| self.replay(search.pool, branch, &is_left_out, is_done);
+            search.measure(&|branch, is_done| Ok(replay(branch, is_done)?.into_branch()), 0, 0)
         };
         let suspects = self.suspects(search, &mut findings.remarks);
         let (mut rows, mut bars, mut needed) = (Vec::new(), Vec::new(), Vec::new());
@@ -144,14 +142,10 @@ impl SessionHistory<'_> {
             }
         }
         if !rows.is_empty() {
-            findings.tables.push(FigureTable {
-                field: "without",
-                title: "Replays without one command. The lower the chance, the more that command matters.".to_owned(),
-                key_columns: 1,
-                rows,
-            });
+            let title = "Replays without one command. The lower the chance, the more that command matters.";
+            findings.tables.push(table("without", title, 1, rows));
             let title = format!("chance of {} without one command", search.name);
-            findings.plots.push(Plot::Bars { title, bars, limit: Some((start.share(), "with all".to_owned())) });
+            findings.plots.push(bar_plot(&title, bars, Some((start.share(), "with all"))));
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! The sizes of the samples and the steps of t are those of the paper and of its scripts, in the repository
 //! `pbailis/pbs-vldb-historical-paper-material`.
 
-use super::{Claim, Method};
+use super::Claim;
 use crate::answers::QueryContext;
 use crate::answers::distribution::Distribution;
 use crate::answers::measure::Experiment;
@@ -38,6 +38,7 @@ const FRESH: [(&str, f64, &str); 5] = [
     ("wan", 0.0, "33 %"),
 ];
 
+const FRESH_SOURCE: &str = "PBS, fresh reads (Bailis et al. 2012, section 5.6, N=3 R=1 W=1)";
 /// The w of YMMR in the authors' `Simulator.java`.
 const YMMR_WRITE: &str = "mix:93.9%pareto:3,3.5+6.1%exp:0.0028";
 const MISPRINT: &str = "The paper prints Pareto(3, 3.35) for the writes of YMMR, as the preset has it. The authors' program has 3.5, and so have all YMMR figures here.";
@@ -63,27 +64,15 @@ pub fn staleness(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
                 ("write p99.9", p999(times.write), misprint),
                 (&t, stepwise_search(times.fresh_after, step), remark),
             ];
-            claims.extend(row.split(' ').zip(ours).map(|(published, (what, (ours, standard_error), remark))| Claim {
-                source,
-                what: format!("R={r} W={w} {what}"),
-                published,
-                ours,
-                standard_error,
-                method: Method::Sampling,
-                remark,
-            }));
+            for (published, (what, ours, remark)) in row.split(' ').zip(ours) {
+                claims.push(Claim::sampled(source, &format!("R={r} W={w} {what}"), published, ours).remark(remark));
+            }
         }
         for (_, later, published) in FRESH.into_iter().filter(|(preset, ..)| *preset == name) {
             let ours = prediction.of(1, 1).fresh_after.share_within(later);
-            let claim = Claim {
-                source: "PBS, fresh reads (Bailis et al. 2012, section 5.6, N=3 R=1 W=1)",
-                what: format!("{} after {later} ms", name.to_uppercase()),
-                published,
-                ours,
-                standard_error: (ours * (1.0 - ours) / FRESH_TRIALS).sqrt(),
-                method: Method::Sampling,
-                remark: misprint,
-            };
+            let (what, error) =
+                (format!("{} after {later} ms", name.to_uppercase()), (ours * (1.0 - ours) / FRESH_TRIALS).sqrt());
+            let claim = Claim::sampled(FRESH_SOURCE, &what, published, (ours, error)).remark(misprint);
             fresh_claims.push(claim.clone());
             if name.starts_with("lnkd") && later == 0.0 {
                 let levels = Levels::both(Level::One);
@@ -92,7 +81,7 @@ pub fn staleness(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
                 let halves = measured.iter().filter(|figure| figure.field.starts_with("fresh"));
                 fresh_claims.push(Claim {
                     ours: halves.map(|half| half.value / 2.0).sum(),
-                    method: Method::Cluster,
+                    method: "cluster",
                     ..claim
                 });
             }
@@ -127,15 +116,8 @@ pub fn stepwise_search(fresh_after: &Distribution, step: f64) -> (f64, f64) {
 }
 
 pub fn tail_at_scale() -> Vec<Claim> {
-    vec![Claim {
-        source: "The Tail at Scale (Dean and Barroso 2013, 100 servers, 1 % of answers slow)",
-        what: "slow requests".to_owned(),
-        published: "63 %",
-        ours: 1.0 - libm::pow(0.99, 100.0),
-        standard_error: 0.0,
-        method: Method::Formula,
-        remark: "",
-    }]
+    let source = "The Tail at Scale (Dean and Barroso 2013, 100 servers, 1 % of answers slow)";
+    vec![Claim::formula(source, "slow requests", "63 %", 1.0 - libm::pow(0.99, 100.0))]
 }
 
 /// The paper's samples.

@@ -1,6 +1,6 @@
 //! Published figures on the balance of rings and on the loss of data.
 
-use super::{Claim, Method};
+use super::Claim;
 use crate::answers::QueryContext;
 use crate::answers::balance::random_rings::{INTERVAL, RandomRings, quantile, spread};
 use crate::answers::durability::binomial;
@@ -22,14 +22,9 @@ pub fn jump_hash(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
     let mut claims = Vec::new();
     for (vnodes, published, ends) in table {
         let loads = RandomRings::draw(context, &NodeLayout::numbered(1_000), vnodes, 500)?.loads;
-        let claim = |what, published, ours, standard_error| Claim {
-            source: "Jump hash (Lamping and Veach 2014)",
-            what: format!("{}: {what}", counted(vnodes, "vnode")),
-            published,
-            ours,
-            standard_error,
-            method: Method::Sampling,
-            remark: "",
+        let claim = |what, published, ours, error| {
+            let what = format!("{}: {what}", counted(vnodes, "vnode"));
+            Claim::sampled("Jump hash (Lamping and Veach 2014)", &what, published, (ours, error))
         };
         // The error of a standard deviation grows with the excess kurtosis, which is 6 / vnodes.
         let error = spread(&loads) * ((2.0 + 6.0 / vnodes as f64) / (4.0 * SAMPLE)).sqrt();
@@ -54,13 +49,9 @@ pub fn copysets(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> 
     let random = at_least_once(all_dead(3, 50, 5_000), 5_000.0 * 8_000.0 / 3.0);
     let remark = "The printed figures fit 99.9996 % and 0.157 % cut off, not rounded. Ours are cut off too.";
     Ok(vec![
-        Claim { remark, ..formula(source, "RAMCloud, random sets", "99.99 %", cut_off(random, 1e4)) },
-        Claim {
-            remark,
-            method: Method::Sampling,
-            ..formula(source, "RAMCloud, scatter width 2", "0.15 %", cut_off(loss(2)?, 1e4))
-        },
-        Claim { method: Method::Sampling, ..formula(source, "Facebook, scatter width 10", "0.78 %", loss(10)?) },
+        Claim::formula(source, "RAMCloud, random sets", "99.99 %", cut_off(random, 1e4)).remark(remark),
+        Claim::sampled(source, "RAMCloud, scatter width 2", "0.15 %", (cut_off(loss(2)?, 1e4), 0.0)).remark(remark),
+        Claim::sampled(source, "Facebook, scatter width 10", "0.78 %", (loss(10)?, 0.0)),
     ])
 }
 
@@ -73,18 +64,15 @@ pub fn virtual_nodes() -> Vec<Claim> {
     let failure = -libm::expm1(-2_457.0 * 25.0 / (100.0 * 365.0 * 86_400.0));
     let outages = |draws: f64| 96.0 * 25.0 * at_least_once(failure, neighbours(draws));
     vec![
-        Claim {
-            remark: "The paper cuts off its notebook's figure (next row). Ours is cut off too.",
-            ..formula(source, "256 vnodes: outages a century", "2.98", cut_off(outages(256.0 * 4.0), 100.0))
-        },
-        formula(source, "256 vnodes: in the notebook", "2.989917", outages(256.0 * 4.0)),
-        Claim {
-            remark: "The printed 0.35 is left from a draft with two neighbours a token; ours repeats that. The paper's \
+        Claim::formula(source, "256 vnodes: outages a century", "2.98", cut_off(outages(256.0 * 4.0), 100.0))
+            .remark("The paper cuts off its notebook's figure (next row). Ours is cut off too."),
+        Claim::formula(source, "256 vnodes: in the notebook", "2.989917", outages(256.0 * 4.0)),
+        Claim::formula(source, "4 vnodes: outages a century", "0.35", outages(4.0 * 2.0)).remark(
+            "The printed 0.35 is left from a draft with two neighbours a token; ours repeats that. The paper's \
                      final formula has four and gives 0.67 (next row), which it does not print.",
-            ..formula(source, "4 vnodes: outages a century", "0.35", outages(4.0 * 2.0))
-        },
-        formula(source, "4 vnodes: by its own formula", "0.67", outages(4.0 * 4.0)),
-        formula(source, "4 vnodes: neighbours", "14.255", neighbours(4.0 * 4.0)),
+        ),
+        Claim::formula(source, "4 vnodes: by its own formula", "0.67", outages(4.0 * 4.0)),
+        Claim::formula(source, "4 vnodes: neighbours", "14.255", neighbours(4.0 * 4.0)),
     ]
 }
 
@@ -94,17 +82,12 @@ pub fn backblaze() -> Vec<Claim> {
     let failure = -libm::expm1(-0.00405 / periods);
     let loss = |parity: usize| at_least_once((parity + 1..=20).map(|dead| binomial(20, dead, failure)).sum(), periods);
     vec![
-        Claim {
-            remark: "Backblaze counts failures within fixed periods of 6.5 days; ours repeats that. With repairs that \
+        Claim::formula(source, "17+3 shards: loss in a year", "7.354e-12", loss(3)).remark(
+            "Backblaze counts failures within fixed periods of 6.5 days; ours repeats that. With repairs that \
                      overlap at any time, as in durability, the chance is four times as high.",
-            ..formula(source, "17+3 shards: loss in a year", "7.354e-12", loss(3))
-        },
-        formula(source, "18+2 shards: loss in a year", "2.399e-8", loss(2)),
+        ),
+        Claim::formula(source, "18+2 shards: loss in a year", "2.399e-8", loss(2)),
     ]
-}
-
-fn formula(source: &'static str, what: &str, published: &'static str, ours: f64) -> Claim {
-    Claim { source, what: what.to_owned(), published, ours, standard_error: 0.0, method: Method::Formula, remark: "" }
 }
 
 /// Returns the chance that an event happens in any of several independent tries.
