@@ -1,50 +1,50 @@
 //! Reads and writes of the embedded store: real threads, real files.
 
-use super::data::Data;
+use super::dataset::Dataset;
 use super::flags::Workload;
-use super::workers::{self, Failures, Measured, Worker};
-use super::{BenchError, Task};
+use super::workers::{self, Failures, Measurement, Worker};
+use super::{BenchError, WorkloadRun};
 use crate::embedded::KeyValueStore;
 use crate::error::Error;
 use crate::types::rng::Rng;
 
 /// Measures one of the workloads that ask a store that is open.
-pub(super) fn measure(workload: Workload, task: &Task<'_>) -> Result<Measured, BenchError> {
+pub fn measure(workload: Workload, run: &WorkloadRun<'_>) -> Result<Measurement, BenchError> {
     let cache_entries = match workload {
         // Every node has room for every key, however the ring shares them out.
-        Workload::Read => Some(task.data.len() as usize),
+        Workload::Read => Some(run.data.len() as usize),
         Workload::ReadCold => Some(0),
         _ => None,
     };
-    let store = open(task, cache_entries)?;
+    let store = open(run, cache_entries)?;
     store.skip_final_sync();
-    load(&store, task)?;
+    load(&store, run)?;
     if workload == Workload::Read {
         // A write may leave its value in no cache, or in others than those that reads ask.
-        read_all(&store, task, |_, _| true)?;
+        read_all(&store, run, |_, _| true)?;
     }
-    let mut measured = run(workload, &store, task);
+    let mut measured = run_workers(workload, &store, run);
     if !matches!(workload, Workload::Read | Workload::ReadCold) {
-        measured.failures.merge(read_all(&store, task, |_, _| true)?);
+        measured.failures.merge(read_all(&store, run, |_, _| true)?);
     }
     Ok(measured)
 }
 
-fn run(workload: Workload, store: &KeyValueStore, task: &Task<'_>) -> Measured {
-    let Task { data, settings, .. } = *task;
+fn run_workers(workload: Workload, store: &KeyValueStore, run: &WorkloadRun<'_>) -> Measurement {
+    let WorkloadRun { data, settings, .. } = *run;
     let worker = |thread| {
         let order = data.order(thread);
         StoreWorker { workload, store, data, order, value: Vec::new(), batch: Vec::new(), round: 0 }
     };
     let batch = if workload == Workload::WriteBatched { settings.in_flight as u64 } else { 1 };
-    workers::measure(&mut (0..settings.threads).map(worker).collect::<Vec<_>>(), batch, task)
+    workers::measure(&mut (0..settings.threads).map(worker).collect::<Vec<_>>(), batch, run)
 }
 
-/// The task's store, with its nodes; in a directory that exists, what is there.
-pub(super) fn open(task: &Task<'_>, cache_entries: Option<usize>) -> Result<KeyValueStore, Error> {
-    let settings = task.settings;
+/// The run's store, with its nodes; in a directory that exists, what is there.
+pub fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueStore, Error> {
+    let settings = run.settings;
     let builder = KeyValueStore::builder()
-        .directory(&task.place)
+        .directory(&run.place)
         .copies(settings.copies)
         .tokens(settings.vnodes)
         .sync(settings.sync)
@@ -61,53 +61,53 @@ pub(super) fn open(task: &Task<'_>, cache_entries: Option<usize>) -> Result<KeyV
 }
 
 /// Writes every key once, and syncs that, so that it is not paid for later.
-fn load(store: &KeyValueStore, task: &Task<'_>) -> Result<(), Error> {
-    task.progress.begin("loading", u64::from(task.data.len()));
-    write_rounds(store, task, u64::from(task.data.len()))?;
+fn load(store: &KeyValueStore, run: &WorkloadRun<'_>) -> Result<(), Error> {
+    run.progress.begin("loading", u64::from(run.data.len()));
+    write_rounds(store, run, u64::from(run.data.len()))?;
     Ok(store.sync()?)
 }
 
 /// Writes the keys in turn, round after round, `puts` in all; fewer when the run is stopped.
-pub(super) fn write_rounds(store: &KeyValueStore, task: &Task<'_>, puts: u64) -> Result<(), Error> {
-    let keys = u64::from(task.data.len());
+pub fn write_rounds(store: &KeyValueStore, run: &WorkloadRun<'_>, puts: u64) -> Result<(), Error> {
+    let keys = u64::from(run.data.len());
     for first in (0..puts).step_by(LOADED_AT_ONCE as usize) {
-        if task.is_stopped() {
+        if run.is_stopped() {
             return Ok(());
         }
         let pairs = (first..puts.min(first + LOADED_AT_ONCE)).map(|put| {
             let mut value = Vec::new();
             let key = (put % keys) as u32;
-            task.data.fill(key, (put / keys) as u32, &mut value);
-            (task.data.key(key), value)
+            run.data.fill(key, (put / keys) as u32, &mut value);
+            (run.data.key(key), value)
         });
         store.set_many(pairs)?;
-        task.progress.set(first);
+        run.progress.set(first);
     }
     Ok(())
 }
 
 /// Reads every key and counts those whose value was never written, or whose round is not `right`.
-pub(super) fn read_all(
+pub fn read_all(
     store: &KeyValueStore,
-    task: &Task<'_>,
+    run: &WorkloadRun<'_>,
     right: impl Fn(u32, u32) -> bool,
 ) -> Result<Failures, Error> {
     let mut failures = Failures::default();
-    task.progress.begin("reading back", u64::from(task.data.len()));
-    for first in (0..task.data.len()).step_by(LOADED_AT_ONCE as usize) {
-        if task.is_stopped() {
+    run.progress.begin("reading back", u64::from(run.data.len()));
+    for first in (0..run.data.len()).step_by(LOADED_AT_ONCE as usize) {
+        if run.is_stopped() {
             break;
         }
-        let keys = first..task.data.len().min(first + LOADED_AT_ONCE as u32);
-        let values = store.get_many(keys.clone().map(|key| task.data.key(key)))?;
+        let keys = first..run.data.len().min(first + LOADED_AT_ONCE as u32);
+        let values = store.get_many(keys.clone().map(|key| run.data.key(key)))?;
         for (key, value) in keys.zip(values) {
-            match task.data.round(key, value.as_deref()) {
+            match run.data.round(key, value.as_deref()) {
                 Ok(round) if right(key, round) => {}
                 Ok(_) => failures.add(1, || format!("key {key} has a value that was replaced")),
                 Err(problem) => failures.add(1, || problem),
             }
         }
-        task.progress.set(u64::from(first));
+        run.progress.set(u64::from(first));
     }
     Ok(failures)
 }
@@ -116,7 +116,7 @@ pub(super) fn read_all(
 struct StoreWorker<'a> {
     workload: Workload,
     store: &'a KeyValueStore,
-    data: &'a Data,
+    data: &'a Dataset,
     order: Rng,
     /// Kept for its memory.
     value: Vec<u8>,

@@ -140,12 +140,12 @@ impl Settings {
     }
 
     /// Copies each key really has.
-    pub(super) fn copies_held(&self) -> usize {
+    pub fn copies_held(&self) -> usize {
         usize::from(self.copies).clamp(1, MAX_COPIES).min(self.nodes)
     }
 
     /// Replicas that must answer.
-    pub(super) fn quorum(&self) -> usize {
+    pub fn quorum(&self) -> usize {
         self.level.need(self.copies_held())
     }
 }

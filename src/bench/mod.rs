@@ -17,7 +17,7 @@
 //! operating system's; what a recovery reads was written just before. A process that is killed leaves its scratch
 //! directory behind; its name says which process.
 
-mod data;
+mod dataset;
 mod embedded;
 mod flags;
 mod progress;
@@ -36,10 +36,10 @@ use tempfile::TempDir;
 use crate::command::escape;
 use crate::command::render::json;
 use crate::error::Error;
-use data::Data;
+use dataset::Dataset;
 use progress::Progress;
 use report::Row;
-use workers::Measured;
+use workers::Measurement;
 
 /// What ends a benchmark before its results do. The scratch directory is removed all the same.
 #[derive(Debug, thiserror::Error)]
@@ -69,39 +69,39 @@ impl BenchError {
 }
 
 /// Runs the workloads of `settings` and writes each result to `results` as it is there (in JSON all at the end), the
-/// rest to `asides`. True when every operation did what it should; false also when `stop` was set, which ends the run
+/// rest to `notes`. True when every operation did what it should; false also when `stop` was set, which ends the run
 /// within milliseconds and leaves what was not finished out.
 pub fn run(
     settings: &Settings,
     stop: &AtomicBool,
     results: &mut dyn Write,
-    asides: &mut dyn Write,
+    notes: &mut dyn Write,
 ) -> Result<bool, BenchError> {
-    let mut session = Session { settings, stop, results, asides, rows: Vec::new(), sound: true };
+    let mut session = Benchmark { settings, stop, results, notes, rows: Vec::new(), ok: true };
     match session.run() {
-        Err(BenchError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(session.sound),
-        result => result.map(|()| session.sound),
+        Err(BenchError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(session.ok),
+        result => result.map(|()| session.ok),
     }
 }
 
 /// One run on its way.
-struct Session<'a> {
+struct Benchmark<'a> {
     settings: &'a Settings,
     stop: &'a AtomicBool,
     results: &'a mut dyn Write,
-    asides: &'a mut dyn Write,
+    notes: &'a mut dyn Write,
     rows: Vec<Row>,
     /// Whether nothing has failed so far.
-    sound: bool,
+    ok: bool,
 }
 
-impl Session<'_> {
+impl Benchmark<'_> {
     fn run(&mut self) -> Result<(), BenchError> {
         let settings = self.settings;
         let on_disk = settings.workloads.iter().any(|workload| *workload != Workload::Simulated);
         let scratch = if on_disk { Some(scratch_directory(&settings.temporary)?) } else { None };
         self.open(scratch.as_ref())?;
-        let data = Data::new(settings);
+        let data = Dataset::new(settings);
         for workload in &settings.workloads {
             let place = scratch.as_ref().map_or_else(PathBuf::new, |scratch| scratch.path().join(workload.name()));
             let measured = self.measure(*workload, &data, place)?;
@@ -111,20 +111,20 @@ impl Session<'_> {
             self.conclude(*workload, &measured)?;
         }
         if let Some(Err(error)) = scratch.map(TempDir::close) {
-            self.aside(&format!("note: the scratch directory cannot be removed: {error}"));
+            self.note(&format!("note: the scratch directory cannot be removed: {error}"));
         }
         Ok(self.close()?)
     }
 
-    fn measure(&self, workload: Workload, data: &Data, place: PathBuf) -> Result<Measured, BenchError> {
+    fn measure(&self, workload: Workload, data: &Dataset, place: PathBuf) -> Result<Measurement, BenchError> {
         let progress = Progress::new(workload.name());
-        let task = Task { settings: self.settings, stop: self.stop, data, progress: &progress, place };
+        let run = WorkloadRun { settings: self.settings, stop: self.stop, data, progress: &progress, place };
         let measured = match workload {
-            Workload::Simulated => simulated::measure(&task)?,
-            Workload::Recovery => recovery::measure(&task)?,
-            _ => embedded::measure(workload, &task)?,
+            Workload::Simulated => simulated::measure(&run)?,
+            Workload::Recovery => recovery::measure(&run)?,
+            _ => embedded::measure(workload, &run)?,
         };
-        task.clean();
+        run.clean();
         Ok(measured)
     }
 
@@ -133,15 +133,15 @@ impl Session<'_> {
         let lines = report::opening(self.settings, scratch.map(TempDir::path));
         match self.settings.format {
             Format::Text => self.emit(&lines),
-            Format::Json => self.asides.write_all(lines.as_bytes()),
+            Format::Json => self.notes.write_all(lines.as_bytes()),
             Format::Csv => {
-                self.asides.write_all(lines.as_bytes())?;
+                self.notes.write_all(lines.as_bytes())?;
                 self.emit(&report::csv_head())
             }
         }
     }
 
-    fn conclude(&mut self, workload: Workload, measured: &Measured) -> io::Result<()> {
+    fn conclude(&mut self, workload: Workload, measured: &Measurement) -> io::Result<()> {
         let row = Row::new(self.settings, workload, measured);
         match self.settings.format {
             Format::Text => self.emit(&row.text())?,
@@ -150,21 +150,21 @@ impl Session<'_> {
         }
         self.rows.push(row);
         if let Some(first) = &measured.failures.first {
-            self.sound = false;
+            self.ok = false;
             let failed = measured.failures.count;
-            self.aside(&format!("{}: {failed} operations failed, the first with: {first}", workload.name()));
+            self.note(&format!("{}: {failed} operations failed, the first with: {first}", workload.name()));
         }
         Ok(())
     }
 
     fn close(&mut self) -> io::Result<()> {
         if self.stop.load(Ordering::Relaxed) {
-            self.sound = false;
+            self.ok = false;
             let (done, all) = (self.rows.len(), self.settings.workloads.len());
-            self.aside(&format!("stopped with {done} of {all} results; the scratch directory is removed"));
+            self.note(&format!("stopped with {done} of {all} results; the scratch directory is removed"));
         }
         if self.settings.format == Format::Json {
-            let line = report::json(&self.rows, self.sound);
+            let line = report::json(&self.rows, self.ok);
             self.results.write_all(&line)?;
             self.results.flush()?;
         }
@@ -178,22 +178,22 @@ impl Session<'_> {
     }
 
     /// A line beside the results. That nobody reads it ends nothing.
-    fn aside(&mut self, line: &str) {
-        let _ = writeln!(self.asides, "{}", escape::escaped(line.as_bytes()));
+    fn note(&mut self, line: &str) {
+        let _ = writeln!(self.notes, "{}", escape::escaped(line.as_bytes()));
     }
 }
 
 /// One workload's surroundings.
-struct Task<'a> {
+struct WorkloadRun<'a> {
     settings: &'a Settings,
     stop: &'a AtomicBool,
-    data: &'a Data,
+    data: &'a Dataset,
     progress: &'a Progress,
     /// A directory of its own, not made yet.
     place: PathBuf,
 }
 
-impl Task<'_> {
+impl WorkloadRun<'_> {
     fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }

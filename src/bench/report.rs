@@ -4,17 +4,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use serde_json::{Value, json};
 
 use super::flags::{Settings, Workload};
-use super::workers::Measured;
+use super::workers::Measurement;
 use crate::command::escape;
-use crate::command::render::{counted, grouped, json};
+use crate::command::render::json::Object;
+use crate::command::render::{counted, grouped};
 use crate::storage::log::SyncPolicy;
 
 /// One result. Latencies are in nanoseconds.
 #[derive(Clone, Debug)]
-pub(super) struct Row {
+pub struct Row {
     workload: Workload,
     threads: usize,
     in_flight: usize,
@@ -29,7 +29,7 @@ pub(super) struct Row {
 }
 
 impl Row {
-    pub(super) fn new(settings: &Settings, workload: Workload, measured: &Measured) -> Row {
+    pub fn new(settings: &Settings, workload: Workload, measured: &Measurement) -> Row {
         Row {
             workload,
             threads: if workload == Workload::Recovery { 1 } else { settings.threads },
@@ -46,7 +46,7 @@ impl Row {
     }
 
     /// As redis-benchmark's summary.
-    pub(super) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let latency = |nanoseconds: f64| format!("{:10.3}", nanoseconds / 1e6);
         let quantile = |quantile| latency(self.calls.value_at_quantile(quantile) as f64);
         let (least, most) = if self.calls.is_empty() { (0, 0) } else { (self.calls.min(), self.calls.max()) };
@@ -76,7 +76,7 @@ impl Row {
         )
     }
 
-    pub(super) fn csv(&self) -> String {
+    pub fn csv(&self) -> String {
         let values = self.fields().map(|(_, field)| match field {
             Field::Text(text) => text.to_owned(),
             Field::Count(count) => count.to_string(),
@@ -85,13 +85,12 @@ impl Row {
         values.join(",") + "\n"
     }
 
-    fn object(&self) -> Value {
-        let fields = self.fields().map(|(name, field)| match field {
-            Field::Text(text) => (name, json!(text)),
-            Field::Count(count) => (name, json!(count)),
-            Field::Figure(figure) => (name, json!(figure)),
-        });
-        Value::from_iter(fields)
+    fn object(&self) -> Object {
+        self.fields().into_iter().fold(Object::new(), |object, (name, field)| match field {
+            Field::Text(text) => object.with(name, text),
+            Field::Count(count) => object.with(name, count),
+            Field::Figure(figure) => object.with(name, figure),
+        })
     }
 
     /// What programs are told, in its order.
@@ -150,7 +149,7 @@ enum Field {
 }
 
 /// What is measured, on which store, and what an answer means.
-pub(super) fn opening(settings: &Settings, scratch: Option<&Path>) -> String {
+pub fn opening(settings: &Settings, scratch: Option<&Path>) -> String {
     let place = scratch.map_or_else(|| "no files".to_owned(), |path| format!("real files in {}", escape::path(path)));
     let sync = settings.sync.name();
     format!(
@@ -172,12 +171,12 @@ pub(super) fn opening(settings: &Settings, scratch: Option<&Path>) -> String {
 }
 
 /// The one object of a run.
-pub(super) fn json(rows: &[Row], ok: bool) -> Vec<u8> {
-    json::line(&json!({ "command": "benchmark", "ok": ok, "results": rows.iter().map(Row::object).collect::<Value>() }))
+pub fn json(rows: &[Row], ok: bool) -> Vec<u8> {
+    Object::new().with("command", "benchmark").with("ok", ok).list("results", rows, Row::object).line()
 }
 
 /// The names of what [`Row::csv`] gives.
-pub(super) fn csv_head() -> String {
+pub fn csv_head() -> String {
     "name,engine,threads,in_flight,ops,keys,value_bytes,replicas,read_quorum,write_quorum,sync,ops_per_sec,p50_us,\
      p99_us,p999_us\n"
         .to_owned()

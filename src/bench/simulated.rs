@@ -6,29 +6,29 @@
 use std::panic::resume_unwind;
 use std::thread;
 
-use super::data::Data;
-use super::workers::{self, Measured, Worker};
-use super::{BenchError, Task};
+use super::dataset::Dataset;
+use super::workers::{self, Measurement, Worker};
+use super::{BenchError, WorkloadRun};
 use crate::cluster::{Backing, Cluster, ClusterConfig, RequestOptions};
 use crate::error::Error;
 use crate::types::Levels;
 use crate::types::rng::Rng;
 
 /// Half puts, half gets, one after the other, by one client of each cluster.
-pub(super) fn measure(task: &Task<'_>) -> Result<Measured, BenchError> {
-    let threads = task.settings.threads;
-    task.progress.begin("loading", u64::from(task.data.len()));
+pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, BenchError> {
+    let threads = run.settings.threads;
+    run.progress.begin("loading", u64::from(run.data.len()));
     let clients: Result<Vec<_>, _> = thread::scope(|scope| {
-        let handles: Vec<_> = (0..threads).map(|thread| scope.spawn(move || Client::loaded(task, thread))).collect();
+        let handles: Vec<_> = (0..threads).map(|thread| scope.spawn(move || Client::loaded(run, thread))).collect();
         handles.into_iter().map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
     });
-    Ok(workers::measure(&mut clients?, 1, task))
+    Ok(workers::measure(&mut clients?, 1, run))
 }
 
 /// The only one of its cluster: it knows what each key holds.
 struct Client<'a> {
     cluster: Cluster,
-    data: &'a Data,
+    data: &'a Dataset,
     order: Rng,
     value: Vec<u8>,
     /// The round each key is in; the first is 1.
@@ -37,8 +37,8 @@ struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    fn new(task: &Task<'a>, thread: usize) -> Result<Client<'a>, Error> {
-        let settings = task.settings;
+    fn new(run: &WorkloadRun<'a>, thread: usize) -> Result<Client<'a>, Error> {
+        let settings = run.settings;
         let config = ClusterConfig {
             copies: settings.copies,
             vnodes: settings.vnodes,
@@ -51,19 +51,19 @@ impl<'a> Client<'a> {
         for number in 1..=settings.nodes {
             cluster.add_node(&format!("node{number}"), 1.0)?;
         }
-        let (order, rounds) = (task.data.order(thread), vec![0; task.data.len() as usize]);
-        Ok(Client { cluster, data: task.data, order, value: Vec::new(), rounds, options: RequestOptions::default() })
+        let (order, rounds) = (run.data.order(thread), vec![0; run.data.len() as usize]);
+        Ok(Client { cluster, data: run.data, order, value: Vec::new(), rounds, options: RequestOptions::default() })
     }
 
     /// With every key written once.
-    fn loaded(task: &Task<'a>, thread: usize) -> Result<Client<'a>, Error> {
-        let mut client = Client::new(task, thread)?;
-        for key in 0..task.data.len() {
-            if task.is_stopped() {
+    fn loaded(run: &WorkloadRun<'a>, thread: usize) -> Result<Client<'a>, Error> {
+        let mut client = Client::new(run, thread)?;
+        for key in 0..run.data.len() {
+            if run.is_stopped() {
                 break;
             }
             client.put(key)?;
-            task.progress.set(u64::from(key));
+            run.progress.set(u64::from(key));
         }
         Ok(client)
     }

@@ -13,7 +13,7 @@ struct Line {
 }
 
 /// A small run of everything, in the system's temporary directory.
-pub(super) fn settings() -> Settings {
+pub fn settings() -> Settings {
     let Line { flags } = Line::parse_from(["benchmark", "--ops", "500", "--keys", "100"]);
     Settings::new(flags)
 }
@@ -23,9 +23,9 @@ fn in_folder(folder: &Path, workloads: &[Workload]) -> Settings {
 }
 
 fn run_quietly(settings: &Settings, stop: &AtomicBool) -> (bool, serde_json::Value, String) {
-    let (mut results, mut asides) = (Vec::new(), Vec::new());
-    let sound = run(settings, stop, &mut results, &mut asides).unwrap();
-    (sound, serde_json::from_slice(&results).unwrap(), String::from_utf8(asides).unwrap())
+    let (mut results, mut notes) = (Vec::new(), Vec::new());
+    let ok = run(settings, stop, &mut results, &mut notes).unwrap();
+    (ok, serde_json::from_slice(&results).unwrap(), String::from_utf8(notes).unwrap())
 }
 
 fn entries(folder: &Path) -> usize {
@@ -64,7 +64,7 @@ fn a_run_that_is_stopped_leaves_nothing_behind() {
     let folder = tempfile::tempdir().unwrap();
     let settings = Settings { ops: 1_000_000_000, ..in_folder(folder.path(), &[Workload::Write, Workload::Read]) };
     let stop = AtomicBool::new(false);
-    let (sound, object, asides) = thread::scope(|scope| {
+    let (ok, object, notes) = thread::scope(|scope| {
         let run = scope.spawn(|| run_quietly(&settings, &stop));
         // It has begun once its directory is there.
         while entries(folder.path()) == 0 && !run.is_finished() {
@@ -73,9 +73,9 @@ fn a_run_that_is_stopped_leaves_nothing_behind() {
         stop.store(true, Ordering::Relaxed);
         run.join().unwrap()
     });
-    assert!(!sound);
+    assert!(!ok);
     assert_eq!(object, serde_json::json!({"command": "benchmark", "ok": false, "results": []}));
-    assert!(asides.contains("stopped with 0 of 2 results"), "{asides}");
+    assert!(notes.contains("stopped with 0 of 2 results"), "{notes}");
     assert_eq!(entries(folder.path()), 0);
 }
 
@@ -84,8 +84,8 @@ fn every_workload_stops_at_once() {
     for workload in settings().workloads {
         let folder = tempfile::tempdir().unwrap();
         let settings = Settings { ops: 1_000_000_000, ..in_folder(folder.path(), &[workload]) };
-        let (sound, object, _) = run_quietly(&settings, &AtomicBool::new(true));
-        assert_eq!((sound, &object["results"]), (false, &serde_json::json!([])), "{}", workload.name());
+        let (ok, object, _) = run_quietly(&settings, &AtomicBool::new(true));
+        assert_eq!((ok, &object["results"]), (false, &serde_json::json!([])), "{}", workload.name());
         assert_eq!(entries(folder.path()), 0);
     }
 }
@@ -93,10 +93,10 @@ fn every_workload_stops_at_once() {
 #[test]
 fn a_run_in_memory_makes_no_directory() {
     let missing = Path::new("/there/is/no/such/place");
-    let (sound, object, _) = run_quietly(&in_folder(missing, &[Workload::Simulated]), &AtomicBool::new(false));
-    assert_eq!((sound, &object["results"][0]["engine"]), (true, &serde_json::json!("sim")));
-    let (mut results, mut asides) = (Vec::new(), Vec::new());
-    let refused = run(&in_folder(missing, &[Workload::Write]), &AtomicBool::new(false), &mut results, &mut asides);
+    let (ok, object, _) = run_quietly(&in_folder(missing, &[Workload::Simulated]), &AtomicBool::new(false));
+    assert_eq!((ok, &object["results"][0]["engine"]), (true, &serde_json::json!("sim")));
+    let (mut results, mut notes) = (Vec::new(), Vec::new());
+    let refused = run(&in_folder(missing, &[Workload::Write]), &AtomicBool::new(false), &mut results, &mut notes);
     assert!(matches!(refused, Err(BenchError::Scratch { .. })));
     assert!(results.is_empty());
 }
@@ -108,8 +108,8 @@ fn short_values_one_copy_and_every_policy_are_measured_too() {
     let all = settings().workloads;
     for (sync, value_bytes, nodes) in [(SyncPolicy::Always, 0, 1), (SyncPolicy::Never, 5, 2)] {
         let settings = Settings { sync, value_bytes, nodes, ops: 40, keys: 10, ..in_folder(folder.path(), &all) };
-        let (sound, object, asides) = run_quietly(&settings, &AtomicBool::new(false));
-        assert!(sound, "{asides}");
+        let (ok, object, notes) = run_quietly(&settings, &AtomicBool::new(false));
+        assert!(ok, "{notes}");
         assert_eq!(object["results"].as_array().unwrap().len(), all.len());
     }
 }

@@ -8,68 +8,68 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-use super::Task;
+use super::WorkloadRun;
 use super::progress;
 
 /// What one thread does again and again.
-pub(super) trait Worker: Send {
+pub trait Worker: Send {
     /// One call of `ops` operations; what was wrong, if anything was.
     fn call(&mut self, ops: u64) -> Result<(), String>;
 }
 
 /// What came out.
 #[derive(Debug)]
-pub(super) struct Measured {
+pub struct Measurement {
     /// Operations that succeeded.
-    pub(super) ops: u64,
+    pub ops: u64,
     /// From the first thread's begin to the last one's end.
-    pub(super) elapsed: Duration,
+    pub elapsed: Duration,
     /// How long each call took that succeeded, in nanoseconds.
-    pub(super) calls: Histogram<u64>,
-    pub(super) failures: Failures,
+    pub calls: Histogram<u64>,
+    pub failures: Failures,
 }
 
 /// Operations that failed.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Failures {
-    pub(super) count: u64,
-    pub(super) first: Option<String>,
+pub struct Failures {
+    pub count: u64,
+    pub first: Option<String>,
 }
 
 impl Failures {
-    pub(super) fn add(&mut self, ops: u64, failure: impl FnOnce() -> String) {
+    pub fn add(&mut self, ops: u64, failure: impl FnOnce() -> String) {
         self.count += ops;
         self.first.get_or_insert_with(failure);
     }
 
-    pub(super) fn merge(&mut self, other: Failures) {
+    pub fn merge(&mut self, other: Failures) {
         self.count += other.count;
         self.first = self.first.take().or(other.first);
     }
 }
 
-impl Measured {
+impl Measurement {
     /// One call that was timed by somebody else.
-    pub(super) fn one(ops: u64, elapsed: Duration) -> Measured {
+    pub fn one(ops: u64, elapsed: Duration) -> Measurement {
         let mut calls = histogram();
         calls.saturating_record(nanoseconds(elapsed));
-        Measured { ops, elapsed, calls, failures: Failures::default() }
+        Measurement { ops, elapsed, calls, failures: Failures::default() }
     }
 }
 
-/// Lets each worker, on a thread of its own, make its share of the task's operations, `batch` a call; before that, of
+/// Lets each worker, on a thread of its own, make its share of the run's operations, `batch` a call; before that, of
 /// a twentieth more that is not measured.
-pub(super) fn measure<W: Worker>(workers: &mut [W], batch: u64, task: &Task<'_>) -> Measured {
-    let ops = task.settings.ops;
-    task.progress.begin("warming up", ops / WARM_UP);
-    let warmed = drive_all(workers, ops / WARM_UP, batch, task);
-    task.progress.begin("measuring", ops);
-    let mut measured = drive_all(workers, ops, batch, task);
+pub fn measure<W: Worker>(workers: &mut [W], batch: u64, run: &WorkloadRun<'_>) -> Measurement {
+    let ops = run.settings.ops;
+    run.progress.begin("warming up", ops / WARM_UP);
+    let warmed = drive_all(workers, ops / WARM_UP, batch, run);
+    run.progress.begin("measuring", ops);
+    let mut measured = drive_all(workers, ops, batch, run);
     measured.failures.merge(warmed.failures);
     measured
 }
 
-fn drive_all<W: Worker>(workers: &mut [W], ops: u64, batch: u64, task: &Task<'_>) -> Measured {
+fn drive_all<W: Worker>(workers: &mut [W], ops: u64, batch: u64, run: &WorkloadRun<'_>) -> Measurement {
     let threads = workers.len() as u64;
     let (done, (ended, ends)) = (AtomicU64::new(0), mpsc::channel());
     let parts = thread::scope(|scope| {
@@ -80,7 +80,7 @@ fn drive_all<W: Worker>(workers: &mut [W], ops: u64, batch: u64, task: &Task<'_>
                 let share = Share { ops: ops / threads + u64::from(nth < ops % threads), batch };
                 let (ended, done) = (ended.clone(), &done);
                 scope.spawn(move || {
-                    let part = share.drive(worker, done, task.stop);
+                    let part = share.drive(worker, done, run.stop);
                     // Nobody listens once the scope waits for its threads.
                     let _ = ended.send(());
                     part
@@ -89,7 +89,7 @@ fn drive_all<W: Worker>(workers: &mut [W], ops: u64, batch: u64, task: &Task<'_>
             .collect();
         drop(ended);
         while !matches!(ends.recv_timeout(progress::INTERVAL), Err(RecvTimeoutError::Disconnected)) {
-            task.progress.set(done.load(Ordering::Relaxed));
+            run.progress.set(done.load(Ordering::Relaxed));
         }
         handles.into_iter().map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
     });
@@ -140,11 +140,11 @@ impl Share {
     }
 }
 
-fn merge(parts: Vec<Part>) -> Measured {
+fn merge(parts: Vec<Part>) -> Measurement {
     let begin = parts.iter().map(|part| part.begin).min();
     let end = parts.iter().map(|part| part.end).max();
     let elapsed = begin.zip(end).map_or(Duration::ZERO, |(begin, end)| end.duration_since(begin));
-    let mut measured = Measured { ops: 0, elapsed, calls: histogram(), failures: Failures::default() };
+    let mut measured = Measurement { ops: 0, elapsed, calls: histogram(), failures: Failures::default() };
     for part in parts {
         measured.ops += part.ops;
         measured.failures.merge(part.failures);
@@ -164,7 +164,7 @@ fn nanoseconds(duration: Duration) -> u64 {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures by the wall clock")]
-pub(super) fn now() -> Instant {
+pub fn now() -> Instant {
     Instant::now()
 }
 

@@ -1,6 +1,7 @@
 use super::*;
 use crate::answers::testing::ask;
 use crate::answers::testing::*;
+use crate::command::findings::FigureTable;
 use crate::types::rng::Rng;
 
 fn ring(nodes: u64, vnodes: u64, copies: usize) -> ReplicaSets {

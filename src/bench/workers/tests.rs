@@ -1,8 +1,8 @@
 use super::*;
-use crate::bench::data::Data;
+use crate::bench::dataset::Dataset;
 use crate::bench::progress::Progress;
 use crate::bench::tests::settings;
-use crate::bench::{Settings, Task};
+use crate::bench::{Settings, WorkloadRun};
 
 /// Counts, and fails every `nth` call.
 struct Counter {
@@ -23,11 +23,11 @@ fn counters(fails_every: u64) -> Vec<Counter> {
     (0..3).map(|_| Counter { calls: 0, ops: 0, fails_every }).collect()
 }
 
-fn measured(counters: &mut [Counter], ops: u64, batch: u64, stop: bool) -> Measured {
+fn measured(counters: &mut [Counter], ops: u64, batch: u64, stop: bool) -> Measurement {
     let settings = Settings { ops, ..settings() };
-    let (data, progress) = (Data::new(&settings), Progress::new("test"));
+    let (data, progress) = (Dataset::new(&settings), Progress::new("test"));
     let (stop, place) = (AtomicBool::new(stop), std::path::PathBuf::new());
-    measure(counters, batch, &Task { settings: &settings, stop: &stop, data: &data, progress: &progress, place })
+    measure(counters, batch, &WorkloadRun { settings: &settings, stop: &stop, data: &data, progress: &progress, place })
 }
 
 #[test]

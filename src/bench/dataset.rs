@@ -8,19 +8,19 @@ use crate::types::rng::{Rng, RngStreams};
 
 /// Keys by number, and their values by round. See the module's page.
 #[derive(Debug)]
-pub(super) struct Data {
+pub struct Dataset {
     keys: Vec<[u8; KEY_BYTES]>,
     noise: Vec<u8>,
     value_bytes: usize,
     streams: RngStreams,
 }
 
-impl Data {
-    pub(super) fn new(settings: &Settings) -> Data {
+impl Dataset {
+    pub fn new(settings: &Settings) -> Dataset {
         let streams = RngStreams::new(settings.seed);
         let mut rng = streams.stream("noise");
         let words = (settings.value_bytes + PLACES).div_ceil(8);
-        Data {
+        Dataset {
             keys: (0..settings.keys).map(key).collect(),
             noise: (0..words).flat_map(|_| rng.next_u64().to_le_bytes()).collect(),
             value_bytes: settings.value_bytes,
@@ -29,27 +29,27 @@ impl Data {
     }
 
     /// How many keys there are. Their numbers begin at 0.
-    pub(super) fn len(&self) -> u32 {
+    pub fn len(&self) -> u32 {
         self.keys.len() as u32
     }
 
-    /// The key of a number below [`Data::len`].
-    pub(super) fn key(&self, number: u32) -> &[u8] {
+    /// The key of a number below [`Dataset::len`].
+    pub fn key(&self, number: u32) -> &[u8] {
         &self.keys[number as usize]
     }
 
     /// Which keys one thread asks for, from its start.
-    pub(super) fn order(&self, thread: usize) -> Rng {
+    pub fn order(&self, thread: usize) -> Rng {
         self.streams.stream(&format!("keys of thread {thread}"))
     }
 
     /// A key, each as likely.
-    pub(super) fn choose(&self, rng: &mut Rng) -> u32 {
+    pub fn choose(&self, rng: &mut Rng) -> u32 {
         rng.below(u64::from(self.len())) as u32
     }
 
     /// Makes `value` the one of a key and a round.
-    pub(super) fn fill(&self, key: u32, round: u32, value: &mut Vec<u8>) {
+    pub fn fill(&self, key: u32, round: u32, value: &mut Vec<u8>) {
         let round = self.shown(round);
         value.clear();
         value.extend(key.to_le_bytes());
@@ -59,7 +59,7 @@ impl Data {
     }
 
     /// The round of a value that was read; what is wrong with it, if it is none of the key's.
-    pub(super) fn round(&self, key: u32, value: Option<&[u8]>) -> Result<u32, String> {
+    pub fn round(&self, key: u32, value: Option<&[u8]>) -> Result<u32, String> {
         let Some(value) = value else {
             return Err(format!("{} is missing", String::from_utf8_lossy(self.key(key))));
         };
@@ -67,14 +67,14 @@ impl Data {
         let (head, noise) = value.split_at(value.len().min(HEAD_BYTES));
         let round = head.get(4..).and_then(|round| round.try_into().ok()).map_or(0, u32::from_le_bytes);
         let expected = key.to_le_bytes().into_iter().chain(round.to_le_bytes());
-        let sound = value.len() == self.value_bytes
+        let ok = value.len() == self.value_bytes
             && expected.take(head.len()).eq(head.iter().copied())
             && noise == self.noise_of(key, round);
-        if sound { Ok(round) } else { Err(wrong()) }
+        if ok { Ok(round) } else { Err(wrong()) }
     }
 
     /// What is found of a round: values too short to hold it are those of round 0.
-    pub(super) fn shown(&self, round: u32) -> u32 {
+    pub fn shown(&self, round: u32) -> u32 {
         if self.value_bytes < HEAD_BYTES { 0 } else { round }
     }
 

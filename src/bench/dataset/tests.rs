@@ -4,7 +4,7 @@ use crate::bench::tests::settings;
 #[test]
 fn a_value_is_that_of_its_key_and_round() {
     for value_bytes in [8, 9, 100, 5_000] {
-        let data = Data::new(&Settings { value_bytes, keys: 60, ..settings() });
+        let data = Dataset::new(&Settings { value_bytes, keys: 60, ..settings() });
         let mut value = Vec::new();
         for (key, round) in [(0, 0), (1, 0), (49, 7), (3, u32::MAX)] {
             data.fill(key, round, &mut value);
@@ -18,7 +18,7 @@ fn a_value_is_that_of_its_key_and_round() {
 #[test]
 fn short_values_have_no_round() {
     for value_bytes in 0..8 {
-        let data = Data::new(&Settings { value_bytes, ..settings() });
+        let data = Dataset::new(&Settings { value_bytes, ..settings() });
         let mut value = Vec::new();
         data.fill(2, 9, &mut value);
         assert_eq!((value.len(), data.round(2, Some(&value))), (value_bytes, Ok(0)));
@@ -28,7 +28,7 @@ fn short_values_have_no_round() {
 
 #[test]
 fn every_flipped_byte_every_length_and_no_value_is_found() {
-    let data = Data::new(&settings());
+    let data = Dataset::new(&settings());
     let mut value = Vec::new();
     data.fill(2, 9, &mut value);
     for at in 0..value.len() {
@@ -42,7 +42,7 @@ fn every_flipped_byte_every_length_and_no_value_is_found() {
 
 #[test]
 fn keys_and_their_order() {
-    let data = Data::new(&Settings { keys: 200, ..settings() });
+    let data = Dataset::new(&Settings { keys: 200, ..settings() });
     assert_eq!((data.key(0), data.key(199)), (&b"key:000000000000"[..], &b"key:000000000199"[..]));
     let chosen = |thread| {
         let mut rng = data.order(thread);
