@@ -1,12 +1,13 @@
-//! What is written, and what must be read.
+//! The keys and values of a benchmark.
 //!
-//! Keys are made ahead. A value says of which key and which round it is, and goes on with a stretch of noise that both
-//! choose, so making one costs a copy and checking one a comparison; no two rounds of a key look alike.
+//! Keys are made ahead. A value begins with the number of its key and of its round of writes. The rest is a slice of random
+//! bytes that these two numbers choose. So making a value costs one copy, checking it one comparison, and no two rounds of
+//! a key look alike.
 
 use super::flags::Settings;
 use crate::types::rng::{Rng, RngStreams};
 
-/// Keys by number, and their values by round. See the module's page.
+/// Keys by number, and their values by round.
 #[derive(Debug)]
 pub struct Dataset {
     keys: Vec<[u8; KEY_BYTES]>,
@@ -28,27 +29,27 @@ impl Dataset {
         }
     }
 
-    /// How many keys there are. Their numbers begin at 0.
+    /// Returns the number of keys. They are numbered from 0.
     pub fn len(&self) -> u32 {
         self.keys.len() as u32
     }
 
-    /// The key of a number below [`Dataset::len`].
+    /// Returns the key with a number below [`Dataset::len`].
     pub fn key(&self, number: u32) -> &[u8] {
         &self.keys[number as usize]
     }
 
-    /// Which keys one thread asks for, from its start.
+    /// Returns the generator that chooses the keys of one thread.
     pub fn order(&self, thread: usize) -> Rng {
         self.streams.stream(&format!("keys of thread {thread}"))
     }
 
-    /// A key, each as likely.
+    /// Chooses a key, each with the same chance.
     pub fn choose(&self, rng: &mut Rng) -> u32 {
         rng.below(u64::from(self.len())) as u32
     }
 
-    /// Makes `value` the one of a key and a round.
+    /// Replaces `value` by the value of a key in a round.
     pub fn fill(&self, key: u32, round: u32, value: &mut Vec<u8>) {
         let round = self.shown(round);
         value.clear();
@@ -58,7 +59,7 @@ impl Dataset {
         value.truncate(self.value_bytes);
     }
 
-    /// The round of a value that was read; what is wrong with it, if it is none of the key's.
+    /// Returns the round of a value that was read, or an error if the key never had this value.
     pub fn round(&self, key: u32, value: Option<&[u8]>) -> Result<u32, String> {
         let Some(value) = value else {
             return Err(format!("{} is missing", String::from_utf8_lossy(self.key(key))));
@@ -73,7 +74,7 @@ impl Dataset {
         if ok { Ok(round) } else { Err(wrong()) }
     }
 
-    /// What is found of a round: values too short to hold it are those of round 0.
+    /// Returns the round that a read will find. A value that is too short to hold a round has round 0.
     pub fn shown(&self, round: u32) -> u32 {
         if self.value_bytes < HEAD_BYTES { 0 } else { round }
     }
@@ -84,24 +85,17 @@ impl Dataset {
     }
 }
 
-/// `key:` and twelve digits, as redis-benchmark has them.
+/// Returns `key:` and twelve digits, like the keys of redis-benchmark.
 fn key(number: u32) -> [u8; KEY_BYTES] {
-    let mut key = *b"key:000000000000";
-    let mut rest = number;
-    for digit in key.iter_mut().rev() {
-        if rest == 0 {
-            break;
-        }
-        *digit = b'0' + (rest % 10) as u8;
-        rest /= 10;
-    }
+    let mut key = [0; KEY_BYTES];
+    key.copy_from_slice(format!("key:{number:012}").as_bytes());
     key
 }
 
 const KEY_BYTES: usize = 16;
 /// Key and round in front of each value.
 const HEAD_BYTES: usize = 8;
-/// Where in the noise a value's stretch may begin.
+/// The number of offsets at which a value's slice of the noise can begin.
 const PLACES: usize = 4_096;
 
 #[cfg(test)]

@@ -1,50 +1,96 @@
-//! Reads and writes of the embedded store: real threads, real files.
+//! The workloads of the embedded store: reads, writes and recovery, with real threads and real files.
 
+use std::sync::Arc;
+
+use super::WorkloadRun;
 use super::dataset::Dataset;
 use super::flags::Workload;
 use super::workers::{self, Failures, Measurement, Worker};
-use super::{BenchError, WorkloadRun};
 use crate::embedded::KeyValueStore;
 use crate::error::Error;
+use crate::storage::directory::{ClockKind, Directory, Manifest, node_uid};
+use crate::storage::log::{Log, LogIdentity, LogOptions};
+use crate::types::NodeId;
 use crate::types::rng::Rng;
 
-/// Measures one of the workloads that ask a store that is open.
-pub fn measure(workload: Workload, run: &WorkloadRun<'_>) -> Result<Measurement, BenchError> {
+/// Measures reads or writes.
+pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
+    let WorkloadRun { workload, settings, data, .. } = *run;
     let cache_entries = match workload {
         // Every node has room for every key, however the ring shares them out.
-        Workload::Read => Some(run.data.len() as usize),
+        Workload::Read => Some(data.len() as usize),
         Workload::ReadCold => Some(0),
         _ => None,
     };
     let store = open(run, cache_entries)?;
     store.skip_final_sync();
-    load(&store, run)?;
+    run.begin("loading", u64::from(data.len()));
+    write_rounds(&store, run, u64::from(data.len()))?;
+    // Otherwise the measured work would pay for this sync.
+    store.sync()?;
     if workload == Workload::Read {
-        // A write may leave its value in no cache, or in others than those that reads ask.
+        // A write may not leave its value in the caches that reads use.
         read_all(&store, run, |_, _| true)?;
     }
-    let mut measured = run_workers(workload, &store, run);
+    let worker = |rng| StoreWorker { workload, store: &store, data, rng, batch: Vec::new(), round: 0 };
+    let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
+    let mut measured = workers::measure(&mut workers, run);
     if !matches!(workload, Workload::Read | Workload::ReadCold) {
         measured.failures.merge(read_all(&store, run, |_, _| true)?);
     }
     Ok(measured)
 }
 
-fn run_workers(workload: Workload, store: &KeyValueStore, run: &WorkloadRun<'_>) -> Measurement {
-    let WorkloadRun { data, settings, .. } = *run;
-    let worker = |thread| {
-        let order = data.order(thread);
-        StoreWorker { workload, store, data, order, value: Vec::new(), batch: Vec::new(), round: 0 }
-    };
-    let batch = if workload == Workload::WriteBatched { settings.in_flight as u64 } else { 1 };
-    workers::measure(&mut (0..settings.threads).map(worker).collect::<Vec<_>>(), batch, run)
+/// Writes about as many records as the run has operations, closes the store, and measures how long it takes to open.
+/// Then every key must have the value written last.
+pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
+    let copies = run.settings.copies_held() as u64;
+    let puts = run.settings.ops.div_ceil(copies);
+    run.begin("writing logs", puts);
+    let store = open(run, None)?;
+    write_rounds(&store, run, puts)?;
+    if run.is_stopped() {
+        store.skip_final_sync();
+        return Ok(Measurement::default());
+    }
+    drop(store);
+    let records = count_records(run)?;
+    run.begin("measuring", records);
+    let (mut measured, begin) = (Measurement::default(), workers::now());
+    let store = open(run, None)?;
+    measured.record(records, workers::now() - begin);
+    store.skip_final_sync();
+    let (keys, data) = (u64::from(run.data.len()), run.data);
+    // With fewer puts than keys, some keys have no value.
+    if puts >= keys {
+        let last = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
+        measured.failures = read_all(&store, run, |key, round| round == data.shown(last(key)))?;
+    }
+    Ok(measured)
 }
 
-/// The run's store, with its nodes; in a directory that exists, what is there.
-pub fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueStore, Error> {
+/// Counts the records of all logs. Merges have dropped some of the written ones.
+fn count_records(run: &WorkloadRun<'_>) -> Result<u64, Error> {
+    // This manifest would count only for a new directory.
+    let copies = run.settings.copies;
+    let fresh = Manifest { clock: ClockKind::Wall, copies, vnodes: run.settings.vnodes, cluster_uid: 0 };
+    let (directory, labels) = Directory::open(&run.directory, &fresh)?;
+    let mut records = 0;
+    for label in labels {
+        let uid = node_uid(directory.format.cluster_uid, &label, NodeId(0));
+        let identity = LogIdentity { directory: label, uid };
+        let (_, recovered) =
+            Log::open(Arc::clone(&directory.disk) as _, identity, LogOptions::default(), &mut |_, _| {})?;
+        records += recovered.records;
+    }
+    Ok(records)
+}
+
+/// Opens the store of a run. A new store gets its nodes.
+fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueStore, Error> {
     let settings = run.settings;
     let builder = KeyValueStore::builder()
-        .directory(&run.place)
+        .directory(&run.directory)
         .copies(settings.copies)
         .tokens(settings.vnodes)
         .sync(settings.sync)
@@ -60,20 +106,10 @@ pub fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyVa
     Ok(store)
 }
 
-/// Writes every key once, and syncs that, so that it is not paid for later.
-fn load(store: &KeyValueStore, run: &WorkloadRun<'_>) -> Result<(), Error> {
-    run.progress.begin("loading", u64::from(run.data.len()));
-    write_rounds(store, run, u64::from(run.data.len()))?;
-    Ok(store.sync()?)
-}
-
 /// Writes the keys in turn, round after round, `puts` in all; fewer when the run is stopped.
-pub fn write_rounds(store: &KeyValueStore, run: &WorkloadRun<'_>, puts: u64) -> Result<(), Error> {
+fn write_rounds(store: &KeyValueStore, run: &WorkloadRun<'_>, puts: u64) -> Result<(), Error> {
     let keys = u64::from(run.data.len());
-    for first in (0..puts).step_by(LOADED_AT_ONCE as usize) {
-        if run.is_stopped() {
-            return Ok(());
-        }
+    for first in (0..puts).step_by(LOADED_AT_ONCE as usize).take_while(|_| !run.is_stopped()) {
         let pairs = (first..puts.min(first + LOADED_AT_ONCE)).map(|put| {
             let mut value = Vec::new();
             let key = (put % keys) as u32;
@@ -81,23 +117,16 @@ pub fn write_rounds(store: &KeyValueStore, run: &WorkloadRun<'_>, puts: u64) -> 
             (run.data.key(key), value)
         });
         store.set_many(pairs)?;
-        run.progress.set(first);
+        run.progress.set_position(first);
     }
     Ok(())
 }
 
 /// Reads every key and counts those whose value was never written, or whose round is not `right`.
-pub fn read_all(
-    store: &KeyValueStore,
-    run: &WorkloadRun<'_>,
-    right: impl Fn(u32, u32) -> bool,
-) -> Result<Failures, Error> {
+fn read_all(store: &KeyValueStore, run: &WorkloadRun, right: impl Fn(u32, u32) -> bool) -> Result<Failures, Error> {
     let mut failures = Failures::default();
-    run.progress.begin("reading back", u64::from(run.data.len()));
-    for first in (0..run.data.len()).step_by(LOADED_AT_ONCE as usize) {
-        if run.is_stopped() {
-            break;
-        }
+    run.begin("reading back", u64::from(run.data.len()));
+    for first in (0..run.data.len()).step_by(LOADED_AT_ONCE as usize).take_while(|_| !run.is_stopped()) {
         let keys = first..run.data.len().min(first + LOADED_AT_ONCE as u32);
         let values = store.get_many(keys.clone().map(|key| run.data.key(key)))?;
         for (key, value) in keys.zip(values) {
@@ -107,7 +136,7 @@ pub fn read_all(
                 Err(problem) => failures.add(1, || problem),
             }
         }
-        run.progress.set(u64::from(first));
+        run.progress.set_position(u64::from(first));
     }
     Ok(failures)
 }
@@ -117,52 +146,46 @@ struct StoreWorker<'a> {
     workload: Workload,
     store: &'a KeyValueStore,
     data: &'a Dataset,
-    order: Rng,
-    /// Kept for its memory.
-    value: Vec<u8>,
-    /// Keys and values of a batch, also kept for their memory.
+    rng: Rng,
+    /// The keys and values of the last write, kept for their memory.
     batch: Vec<(u32, Vec<u8>)>,
     round: u32,
 }
 
 impl StoreWorker<'_> {
-    fn write(&mut self) -> Result<(), String> {
-        let key = self.data.choose(&mut self.order);
-        self.round = self.round.wrapping_add(1);
-        self.data.fill(key, self.round, &mut self.value);
-        self.store.set(self.data.key(key), &self.value).map_err(|error| error.to_string())
-    }
-
-    /// The round of a value that is the key's.
+    /// Reads a random key, and returns the round of its value.
     fn read(&mut self) -> Result<u32, String> {
-        let key = self.data.choose(&mut self.order);
+        let key = self.data.choose(&mut self.rng);
         let value = self.store.get_shared(self.data.key(key)).map_err(|error| error.to_string())?;
         self.data.round(key, value.as_deref())
     }
 
-    fn write_batch(&mut self, ops: u64) -> Result<(), String> {
+    fn write(&mut self, ops: u64) -> Result<(), String> {
         self.batch.resize_with(ops as usize, Default::default);
         for (key, value) in &mut self.batch {
-            *key = self.data.choose(&mut self.order);
+            *key = self.data.choose(&mut self.rng);
             self.round = self.round.wrapping_add(1);
             self.data.fill(*key, self.round, value);
         }
         let pairs = self.batch.iter().map(|(key, value)| (self.data.key(*key), value));
-        self.store.set_many(pairs).map_err(|error| error.to_string())
+        let written = match &self.batch[..] {
+            [(key, value)] if self.workload != Workload::WriteBatched => self.store.set(self.data.key(*key), value),
+            _ => self.store.set_many(pairs),
+        };
+        written.map_err(|error| error.to_string())
     }
 }
 
 impl Worker for StoreWorker<'_> {
     fn call(&mut self, ops: u64) -> Result<(), String> {
         match self.workload {
-            Workload::WriteBatched => self.write_batch(ops),
             Workload::Read | Workload::ReadCold => match self.read()? {
                 0 => Ok(()),
                 round => Err(format!("a value of round {round}, which nobody has written")),
             },
             // Other threads write too, so any round will do.
-            Workload::Mixed if self.order.next_u64() >> 63 == 1 => self.read().map(drop),
-            _ => self.write(),
+            Workload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),
+            _ => self.write(ops),
         }
     }
 }

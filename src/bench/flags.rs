@@ -1,4 +1,4 @@
-//! What to measure: the command line's flags, and the settings they make.
+//! The flags and settings of a benchmark.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, named_enum};
 /// The flags of `kvsim benchmark` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// What to measure; everything by default
+    /// The workloads; all by default
     #[arg(value_enum, value_name = "RESULT")]
     pub results: Vec<Workload>,
 
@@ -50,7 +50,7 @@ named_enum! {
 }
 
 named_enum! {
-    /// What is measured.
+    /// A load that is measured.
     #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
     #[value(rename_all = "snake_case")]
     pub enum Workload {
@@ -71,10 +71,10 @@ named_enum! {
     }
 }
 
-/// Everything a run depends on.
+/// The settings of a benchmark.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// In this order.
+    /// The workloads, in the order in which they run.
     pub workloads: Vec<Workload>,
     /// Operations of each, at least 1.
     pub ops: u64,
@@ -92,20 +92,20 @@ pub struct Settings {
     pub copies: u8,
     /// Tokens a node.
     pub vnodes: u16,
-    /// When logs are synced.
+    /// The sync policy of the logs.
     pub sync: SyncPolicy,
-    /// Of reads and of writes.
+    /// The consistency level of reads and writes.
     pub level: Level,
-    /// Which keys, in which order.
+    /// The seed that chooses keys and values.
     pub seed: u64,
-    /// Of the results.
+    /// The format of the results.
     pub format: Format,
-    /// Where the scratch directory is made.
+    /// The parent of the scratch directory.
     pub temporary: PathBuf,
 }
 
 impl Settings {
-    /// The flags' settings; the defaults for the rest.
+    /// Returns the settings of the flags, and defaults for the rest.
     pub fn new(flags: Flags) -> Settings {
         let all = || Workload::value_variants().to_vec();
         Settings {
@@ -126,7 +126,7 @@ impl Settings {
         }
     }
 
-    /// The relations between the settings; the sentence to print when one does not hold.
+    /// Checks that the settings fit each other. An error is a sentence for the user.
     pub fn validate(&self) -> Result<(), String> {
         if self.nodes == 0 {
             return Err("benchmark needs a node: --nodes is at least 1".to_owned());
@@ -139,18 +139,23 @@ impl Settings {
         Ok(())
     }
 
-    /// Copies each key really has.
+    /// Returns the number of replicas that each key really has.
     pub fn copies_held(&self) -> usize {
         usize::from(self.copies).clamp(1, MAX_COPIES).min(self.nodes)
     }
 
-    /// Replicas that must answer.
+    /// Returns the operations in one call of a workload.
+    pub fn in_flight_of(&self, workload: Workload) -> usize {
+        if workload == Workload::WriteBatched { self.in_flight } else { 1 }
+    }
+
+    /// Returns the number of replicas that must answer.
     pub fn quorum(&self) -> usize {
         self.level.need(self.copies_held())
     }
 }
 
-/// Nodes unless told otherwise: more than copies, so that a key has nodes without it.
+/// More than the replicas of a key, so that not every node has every key.
 const DEFAULT_NODES: usize = 5;
 /// A day's work on one machine.
 const MAX_OPS: u64 = 1_000_000_000;

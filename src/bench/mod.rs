@@ -1,27 +1,26 @@
 //! `kvsim benchmark`: throughput and latency on this machine, by the wall clock.
 //!
-//! Each [`Workload`] is one result. Those of the embedded [`KeyValueStore`](crate::KeyValueStore) run real threads on
-//! real log files, in a scratch directory that is named, and removed however the run ends; each gets a new store,
-//! which holds every key before anything is measured. A twentieth of the operations goes ahead of the measurement, so
-//! that caches and allocators are warm. `simulated` counts the operations of in-memory [`Cluster`](crate::cluster)s
-//! that a second of wall-clock time plays.
+//! Each [`Workload`] gives one result. Most run real threads on a new [`KeyValueStore`](crate::KeyValueStore) with real
+//! log files. The store is in a scratch directory, and holds every key before anything is measured. A twentieth of the
+//! operations runs first, unmeasured, to warm caches and allocators. `simulated` measures in-memory
+//! [`Cluster`](crate::cluster::Cluster)s instead.
 //!
-//! What a figure means:
-//! - `ops` counts operations on one key that succeeded; a batch of 64 is 64 of them.
-//! - A latency is that of a call, a batch's call too. It runs from one answer to the next, so it holds what it takes to
-//!   make the request and to check the answer. The loop is closed: a thread asks again when it has its answer.
-//! - Every value that is read is compared with what was written. After a workload that writes, every key is read back.
-//! - The interval's syncs run beside the measured work. The last sync, when the store is closed, is not measured.
+//! The figures:
+//! - `ops` counts successful operations on one key. A batch of 64 counts as 64.
+//! - A latency is the time from one answer to the next, so it includes making the request and checking the answer. The
+//!   loop is closed: a thread sends its next request when it has its answer.
+//! - Every value that is read is compared with the written one. After a workload that writes, every key is read back.
+//! - Interval syncs run beside the measured work. The last sync, when the store is closed, is not measured.
 //!
-//! Caveats: all nodes share one process, its two or more cores and its disk. Cold reads miss kvsim's cache, not the
-//! operating system's; what a recovery reads was written just before. A process that is killed leaves its scratch
-//! directory behind; its name says which process.
+//! Caveats: all nodes share one process, its cores and its disk. Cold reads miss kvsim's cache, but not the operating
+//! system's. A killed process leaves its scratch directory behind; the name has the number of the process.
+//!
+//! Tests: `bench/tests.rs`; `tests/bench_output.rs` checks the formats, `tests/bench_acknowledged.rs` that counted writes
+//! reach the files.
 
 mod dataset;
 mod embedded;
 mod flags;
-mod progress;
-mod recovery;
 mod report;
 mod simulated;
 mod workers;
@@ -31,17 +30,17 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use flags::{Flags, Format, Settings, Workload};
+use indicatif::{ProgressBar, ProgressStyle};
 use tempfile::TempDir;
 
 use crate::command::escape;
 use crate::command::render::json;
 use crate::error::Error;
 use dataset::Dataset;
-use progress::Progress;
 use report::Row;
-use workers::Measurement;
+use workers::{Failures, Measurement};
 
-/// What ends a benchmark before its results do. The scratch directory is removed all the same.
+/// An error that ends a benchmark early. The scratch directory is still removed.
 #[derive(Debug, thiserror::Error)]
 pub enum BenchError {
     /// There is no place for the log files.
@@ -49,7 +48,7 @@ pub enum BenchError {
     Scratch {
         /// The directory, escaped.
         directory: String,
-        /// What the system says.
+        /// The error of the operating system.
         source: io::Error,
     },
     /// A store could not be opened or filled.
@@ -61,146 +60,144 @@ pub enum BenchError {
 }
 
 impl BenchError {
-    /// The error as a line of JSON.
+    /// Returns the error as a line of JSON.
     pub fn json(&self) -> Vec<u8> {
         let code = if let BenchError::Store(error) = self { Some(error.code()) } else { None };
         json::failure(Some("benchmark"), code, &self.to_string(), None)
     }
 }
 
-/// Runs the workloads of `settings` and writes each result to `results` as it is there (in JSON all at the end), the
-/// rest to `notes`. True when every operation did what it should; false also when `stop` was set, which ends the run
-/// within milliseconds and leaves what was not finished out.
+/// Runs the workloads of `settings`. Writes each result to `results` when it is ready (JSON comes at the end), and all other
+/// lines to `notes`.
+///
+/// Returns true if every operation succeeded. Setting `stop` ends the run within milliseconds; then unfinished workloads are
+/// left out, and the result is false.
 pub fn run(
     settings: &Settings,
     stop: &AtomicBool,
     results: &mut dyn Write,
     notes: &mut dyn Write,
 ) -> Result<bool, BenchError> {
-    let mut session = Benchmark { settings, stop, results, notes, rows: Vec::new(), ok: true };
-    match session.run() {
-        Err(BenchError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(session.ok),
-        result => result.map(|()| session.ok),
+    let mut benchmark = Benchmark { settings, stop, results, notes, ok: true };
+    match benchmark.run() {
+        Err(BenchError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(benchmark.ok),
+        result => result.map(|()| benchmark.ok),
     }
 }
 
-/// One run on its way.
+/// A running benchmark.
 struct Benchmark<'a> {
     settings: &'a Settings,
     stop: &'a AtomicBool,
     results: &'a mut dyn Write,
     notes: &'a mut dyn Write,
-    rows: Vec<Row>,
-    /// Whether nothing has failed so far.
+    /// True while nothing has failed.
     ok: bool,
 }
 
 impl Benchmark<'_> {
     fn run(&mut self) -> Result<(), BenchError> {
-        let settings = self.settings;
+        let Benchmark { settings, stop, .. } = *self;
         let on_disk = settings.workloads.iter().any(|workload| *workload != Workload::Simulated);
-        let scratch = if on_disk { Some(scratch_directory(&settings.temporary)?) } else { None };
-        self.open(scratch.as_ref())?;
-        let data = Dataset::new(settings);
-        for workload in &settings.workloads {
-            let place = scratch.as_ref().map_or_else(PathBuf::new, |scratch| scratch.path().join(workload.name()));
-            let measured = self.measure(*workload, &data, place)?;
-            if self.stop.load(Ordering::Relaxed) {
+        let scratch = on_disk.then(|| scratch_directory(&settings.temporary)).transpose()?;
+        let opening = report::opening(settings, scratch.as_ref().map(TempDir::path));
+        match settings.format {
+            Format::Text => self.emit(&opening)?,
+            Format::Json | Format::Csv => self.notes.write_all(opening.as_bytes())?,
+        }
+        if settings.format == Format::Csv {
+            self.emit(&report::csv_head(settings))?;
+        }
+        let (data, mut rows) = (Dataset::new(settings), Vec::new());
+        for &workload in &settings.workloads {
+            let directory = scratch.as_ref().map_or_else(PathBuf::new, |scratch| scratch.path().join(workload.name()));
+            let measured = WorkloadRun::new(workload, settings, stop, &data, directory).measure()?;
+            if stop.load(Ordering::Relaxed) {
                 break;
             }
-            self.conclude(*workload, &measured)?;
+            let row = Row { settings, workload, measured: &measured };
+            match settings.format {
+                Format::Text => self.emit(&row.text())?,
+                Format::Csv => self.emit(&row.csv())?,
+                Format::Json => {}
+            }
+            rows.push(row.fields());
+            if let Failures { count, first: Some(first) } = &measured.failures {
+                self.ok = false;
+                self.note(&format!("{}: {count} operations failed, the first with: {first}", workload.name()));
+            }
         }
         if let Some(Err(error)) = scratch.map(TempDir::close) {
             self.note(&format!("note: the scratch directory cannot be removed: {error}"));
         }
-        Ok(self.close()?)
-    }
-
-    fn measure(&self, workload: Workload, data: &Dataset, place: PathBuf) -> Result<Measurement, BenchError> {
-        let progress = Progress::new(workload.name());
-        let run = WorkloadRun { settings: self.settings, stop: self.stop, data, progress: &progress, place };
-        let measured = match workload {
-            Workload::Simulated => simulated::measure(&run)?,
-            Workload::Recovery => recovery::measure(&run)?,
-            _ => embedded::measure(workload, &run)?,
-        };
-        run.clean();
-        Ok(measured)
-    }
-
-    /// What is measured, and how.
-    fn open(&mut self, scratch: Option<&TempDir>) -> io::Result<()> {
-        let lines = report::opening(self.settings, scratch.map(TempDir::path));
-        match self.settings.format {
-            Format::Text => self.emit(&lines),
-            Format::Json => self.notes.write_all(lines.as_bytes()),
-            Format::Csv => {
-                self.notes.write_all(lines.as_bytes())?;
-                self.emit(&report::csv_head())
-            }
-        }
-    }
-
-    fn conclude(&mut self, workload: Workload, measured: &Measurement) -> io::Result<()> {
-        let row = Row::new(self.settings, workload, measured);
-        match self.settings.format {
-            Format::Text => self.emit(&row.text())?,
-            Format::Csv => self.emit(&row.csv())?,
-            Format::Json => {}
-        }
-        self.rows.push(row);
-        if let Some(first) = &measured.failures.first {
+        if stop.load(Ordering::Relaxed) {
             self.ok = false;
-            let failed = measured.failures.count;
-            self.note(&format!("{}: {failed} operations failed, the first with: {first}", workload.name()));
-        }
-        Ok(())
-    }
-
-    fn close(&mut self) -> io::Result<()> {
-        if self.stop.load(Ordering::Relaxed) {
-            self.ok = false;
-            let (done, all) = (self.rows.len(), self.settings.workloads.len());
+            let (done, all) = (rows.len(), settings.workloads.len());
             self.note(&format!("stopped with {done} of {all} results; the scratch directory is removed"));
         }
-        if self.settings.format == Format::Json {
-            let line = report::json(&self.rows, self.ok);
-            self.results.write_all(&line)?;
-            self.results.flush()?;
+        if settings.format == Format::Json {
+            self.emit(&format!("{}\n", serde_json::json!({ "command": "benchmark", "ok": self.ok, "results": rows })))?;
         }
         Ok(())
     }
 
-    /// Flushed: a result is seen when it is there.
+    /// Writes a result and flushes it, so that it is seen at once.
     fn emit(&mut self, text: &str) -> io::Result<()> {
         self.results.write_all(text.as_bytes())?;
         self.results.flush()
     }
 
-    /// A line beside the results. That nobody reads it ends nothing.
+    /// Writes a line beside the results. The benchmark goes on if that fails.
     fn note(&mut self, line: &str) {
         let _ = writeln!(self.notes, "{}", escape::escaped(line.as_bytes()));
     }
 }
 
-/// One workload's surroundings.
+/// The run of one workload.
 struct WorkloadRun<'a> {
+    workload: Workload,
     settings: &'a Settings,
     stop: &'a AtomicBool,
     data: &'a Dataset,
-    progress: &'a Progress,
-    /// A directory of its own, not made yet.
-    place: PathBuf,
+    /// Shown on a terminal only, and cleared when it is dropped.
+    progress: ProgressBar,
+    /// A directory for this workload alone. It does not exist yet.
+    directory: PathBuf,
 }
 
-impl WorkloadRun<'_> {
-    fn is_stopped(&self) -> bool {
-        self.stop.load(Ordering::Relaxed)
+impl<'a> WorkloadRun<'a> {
+    fn new(
+        workload: Workload,
+        settings: &'a Settings,
+        stop: &'a AtomicBool,
+        data: &'a Dataset,
+        directory: PathBuf,
+    ) -> Self {
+        let style = ProgressStyle::with_template("{msg:32} {bar:30} {percent:>3} %");
+        let progress = ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()));
+        WorkloadRun { workload, settings, stop, data, progress, directory }
     }
 
-    /// Gives the disk its space back before the next workload. What is left goes with the scratch directory.
-    fn clean(&self) {
-        let _ = std::fs::remove_dir_all(&self.place);
+    fn measure(self) -> Result<Measurement, Error> {
+        let measured = match self.workload {
+            Workload::Simulated => simulated::measure(&self),
+            Workload::Recovery => embedded::measure_recovery(&self),
+            _ => embedded::measure(&self),
+        };
+        // The next workload needs the space. If this fails, the files go with the scratch directory.
+        let _ = std::fs::remove_dir_all(&self.directory);
+        measured
+    }
+
+    /// Shows that a phase of `total` steps begins.
+    fn begin(&self, phase: &str, total: u64) {
+        self.progress.set_length(total);
+        self.progress.set_position(0);
+        self.progress.set_message(format!("{}: {phase}", self.workload.name()));
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.stop.load(Ordering::Relaxed)
     }
 }
 

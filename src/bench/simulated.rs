@@ -1,31 +1,30 @@
-//! The simulated cluster: how many operations a second of wall-clock time plays.
+//! The workload of the simulated cluster: operations a second of wall-clock time.
 //!
-//! A cluster is played by one thread. So there is one for each thread, of a seed of its own, as when many seeds are
-//! tried; the figure is of all of them together.
+//! One thread runs one cluster. So each thread gets a cluster with its own seed, and the figure is their sum.
 
 use std::panic::resume_unwind;
 use std::thread;
 
+use super::WorkloadRun;
 use super::dataset::Dataset;
 use super::workers::{self, Measurement, Worker};
-use super::{BenchError, WorkloadRun};
 use crate::cluster::{Backing, Cluster, ClusterConfig, RequestOptions};
 use crate::error::Error;
 use crate::types::Levels;
 use crate::types::rng::Rng;
 
-/// Half puts, half gets, one after the other, by one client of each cluster.
-pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, BenchError> {
+/// Measures half puts and half gets, sent one after the other by one client of each cluster.
+pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     let threads = run.settings.threads;
-    run.progress.begin("loading", u64::from(run.data.len()));
+    run.begin("loading", u64::from(run.data.len()));
     let clients: Result<Vec<_>, _> = thread::scope(|scope| {
         let handles: Vec<_> = (0..threads).map(|thread| scope.spawn(move || Client::loaded(run, thread))).collect();
         handles.into_iter().map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
     });
-    Ok(workers::measure(&mut clients?, 1, run))
+    Ok(workers::measure(&mut clients?, run))
 }
 
-/// The only one of its cluster: it knows what each key holds.
+/// The only client of its cluster, so it knows the value of each key.
 struct Client<'a> {
     cluster: Cluster,
     data: &'a Dataset,
@@ -37,7 +36,8 @@ struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    fn new(run: &WorkloadRun<'a>, thread: usize) -> Result<Client<'a>, Error> {
+    /// Returns a client whose cluster has every key.
+    fn loaded(run: &WorkloadRun<'a>, thread: usize) -> Result<Client<'a>, Error> {
         let settings = run.settings;
         let config = ClusterConfig {
             copies: settings.copies,
@@ -52,18 +52,11 @@ impl<'a> Client<'a> {
             cluster.add_node(&format!("node{number}"), 1.0)?;
         }
         let (order, rounds) = (run.data.order(thread), vec![0; run.data.len() as usize]);
-        Ok(Client { cluster, data: run.data, order, value: Vec::new(), rounds, options: RequestOptions::default() })
-    }
-
-    /// With every key written once.
-    fn loaded(run: &WorkloadRun<'a>, thread: usize) -> Result<Client<'a>, Error> {
-        let mut client = Client::new(run, thread)?;
-        for key in 0..run.data.len() {
-            if run.is_stopped() {
-                break;
-            }
+        let mut client =
+            Client { cluster, data: run.data, order, value: Vec::new(), rounds, options: Default::default() };
+        for key in (0..run.data.len()).take_while(|_| !run.is_stopped()) {
             client.put(key)?;
-            run.progress.set(u64::from(key));
+            run.progress.set_position(u64::from(key));
         }
         Ok(client)
     }

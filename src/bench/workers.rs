@@ -1,7 +1,7 @@
-//! Threads that ask and wait, and what they measured together.
+//! Runs workers on threads, and adds up their measurements.
 
 use std::panic::resume_unwind;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -9,22 +9,21 @@ use std::time::{Duration, Instant};
 use hdrhistogram::Histogram;
 
 use super::WorkloadRun;
-use super::progress;
 
-/// What one thread does again and again.
+/// The requests of one thread.
 pub trait Worker: Send {
-    /// One call of `ops` operations; what was wrong, if anything was.
+    /// Makes one call of `ops` operations. An error describes what failed.
     fn call(&mut self, ops: u64) -> Result<(), String>;
 }
 
-/// What came out.
+/// The result of a workload, or of one of its threads.
 #[derive(Debug)]
 pub struct Measurement {
     /// Operations that succeeded.
     pub ops: u64,
-    /// From the first thread's begin to the last one's end.
+    /// The time from the start of the first thread to the end of the last.
     pub elapsed: Duration,
-    /// How long each call took that succeeded, in nanoseconds.
+    /// The duration of each successful call, in nanoseconds.
     pub calls: Histogram<u64>,
     pub failures: Failures,
 }
@@ -48,119 +47,89 @@ impl Failures {
     }
 }
 
-impl Measurement {
-    /// One call that was timed by somebody else.
-    pub fn one(ops: u64, elapsed: Duration) -> Measurement {
-        let mut calls = histogram();
-        calls.saturating_record(nanoseconds(elapsed));
-        Measurement { ops, elapsed, calls, failures: Failures::default() }
+impl Default for Measurement {
+    #[expect(clippy::expect_used, reason = "the bounds are valid constants")]
+    fn default() -> Measurement {
+        let calls = Histogram::new_with_bounds(1, LONGEST_CALL, DIGITS).expect("valid bounds");
+        Measurement { ops: 0, elapsed: Duration::ZERO, calls, failures: Failures::default() }
     }
 }
 
-/// Lets each worker, on a thread of its own, make its share of the run's operations, `batch` a call; before that, of
-/// a twentieth more that is not measured.
-pub fn measure<W: Worker>(workers: &mut [W], batch: u64, run: &WorkloadRun<'_>) -> Measurement {
-    let ops = run.settings.ops;
-    run.progress.begin("warming up", ops / WARM_UP);
-    let warmed = drive_all(workers, ops / WARM_UP, batch, run);
-    run.progress.begin("measuring", ops);
-    let mut measured = drive_all(workers, ops, batch, run);
-    measured.failures.merge(warmed.failures);
+impl Measurement {
+    /// Adds a successful call of `ops` operations.
+    pub fn record(&mut self, ops: u64, took: Duration) {
+        self.ops += ops;
+        self.elapsed += took;
+        self.calls.saturating_record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
+    }
+}
+
+/// Shares the operations of a run among the workers, each on a thread of its own. A twentieth more runs first, unmeasured.
+pub fn measure<W: Worker>(workers: &mut [W], run: &WorkloadRun<'_>) -> Measurement {
+    let warm_up = run_threads(workers, "warming up", run.settings.ops / WARM_UP, run);
+    let mut measured = run_threads(workers, "measuring", run.settings.ops, run);
+    measured.failures.merge(warm_up.failures);
     measured
 }
 
-fn drive_all<W: Worker>(workers: &mut [W], ops: u64, batch: u64, run: &WorkloadRun<'_>) -> Measurement {
+fn run_threads<W: Worker>(workers: &mut [W], phase: &str, ops: u64, run: &WorkloadRun<'_>) -> Measurement {
+    run.begin(phase, ops);
     let threads = workers.len() as u64;
-    let (done, (ended, ends)) = (AtomicU64::new(0), mpsc::channel());
-    let parts = thread::scope(|scope| {
-        let handles: Vec<_> = (0..threads)
-            .zip(workers)
-            .map(|(nth, worker)| {
-                // The first ones take what cannot be shared out evenly.
-                let share = Share { ops: ops / threads + u64::from(nth < ops % threads), batch };
-                let (ended, done) = (ended.clone(), &done);
-                scope.spawn(move || {
-                    let part = share.drive(worker, done, run.stop);
-                    // Nobody listens once the scope waits for its threads.
-                    let _ = ended.send(());
-                    part
-                })
+    // Nothing is sent: the channel closes when the last thread ends.
+    let (done, (running, all_ended)) = (&AtomicU64::new(0), mpsc::channel::<()>());
+    let parts: Vec<_> = thread::scope(|scope| {
+        let spawn = |(nth, worker)| {
+            // The first threads take the remainder.
+            let (share, running) = (ops / threads + u64::from(nth < ops % threads), running.clone());
+            scope.spawn(move || {
+                let _running = running;
+                run_thread::<W>(worker, share, done, run)
             })
-            .collect();
-        drop(ended);
-        while !matches!(ends.recv_timeout(progress::INTERVAL), Err(RecvTimeoutError::Disconnected)) {
-            run.progress.set(done.load(Ordering::Relaxed));
+        };
+        let handles: Vec<_> = (0..threads).zip(workers).map(spawn).collect();
+        drop(running);
+        while all_ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            run.progress.set_position(done.load(Ordering::Relaxed));
         }
         handles.into_iter().map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
     });
-    merge(parts)
-}
-
-/// What one thread is to do.
-struct Share {
-    ops: u64,
-    batch: u64,
-}
-
-/// What one thread did.
-struct Part {
-    begin: Instant,
-    end: Instant,
-    ops: u64,
-    calls: Histogram<u64>,
-    failures: Failures,
-}
-
-impl Share {
-    fn drive<W: Worker>(&self, worker: &mut W, done: &AtomicU64, stop: &AtomicBool) -> Part {
-        let begin = now();
-        let mut part = Part { begin, end: begin, ops: 0, calls: histogram(), failures: Failures::default() };
-        let (mut left, mut unseen) = (self.ops, 0);
-        while left > 0 && part.failures.count < MAX_FAILURES && !stop.load(Ordering::Relaxed) {
-            let ops = left.min(self.batch);
-            let outcome = worker.call(ops);
-            // One look at the clock a call: a second one would be seen in the figures of cached reads.
-            let end = now();
-            match outcome {
-                Ok(()) => {
-                    part.calls.saturating_record(nanoseconds(end.duration_since(part.end)));
-                    part.ops += ops;
-                }
-                Err(failure) => part.failures.add(ops, || failure),
-            }
-            part.end = end;
-            left -= ops;
-            unseen += ops;
-            if unseen >= SEEN_EVERY {
-                done.fetch_add(unseen, Ordering::Relaxed);
-                unseen = 0;
-            }
-        }
-        part
-    }
-}
-
-fn merge(parts: Vec<Part>) -> Measurement {
-    let begin = parts.iter().map(|part| part.begin).min();
-    let end = parts.iter().map(|part| part.end).max();
-    let elapsed = begin.zip(end).map_or(Duration::ZERO, |(begin, end)| end.duration_since(begin));
-    let mut measured = Measurement { ops: 0, elapsed, calls: histogram(), failures: Failures::default() };
-    for part in parts {
-        measured.ops += part.ops;
-        measured.failures.merge(part.failures);
+    let span = parts.iter().map(|(begin, ..)| *begin).min().zip(parts.iter().map(|(_, end, _)| *end).max());
+    let mut sum =
+        Measurement { elapsed: span.map_or(Duration::ZERO, |(begin, end)| end - begin), ..Default::default() };
+    for (.., part) in parts {
+        sum.ops += part.ops;
+        sum.failures.merge(part.failures);
         // Both have the same bounds, so everything fits.
-        let _ = measured.calls.add(part.calls);
+        let _ = sum.calls.add(part.calls);
     }
-    measured
+    sum
 }
 
-#[expect(clippy::expect_used, reason = "the bounds are constants, and good")]
-fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, LONGEST_CALL, DIGITS).expect("good bounds")
-}
-
-fn nanoseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
+/// Makes `ops` operations and counts them in `done`. Returns when it began, when it ended, and what it measured.
+fn run_thread<W: Worker>(
+    worker: &mut W,
+    ops: u64,
+    done: &AtomicU64,
+    run: &WorkloadRun,
+) -> (Instant, Instant, Measurement) {
+    let (mut measured, batch) = (Measurement::default(), run.settings.in_flight_of(run.workload) as u64);
+    let begin = now();
+    let (mut left, mut unreported, mut last) = (ops, 0, begin);
+    while left > 0 && measured.failures.count < MAX_FAILURES && !run.is_stopped() {
+        let ops = left.min(batch);
+        let outcome = worker.call(ops);
+        // The clock is read once a call: a second reading would show in the figures of cached reads.
+        let end = now();
+        match outcome {
+            Ok(()) => measured.record(ops, end - last),
+            Err(failure) => measured.failures.add(ops, || failure),
+        }
+        (left, unreported, last) = (left - ops, unreported + ops, end);
+        if unreported >= REPORT_EVERY {
+            done.fetch_add(std::mem::take(&mut unreported), Ordering::Relaxed);
+        }
+    }
+    (begin, last, measured)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a benchmark measures by the wall clock")]
@@ -168,13 +137,14 @@ pub fn now() -> Instant {
     Instant::now()
 }
 
-/// One part in so many goes ahead, unmeasured.
+/// The warm-up has one operation for so many measured ones.
 const WARM_UP: u64 = 20;
-/// A thread gives up after so many: a full disk would fail every one of a billion.
+/// A thread gives up after so many failures: a full disk would fail every one of a billion operations.
 const MAX_FAILURES: u64 = 1_000;
-/// Operations between two additions to what all threads share.
-const SEEN_EVERY: u64 = 1_024;
-/// An hour, in nanoseconds; longer counts as that.
+/// Operations between two updates of the counter that all threads share.
+const REPORT_EVERY: u64 = 1_024;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
+/// An hour, in nanoseconds. A longer call counts as an hour.
 const LONGEST_CALL: u64 = 3_600_000_000_000;
 /// Significant digits of a latency: it is off by a thousandth at most.
 const DIGITS: u8 = 3;

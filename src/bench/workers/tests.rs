@@ -1,8 +1,10 @@
+use std::sync::atomic::AtomicBool;
+
 use super::*;
 use crate::bench::dataset::Dataset;
-use crate::bench::progress::Progress;
+
 use crate::bench::tests::settings;
-use crate::bench::{Settings, WorkloadRun};
+use crate::bench::{Settings, Workload};
 
 /// Counts, and fails every `nth` call.
 struct Counter {
@@ -23,11 +25,10 @@ fn counters(fails_every: u64) -> Vec<Counter> {
     (0..3).map(|_| Counter { calls: 0, ops: 0, fails_every }).collect()
 }
 
-fn measured(counters: &mut [Counter], ops: u64, batch: u64, stop: bool) -> Measurement {
-    let settings = Settings { ops, ..settings() };
-    let (data, progress) = (Dataset::new(&settings), Progress::new("test"));
-    let (stop, place) = (AtomicBool::new(stop), std::path::PathBuf::new());
-    measure(counters, batch, &WorkloadRun { settings: &settings, stop: &stop, data: &data, progress: &progress, place })
+fn measured(counters: &mut [Counter], ops: u64, in_flight: usize, stop: bool) -> Measurement {
+    let settings = Settings { ops, in_flight, ..settings() };
+    let (data, stop) = (Dataset::new(&settings), AtomicBool::new(stop));
+    measure(counters, &WorkloadRun::new(Workload::WriteBatched, &settings, &stop, &data, Default::default()))
 }
 
 #[test]
