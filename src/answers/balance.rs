@@ -49,11 +49,10 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         plots.insert(usize::from(layouts.len() == 1), vnodes_plot(&by_size, &vnodes));
     }
     let nodes = counted(largest.len() as u64, "node");
+    // Few keys or popular ones leave a spread that no number of virtual nodes removes.
+    let rule = if count.is_none() { " Four times as many virtual nodes about halve the spread." } else { "" };
     Ok(Findings {
-        headline: format!(
-            "With {ring}, the fullest of {nodes} has {:.2} times its fair share. Four times as many virtual nodes about halve the spread.",
-            main.fullest()
-        ),
+        headline: format!("With {ring}, the fullest of {nodes} has {:.2} times its fair share.{rule}", main.fullest()),
         fields: vec![
             ("ids", largest.labels.iter().map(|label| &**label).collect()),
             ("weights", largest.weights.clone().into()),

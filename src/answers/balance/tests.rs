@@ -117,3 +117,9 @@ fn wrong_flags_are_refused() {
     assert_refused("balance --nodes 1 --vnodes 1 --keys session", "no keys");
     assert_refused("balance --nodes 1k --vnodes 2k,3k,4k", "all rings together");
 }
+
+#[test]
+fn more_virtual_nodes_are_advised_only_for_uniform_keys() {
+    let advises = |flags| ask(&format!("balance --nodes 3 --vnodes 4 {flags}")).unwrap().headline.contains("halve");
+    assert_eq!(["", "--keys 10", "--keys 1k --zipf 1"].map(advises), [true, false, false]);
+}
