@@ -92,6 +92,16 @@ const HOMELESS: &[&str] = &["util", "utils", "common", "helper", "helpers", "man
 
 const UNWRITTEN: &[&str] = &["todo!", "unimplemented!"];
 
+/// Type names that are defined twice on purpose, each with its reason. The list may only shrink.
+const TWICE: [(&str, &str); 3] = [
+    ("Builder", "`sync` stands in for `std::thread::Builder` under shuttle, so it needs that name"),
+    ("Error", "the store and the cluster each have a public error, and Rust calls both `Error`"),
+    ("RealDisk", "one disk, in two forms for different operating systems; a build has one of them"),
+];
+
+/// First words that make a doc comment a riddle: it describes the item without saying what it is.
+const RIDDLES: &[&str] = &["What", "Who", "Whom", "Whoever", "Whose", "Whether", "Of"];
+
 /// The files of the package, by path.
 struct Tree(BTreeMap<String, Source>);
 
@@ -297,6 +307,38 @@ fn banned_words(tree: &Tree) -> Vec<String> {
     findings
 }
 
+/// Returns the places at which each type name is defined.
+fn type_names(tree: &Tree) -> BTreeMap<String, Vec<String>> {
+    let mut places: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for source in tree.production() {
+        for (name, line) in source.types() {
+            places.entry(name).or_default().push(format!("{}:{line}", source.path));
+        }
+    }
+    places
+}
+
+fn ambiguous_types(tree: &Tree) -> Vec<String> {
+    let mut findings = Vec::new();
+    for (name, places) in type_names(tree) {
+        let allowed = if TWICE.iter().any(|(excused, _)| *excused == name) { 2 } else { 1 };
+        if places.len() > allowed {
+            findings.push(format!("{}: `{name}` names several types: qualify it by what it is", places.join(", ")));
+        }
+    }
+    findings
+}
+
+fn riddles(tree: &Tree) -> Vec<String> {
+    let mut findings = Vec::new();
+    for source in tree.production() {
+        for (word, line) in source.first_words_of_docs().into_iter().filter(|(word, _)| RIDDLES.contains(word)) {
+            findings.push(format!("{}:{line}: a doc begins with `{word}`: say what the item is or does", source.path));
+        }
+    }
+    findings
+}
+
 #[track_caller]
 fn assert_none(findings: &[String]) {
     assert!(findings.is_empty(), "\n{}\n", findings.join("\n"));
@@ -353,6 +395,24 @@ fn every_file_is_compiled() {
 #[test]
 fn nothing_is_unwritten_or_homeless() {
     assert_none(&banned_words(&Tree::load()));
+}
+
+#[test]
+fn a_type_name_stands_for_one_thing() {
+    let tree = Tree::load();
+    assert_none(&ambiguous_types(&tree));
+    let names = type_names(&tree);
+    for (name, _) in TWICE {
+        assert!(
+            names.get(name).is_some_and(|places| places.len() == 2),
+            "`{name}` needs no exception: remove it from TWICE"
+        );
+    }
+}
+
+#[test]
+fn docs_say_what_an_item_is_or_does() {
+    assert_none(&riddles(&Tree::load()));
 }
 
 #[test]

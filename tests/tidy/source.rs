@@ -127,6 +127,36 @@ impl Source {
         }
     }
 
+    /// Returns the structs, enums, traits and type aliases outside of tests, each with its line.
+    pub(crate) fn types(&self) -> Vec<(String, usize)> {
+        let mut types = Vec::new();
+        for keyword in ["struct", "enum", "trait", "type"] {
+            for start in words(&self.production, keyword) {
+                let rest = self.production[start + keyword.len()..].trim_start();
+                let name: String = rest.chars().take_while(|c| is_name(*c as u8)).collect();
+                let line_start = self.production[..start].rfind('\n').map_or(0, |end| end + 1);
+                // The name of an associated type belongs to its trait.
+                let is_associated = keyword == "type" && self.production[line_start..].starts_with(' ');
+                if !name.is_empty() && !is_associated {
+                    types.push((name, self.line(start)));
+                }
+            }
+        }
+        types
+    }
+
+    /// Returns the first word of each doc comment, with its line.
+    pub(crate) fn first_words_of_docs(&self) -> Vec<(&str, usize)> {
+        let (mut first_words, mut is_in_doc) = (Vec::new(), false);
+        for (line, text) in (1..).zip(self.raw.lines().map(str::trim_start)) {
+            let doc = text.strip_prefix("///").or(text.strip_prefix("//!"));
+            let word = doc.and_then(|doc| doc.trim_start().split(|c: char| !c.is_alphabetic()).next());
+            first_words.extend(word.filter(|_| !is_in_doc).map(|word| (word, line)));
+            is_in_doc = doc.is_some();
+        }
+        first_words
+    }
+
     /// Functions with bodies outside of tests: name, first line, number of lines.
     pub(crate) fn functions(&self) -> Vec<(String, usize, usize)> {
         let code = self.production.as_bytes();

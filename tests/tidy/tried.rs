@@ -136,12 +136,12 @@ fn what_shuttle_passes_by_is_found() {
 #[test]
 fn long_files_are_found_and_tests_do_not_count() {
     let lines = |count: usize| "// a line\n".repeat(count);
-    assert_passes(long_files, "src/node.rs", &lines(500));
-    assert_found(long_files, "src/node.rs", &lines(501), "src/node.rs:1: 501 lines");
-    let with_tests = format!("{}#[cfg(test)]\nmod tests {{\n{}}}\n", lines(490), lines(400));
+    assert_passes(long_files, "src/node.rs", &lines(800));
+    assert_found(long_files, "src/node.rs", &lines(801), "src/node.rs:1: 801 lines");
+    let with_tests = format!("{}#[cfg(test)]\nmod tests {{\n{}}}\n", lines(790), lines(400));
     assert_passes(long_files, "src/node.rs", &with_tests);
     let tree = |declared: &str| {
-        Tree::of(&[("src/lib.rs", "mod node;"), ("src/node.rs", declared), ("src/node/model.rs", &lines(600))])
+        Tree::of(&[("src/lib.rs", "mod node;"), ("src/node.rs", declared), ("src/node/model.rs", &lines(900))])
     };
     assert_eq!(long_files(&tree("#[cfg(test)]\nmod model;")), [""; 0], "a file that only tests compile");
     assert_eq!(long_files(&tree("mod model;")).len(), 1);
@@ -217,4 +217,32 @@ fn a_test_that_no_program_includes_is_found() {
     let tree = Tree::of(&[("tests/integration.rs", "mod old;"), ("tests/old.rs", ""), ("tests/new.rs", "")]);
     let findings = super::forgotten_tests(&tree, "name = \"integration\"");
     assert!(matches!(&findings[..], [only] if only.starts_with("tests/new.rs")), "{findings:?}");
+}
+
+#[test]
+fn a_type_name_for_two_things_is_found() {
+    let with = |one, other| ambiguous_types(&Tree::of(&[("src/node.rs", one), ("src/ring.rs", other)]));
+    for other in [
+        "\nenum Plan {}",
+        "\npub trait Plan {}",
+        "\npub type Plan<T> = Vec<T>;",
+        "named_enum! {\n    pub enum Plan {} }",
+    ] {
+        let findings = with("struct Plan;", other);
+        assert!(matches!(&findings[..], [only] if only.starts_with("src/node.rs:1, src/ring.rs:2: `Plan`")), "{other}");
+    }
+    for other in
+        ["struct Plans;", "// struct Plan", "#[cfg(test)]\nstruct Plan;", "impl T for S {\n    type Plan = u8;\n}"]
+    {
+        assert_eq!(with("struct Plan;", other), [""; 0], "{other}");
+    }
+    assert_eq!(with("enum Error {}", "struct Error;"), [""; 0]);
+    assert_eq!(with("enum Error {}", "struct Error; mod third { struct Error; }").len(), 1);
+}
+
+#[test]
+fn a_doc_that_is_a_riddle_is_found() {
+    assert_found(riddles, "src/node.rs", "struct S {\n    /// Who has answered.\n    acks: u8 }", "src/node.rs:2:");
+    assert_found(riddles, "src/node.rs", "//! What's left.", "src/node.rs:1:");
+    assert_passes(riddles, "src/node.rs", "/// Offsets in a file.\n/// What follows is free.\nstruct S;\n// Whether");
 }
