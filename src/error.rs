@@ -1,320 +1,199 @@
-//! What a client of a cluster can meet: a code, what happened, what changed (usually nothing),
-//! what to do.
+//! The errors that the clients of a cluster can get, whether it is simulated, embedded or a set of processes.
+//!
+//! Each message has a code, says what happened and what changed (usually nothing), and ends with advice after its last
+//! semicolon. Errors of a single layer, such as [`StorageError`], belong in that layer.
+//!
+//! Tests: `src/error/tests.rs` pins the messages; the golden scripts in `tests/scripts` and the tests in
+//! `tests/cluster_behaviour` cause the errors.
 
 pub(crate) mod outcome;
 
-use std::borrow::Cow;
+use std::borrow::{Borrow, Cow};
 
 use crate::storage::StorageError;
 use crate::types::LimitError;
 
-/// Every failure of [`Cluster`](crate::cluster::Cluster). [`KeyValueStore`](crate::embedded::KeyValueStore) gives them in
-/// [words of its own](crate::Error).
+/// Any failure of a [`Cluster`](crate::cluster::Cluster). [`KeyValueStore`](crate::KeyValueStore) has
+/// [an error type of its own](crate::Error).
+///
+/// A failed call has changed nothing, unless its variant says otherwise. A field `label` is the name of a node,
+/// `percent` the progress of a ring change, and `remedy` the advice that ends the message.
+///
+/// # Examples
+///
+/// ```
+/// use kvsim::error::Error;
+///
+/// /// Returns true if a failed write must be read back to learn whether it happened.
+/// fn is_indeterminate(error: &Error) -> bool {
+///     matches!(error, Error::WriteTimeout { .. } | Error::WriteUnanswered { .. })
+/// }
+///
+/// let error = Error::NodeDown { label: "node2".to_owned() };
+/// assert_eq!(error.code(), "KV-E136");
+/// assert!(error.to_string().starts_with("KV-E136 node 'node2' is down; restart it first"));
+/// assert!(!is_indeterminate(&error));
+/// ```
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the docs of the enum and of each variant explain the fields")]
 pub enum Error {
     /// E130, E131, E132: the input is outside the limits.
     #[error(transparent)]
     Limit(#[from] LimitError),
-    /// E133. Nothing was changed.
+    /// E133: no node has the name `label`. `known` lists the nodes there are.
     #[error("KV-E133 no node is called '{label}'; {}", known_nodes(.known))]
-    UnknownNode {
-        /// The name asked for.
-        label: String,
-        /// The nodes there are.
-        known: Vec<String>,
-    },
-    /// E134. Nothing was changed.
+    UnknownNode { label: String, known: Vec<String> },
+    /// E134: a node with this name exists. Names are compared ignoring case.
     #[error("KV-E134 node '{label}' exists, and names that differ in case alone are one; choose another name")]
-    NodeExists {
-        /// The name that is taken, as it is spelled.
-        label: String,
-    },
-    /// E135. Nothing was changed.
+    NodeExists { label: String },
+    /// E135: the cluster has no nodes.
     #[error("KV-E135 there are no nodes; add one first (at the prompt: addnode node1)")]
     NoNodes,
-    /// E136. Nothing was changed.
+    /// E136: the node is down.
     #[error("KV-E136 node '{label}' is down; restart it first (at the prompt: restart {label})")]
-    NodeDown {
-        /// The node.
-        label: String,
-    },
-    /// E136: a node that is to leave is down. Nothing was changed.
+    NodeDown { label: String },
+    /// E136: the node to remove is down, so it cannot hand over its data.
     #[error(
         "KV-E136 node '{label}' is down; restart it first (at the prompt: restart {label}), or copy from the survivors (removenode {label} --force)"
     )]
-    LeavingNodeDown {
-        /// The node.
-        label: String,
-    },
-    /// E136: whether a node that is to leave is alive is in question. Nothing was changed.
+    LeavingNodeDown { label: String },
+    /// E136: the node to remove is suspected, but not yet declared dead.
     #[error("KV-E136 node '{label}' does not answer, and is not taken for dead yet; try again in a few seconds")]
-    LeavingNodeSuspect {
-        /// The node.
-        label: String,
-    },
-    /// E136: one of several nodes that are to leave by force is up. Nothing was changed.
+    LeavingNodeSuspect { label: String },
+    /// E136: one of several nodes to remove by force is up.
     #[error(
         "KV-E136 node '{label}' is up; only nodes that are down leave together, remove it by itself (removenode {label})"
     )]
-    LeavingNodeUp {
-        /// The node.
-        label: String,
-    },
-    /// E136. Nothing was changed.
+    LeavingNodeUp { label: String },
+    /// E136: the node to restart is already up.
     #[error("KV-E136 node '{label}' is already up; kill it first (at the prompt: kill {label})")]
-    NodeUp {
-        /// The node.
-        label: String,
-    },
-    /// E136: what needs a process that is at work, or one that is down, met one that stands still. Nothing was changed.
+    NodeUp { label: String },
+    /// E136: the node is paused, and the command needs it running or down.
     #[error("KV-E136 node '{label}' is paused; let it go on first (at the prompt: resume {label})")]
-    NodePaused {
-        /// The node.
-        label: String,
-    },
-    /// E136. Nothing was changed.
+    NodePaused { label: String },
+    /// E136: the node to resume is not paused.
     #[error("KV-E136 node '{label}' is not paused; pause it first (at the prompt: pause {label})")]
-    NotPaused {
-        /// The node.
-        label: String,
-    },
-    /// E401: a node is on two sides of a partition. Nothing was changed.
+    NotPaused { label: String },
+    /// E401: a node is named on two sides of a partition.
     #[error("KV-E401 node '{label}' is on both sides; name it once, or not at all and it talks to both")]
-    TwoSides {
-        /// The node.
-        label: String,
-    },
-    /// E137: the value to add to is no number. Nothing was changed.
+    TwoSides { label: String },
+    /// E137: the value to increment is not a number. `key` is escaped.
     #[error(
         "KV-E137 the value of '{key}' is not a whole number of 64 bits: nothing was changed; set it to one, or choose another key"
     )]
-    NotANumber {
-        /// The key, escaped.
-        key: String,
-    },
-    /// E137. Nothing was changed.
+    NotANumber { key: String },
+    /// E137: adding `by` to the value `number` would overflow. `key` is escaped.
     #[error(
         "KV-E137 '{key}' is {number}, and adding {by} leaves the range of 64 bits: nothing was changed; set it to another number first"
     )]
-    Overflow {
-        /// The key, escaped.
-        key: String,
-        /// Its value.
-        number: i64,
-        /// What was to be added.
-        by: i64,
-    },
-    /// E120 of every node that is up. Nothing was sent; reads go on.
+    Overflow { key: String, number: i64, by: i64 },
+    /// E120: the disks of all running nodes are full. The write was not sent; reads still work.
     #[error("KV-E120 the disk is full, and {} can only be read: nothing was changed; free some space, then open the directory again, or restart each node (at the prompt: kill {1}, then restart {1})", .nodes.join(", "), .nodes.first().map_or("", String::as_str))]
-    DiskFull {
-        /// The nodes.
-        nodes: Vec<String>,
-    },
-    /// E201. No replica can have stored it.
+    DiskFull { nodes: Vec<String> },
+    /// E201: fewer replicas are reachable than the level needs. No replica has stored the write.
+    ///
+    /// `missing` lists each unreachable replica with the reason.
     #[error("KV-E201 no quorum: {needed} {} needed, {reachable} reachable{}{}; lower the level or bring nodes back", answers(*.needed), reasons(.missing), unchanged(*.is_write))]
-    NoQuorum {
-        /// Whether it was a write.
-        is_write: bool,
-        /// Answers needed.
-        needed: usize,
-        /// Replicas that could answer.
-        reachable: usize,
-        /// Who cannot, and why.
-        missing: Vec<(String, Cow<'static, str>)>,
-    },
-    /// E202, a write: some replica may hold it.
+    NoQuorum { is_write: bool, needed: usize, reachable: usize, missing: Vec<(String, Cow<'static, str>)> },
+    /// E202: too few replicas acknowledged a write in time. **The write may still take effect.**
+    ///
+    /// `acks` lists the replicas that answered, `missing` the others with the reason.
     #[error("KV-E202 timeout: got {} of the {needed} {} needed{}: the write may or may not take effect; {}read the key, or write it again", .acks.len(), answers(*.needed), reasons(.missing), make_room(.missing))]
-    WriteTimeout {
-        /// Answers needed.
-        needed: usize,
-        /// Who answered.
-        acks: Vec<String>,
-        /// Who did not, and why.
-        missing: Vec<(String, Cow<'static, str>)>,
-    },
-    /// E202, a read.
+    WriteTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)> },
+    /// E202: too few replicas answered a read in time. The fields are as for [`Error::WriteTimeout`].
     #[error("KV-E202 timeout: got {} of the {needed} {} needed{}; read again, or at a lower level", .acks.len(), answers(*.needed), reasons(.missing))]
-    ReadTimeout {
-        /// Answers needed.
-        needed: usize,
-        /// Who answered.
-        acks: Vec<String>,
-        /// Who did not, and why.
-        missing: Vec<(String, Cow<'static, str>)>,
-    },
-    /// What another node has answered, with the code that it gave.
+    ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)> },
+    /// An error that another node has reported. `text` begins with its code.
     #[error("{text}")]
-    Relayed {
-        /// Its words, which begin with the code.
-        text: String,
-    },
-    /// E145: no live node answers that could do it. Nothing was changed.
+    Relayed { text: String },
+    /// E145: no live node answered the request. `asked` says which were tried, and why they failed.
     #[error("KV-E145 {asked}; {remedy}")]
-    NoNodeAnswered {
-        /// Who does not answer, and why.
-        asked: String,
-        /// What to do.
-        remedy: String,
-    },
-    /// E202, a write that a live node may have received before it fell silent.
+    NoNodeAnswered { asked: String, remedy: String },
+    /// E202: a live node stopped answering after it may have received a write. **The write may still take effect.**
     #[error("KV-E202 {asked}: the write may or may not take effect; read the key, or write it again")]
-    WriteUnanswered {
-        /// Who does not answer, and why.
-        asked: String,
-    },
-    /// E204. Nothing was changed.
+    WriteUnanswered { asked: String },
+    /// E204: a ring change needs a leader, and none is elected.
     #[error("KV-E204 no leader: {why}: nothing was changed; {remedy}")]
-    NoLeader {
-        /// Why nobody is elected.
-        why: String,
-        /// What to do.
-        remedy: String,
-    },
-    /// E203, of a node that is a process of its own. Nothing was changed.
+    NoLeader { why: String, remedy: String },
+    /// E203: a live node accepts no operations at the moment.
     #[error("KV-E203 the node takes no operation now: {why}; try again in a moment, or at another")]
-    NotServing {
-        /// What keeps it from that.
-        why: &'static str,
-    },
-    /// E203. Nothing was changed.
+    NotServing { why: &'static str },
+    /// E203: too many operations are in flight.
     #[error(
         "KV-E203 busy: {in_flight} operations are in flight, the most there may be; try again when some have ended"
     )]
-    Busy {
-        /// Operations in flight.
-        in_flight: usize,
-    },
-    /// E203. Nothing was changed.
+    Busy { in_flight: usize },
+    /// E203: simulated clients are still running.
     #[error("KV-E203 busy: {clients} simulated clients are at work; advance until they have ended")]
-    ClientsRunning {
-        /// Those that have not ended.
-        clients: usize,
-    },
-    /// E301. Nothing was changed.
+    ClientsRunning { clients: usize },
+    /// E301: another ring change is in progress.
     #[error(
         "KV-E301 another ring change is in progress ({percent} %): nothing was changed; try again when it has ended"
     )]
-    ChangeInProgress {
-        /// How far it has come.
-        percent: u8,
-    },
-    /// E301: the ring change that was asked for is not complete, and goes on by itself. No harm is done by waiting.
+    ChangeInProgress { percent: u8 },
+    /// E301: the requested ring change has begun, and continues in the background.
     #[error(
         "KV-E301 the ring change is at {percent} % and goes on while virtual time moves: wait for it (at the prompt: advance 5s)"
     )]
-    ChangeUnfinished {
-        /// How far it has come.
-        percent: u8,
-    },
-    /// E301: the change under way cannot go on, nor be called off. It stays as it is; nothing else was changed.
+    ChangeUnfinished { percent: u8 },
+    /// E301: the running ring change needs a node that is down. It can neither continue nor be rolled back.
     #[error(
         "KV-E301 the ring change under way ({percent} %) needs node '{label}', which is down or has stopped: it goes on when that is back; restart it (at the prompt: restart {label})"
     )]
-    ChangeBlocked {
-        /// The node.
-        label: String,
-        /// How far it has come.
-        percent: u8,
-    },
-    /// E301: the change under way cannot go on without several nodes, or without one that is cut off. Nothing else was changed.
+    ChangeBlocked { label: String, percent: u8 },
+    /// E301: the running ring change waits for unreachable nodes. `nodes` lists each with the reason.
     #[error(
         "KV-E301 the ring change under way ({percent} %) waits for nodes that do not answer{}: it goes on when they do; bring them back (at the prompt: {remedy})",
         reasons(.nodes)
     )]
-    ChangeNeeds {
-        /// The nodes, and why they do not answer.
-        nodes: Vec<(String, Cow<'static, str>)>,
-        /// How far it has come.
-        percent: u8,
-        /// What brings them back.
-        remedy: String,
-    },
-    /// E301: the change under way cannot go on without a node that is paused. Nothing else was changed.
+    ChangeNeeds { nodes: Vec<(String, Cow<'static, str>)>, percent: u8, remedy: String },
+    /// E301: the running ring change waits for a paused node.
     #[error(
         "KV-E301 the ring change under way ({percent} %) needs node '{label}', which is paused: it goes on when that does; resume it (at the prompt: resume {label})"
     )]
-    ChangePaused {
-        /// The node.
-        label: String,
-        /// How far it has come.
-        percent: u8,
-    },
-    /// E301: the change under way has lost its leader, and there is no other so far.
+    ChangePaused { label: String, percent: u8 },
+    /// E301: the running ring change has lost its leader, and no other is elected yet.
     #[error(
         "KV-E301 the ring change under way ({percent} %) has no leader: {why}: it resumes, or is rolled back, once a leader is elected; {remedy}"
     )]
-    ChangeHasNoLeader {
-        /// How far it has come.
-        percent: u8,
-        /// Why nobody is elected.
-        why: String,
-        /// What to do.
-        remedy: String,
-    },
-    /// E302. Nothing was changed.
+    ChangeHasNoLeader { percent: u8, why: String, remedy: String },
+    /// E302: the last node cannot be removed while it holds keys.
     #[error("KV-E302 '{label}' is the last node and holds {keys} {}: nothing was changed; add another node first, or delete the keys", if *.keys == 1 { "key" } else { "keys" })]
-    LastCopy {
-        /// The node.
-        label: String,
-        /// Keys it holds.
-        keys: u64,
-    },
-    /// E136: a ring change needs a node that does not answer. The ring is as before.
+    LastCopy { label: String, keys: u64 },
+    /// E136: a ring change was rolled back, because a node that it needs does not answer.
     #[error(
         "KV-E136 node '{label}' does not answer, and the change needs it: the ring is as before; bring it back first (at the prompt: restart {label}, or heal)"
     )]
-    ChangeAborted {
-        /// The node.
-        label: String,
-    },
-    /// E136: a ring change needs a node that has yet to get back what it lost. The ring is as before.
+    ChangeAborted { label: String },
+    /// E136: a ring change was rolled back, because a node that it needs can only recover once `awaited` are up.
     #[error(
         "KV-E136 node '{label}' has lost data and gets it back once {} {} up, and the change needs it: the ring is as before; bring {} back first (at the prompt: restart {})",
         .awaited.join(" and "), if .awaited.len() == 1 { "is" } else { "are" }, if .awaited.len() == 1 { "it" } else { "them" }, .awaited.first().map_or("", String::as_str)
     )]
-    ReceiverRecovering {
-        /// The node.
-        label: String,
-        /// Whom it waits for.
-        awaited: Vec<String>,
-    },
-    /// E136: the removal of dead nodes needs another that is down too. The ring is as before.
+    ReceiverRecovering { label: String, awaited: Vec<String> },
+    /// E136: a forced removal was rolled back, because a node that it needs is down too. `leavers` includes that node.
     #[error(
         "KV-E136 node '{label}' does not answer, and the change needs it: the ring is as before; restart {label} first, or remove it too: removenode {} --force", .leavers.join(" ")
     )]
-    ReceiverDown {
-        /// The node.
-        label: String,
-        /// Those that were to be removed, and it.
-        leavers: Vec<String>,
-    },
-    /// E401: a setting of the embedded library is outside its limits. Nothing was changed.
+    ReceiverDown { label: String, leavers: Vec<String> },
+    /// E401: the value `given` for a setting is outside the range from `least` to `most`.
     #[error("KV-E401 {setting} is from {least} to {most}, not {given}; choose another value")]
-    Setting {
-        /// Its name in the builder.
-        setting: &'static str,
-        /// The refused value.
-        given: usize,
-        /// The least there may be.
-        least: usize,
-        /// The most there may be.
-        most: usize,
-    },
-    /// E111: a call of a store that was opened before this process was forked. Nothing was changed.
+    Setting { setting: &'static str, given: usize, least: usize, most: usize },
+    /// E111: the store was opened before this process was forked.
     #[error(
         "KV-E111 this process is a fork of the one that opened the store; open a store after the fork, in the process that uses it"
     )]
     Forked,
-    /// E401: the embedded library was given an empty path. Nothing was changed.
+    /// E401: the path of the store's directory is empty.
     #[error("KV-E401 the path of the directory is empty; name a directory")]
     EmptyPath,
-    /// E101 to E140: storage refused.
+    /// E101 to E140: the storage layer failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
 
 impl Error {
-    /// The code users search for: `KV-E201`.
+    /// Returns the code that users search for, such as `KV-E201`.
     pub fn code(&self) -> &'static str {
         match self {
             Error::Limit(error) => error.code(),
@@ -353,8 +232,7 @@ impl Error {
     }
 }
 
-/// The code that another node's words begin with. One that does not ask for it, or is of a build that has others, could not
-/// do what only a leader can.
+/// Returns the code that a relayed message begins with. An unknown code becomes E204, "no leader".
 fn relayed_code(text: &str) -> &'static str {
     #[rustfmt::skip]
     let codes = [
@@ -364,10 +242,10 @@ fn relayed_code(text: &str) -> &'static str {
     codes.into_iter().find(|code| text.starts_with(code)).unwrap_or("KV-E204")
 }
 
-/// Why a replica whose disk is full takes no write: with the code, for it is what users search for.
+/// The reason why a replica with a full disk refuses writes. It includes the code, which users search for.
 pub(crate) const DISK_FULL: &str = "KV-E120 disk full";
 
-/// Nobody fears that a read has changed something.
+/// Returns the reassurance that a failed write needs, and a failed read does not.
 pub(crate) fn unchanged(is_write: bool) -> &'static str {
     if is_write { ": nothing was changed" } else { "" }
 }
@@ -383,36 +261,40 @@ fn answers(needed: usize) -> &'static str {
     if needed == 1 { "answer" } else { "answers" }
 }
 
+/// Lists the nodes there are, for the error about an unknown one.
 pub(crate) fn known_nodes(known: &[String]) -> String {
     match known {
         [] => "there are no nodes".to_owned(),
         [only] => format!("there is {only}"),
-        known if known.len() > NAMED_NODES => {
-            let named = known.get(..NAMED_NODES).unwrap_or_default().join(", ");
-            format!("there are {named} and {} more", known.len() - NAMED_NODES)
-        }
-        known => format!("there are {}", known.join(", ")),
+        known => format!("there are {}", first_names(known, NAMED_NODES)),
     }
 }
 
-/// What to do about full disks, before anything else is worth trying.
+/// Lists at most `max` names, and counts the rest: `a, b and 3 more`.
+pub(crate) fn first_names(names: &[impl Borrow<str>], max: usize) -> String {
+    match names.split_at(max.min(names.len())) {
+        (first, []) => first.join(", "),
+        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
+    }
+}
+
+/// Returns the advice for full disks, if there are any. It comes first, because nothing else helps before.
 fn make_room(missing: &[(String, Cow<'static, str>)]) -> String {
     let full: Vec<&str> = missing.iter().filter(|(_, why)| *why == DISK_FULL).map(|(node, _)| node.as_str()).collect();
     if full.is_empty() {
-        return String::new();
+        String::new()
+    } else {
+        format!("free some space, kill and restart {}, then ", full.join(", "))
     }
-    format!("free some space, kill and restart {}, then ", full.join(", "))
 }
 
+/// Formats nodes with their reasons: ` (node2: down, node3: recovering)`.
 pub(crate) fn reasons(missing: &[(String, Cow<'static, str>)]) -> String {
-    if missing.is_empty() {
-        return String::new();
-    }
     let each: Vec<String> = missing.iter().map(|(node, why)| format!("{node}: {why}")).collect();
-    format!(" ({})", each.join(", "))
+    if each.is_empty() { String::new() } else { format!(" ({})", each.join(", ")) }
 }
 
-/// Nodes that a message names one by one.
+/// The most nodes that a message names.
 const NAMED_NODES: usize = 16;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What a command answers, as data: the cluster's reports, and what rendering needs besides.
+//! The responses of commands, as data. [`render`](super::render) turns them into text or JSON.
 
 use super::help::HelpSubject;
 use crate::cluster::{
@@ -10,297 +10,165 @@ use crate::cluster::{
 use crate::error::Error;
 use crate::types::{Levels, Time};
 
-/// The answer of one command.
+/// The response of one command. Each variant names the command; `now` is always virtual time.
 #[derive(Debug)]
 pub enum Response {
-    /// Of `addnode`.
+    /// `addnode`
     NodeAdded(RingChangeReport),
-    /// Of `removenode`.
+    /// `removenode`
     NodeRemoved(RingChangeReport),
-    /// Of `plan`.
+    /// `plan`
     Planned(RingPlan),
-    /// The answer of `compare`, `balance` and their like.
+    /// `compare`, `balance` and the other queries
     Findings(Box<super::findings::Findings>),
-    /// Of `removenode` of a live node.
-    Removed {
-        /// The nodes that went.
-        nodes: Vec<String>,
-        /// Donor, receiver, keys, bytes.
-        pairs: Vec<PairReport>,
-        /// How long it took.
-        took: Time,
-    },
-    /// Of `repair`.
+    /// `removenode` on live nodes whose keys could not be counted
+    Removed { nodes: Vec<String>, pairs: Vec<PairReport>, took: Time },
+    /// `repair`
     Repaired(RepairReport),
-    /// Of `explain`.
-    Explained {
-        /// The key.
-        key: Vec<u8>,
-        /// The value, of a put.
-        put: Option<Vec<u8>>,
-        /// The story, with its outcome.
-        explanation: Box<Explanation>,
-    },
-    /// Of `put`.
+    /// `explain`. `put` is the value, if the operation was a put.
+    Explained { key: Vec<u8>, put: Option<Vec<u8>>, explanation: Box<Explanation> },
+    /// `put`
     Put(PutResponse),
-    /// Of `get`.
-    Get {
-        /// What was read.
-        read: ReadReport,
-        /// Only the value.
-        quiet: bool,
-    },
-    /// Of `del`.
+    /// `get`. With `quiet` only the value is printed.
+    Get { read: ReadReport, quiet: bool },
+    /// `del`
     Deleted(WriteReport),
-    /// Of `exists`.
+    /// `exists`
     Exists(ReadReport),
-    /// Of `mput`.
+    /// `mput`
     PutMany(Vec<KeyResult<PutResponse>>),
-    /// Of `mget`.
+    /// `mget`
     GetMany(Vec<KeyResult<ReadReport>>),
-    /// Of `load`: while it runs, and at its end.
+    /// `load`, while it runs and at its end
     Loaded(LoadProgress),
-    /// Of `where`.
-    Where {
-        /// The key.
-        key: Vec<u8>,
-        /// Where it lives.
-        placement: Placement,
-    },
-    /// Of `keys`.
-    Keys {
-        /// In byte order.
-        keys: Vec<Vec<u8>>,
-        /// Which nodes were not asked: complete sentences.
-        notes: Vec<String>,
-    },
-    /// Of `count`.
-    Count {
-        /// How many there are.
-        keys: u64,
-        /// Which nodes were not asked: complete sentences.
-        notes: Vec<String>,
-    },
-    /// Of `clear`: a terminal clears its screen.
+    /// `where`
+    Where { key: Vec<u8>, placement: Placement },
+    /// `keys`, in byte order. The notes name the nodes that were not asked.
+    Keys { keys: Vec<Vec<u8>>, notes: Vec<String> },
+    /// `count`. The notes name the nodes that were not asked.
+    Count { keys: u64, notes: Vec<String> },
+    /// `clear`
     ClearScreen,
-    /// Of `clear --data`: how many keys there were.
+    /// `clear --data`, with the number of keys that it deleted
     Cleared(u64),
-    /// Of `nodes`.
-    Nodes {
-        /// The nodes.
-        nodes: Vec<NodeReport>,
-        /// The ring change under way.
-        change: Option<ChangeUnderWay>,
-    },
-    /// Of `show`.
+    /// `nodes`, with the ring change in progress
+    Nodes { nodes: Vec<NodeReport>, change: Option<ChangeUnderWay> },
+    /// `show`
     Show(StatsReport),
-    /// Of `stats`.
+    /// `stats`
     Stats(StatsReport),
-    /// Of `status`.
-    Status {
-        /// The members.
-        nodes: Vec<StatusReport>,
-        /// The node that sees them so; none where it is how they are.
-        seen_by: Option<String>,
-        /// The ring change under way; none where a node was asked.
-        change: Option<ChangeUnderWay>,
-    },
-    /// Of `members`.
+    /// `status`: the true state, or the view of the node `seen_by`. A node's view has no `change`.
+    Status { nodes: Vec<StatusReport>, seen_by: Option<String>, change: Option<ChangeUnderWay> },
+    /// `members`
     Members(MembersReport),
-    /// Of `leader`.
+    /// `leader`
     Leader(LeaderReport),
-    /// Of `ring`.
-    Ring {
-        /// The ring.
-        ring: RingReport,
-        /// Whether every token is listed.
-        tokens: bool,
-    },
-    /// Of `metrics`.
+    /// `ring`. With `tokens` every token is listed.
+    Ring { ring: RingReport, tokens: bool },
+    /// `metrics`
     Metrics(MetricsReport),
-    /// Of `metrics` of live nodes.
+    /// `metrics` on live nodes
     NodeCounters(Vec<NodeCounters>),
-    /// Of `kill`.
-    Killed {
-        /// The node.
-        node: String,
-        /// Virtual time, which now stands still.
-        now: Time,
-    },
-    /// Of `kill --power-loss`.
-    PowerLost {
-        /// What it did.
-        report: PowerLossReport,
-        /// Virtual time, which now stands still.
-        now: Time,
-    },
-    /// Of `restart`.
+    /// `kill`
+    Killed { node: String, now: Time },
+    /// `kill --power-loss`
+    PowerLost { report: PowerLossReport, now: Time },
+    /// `restart`
     Restarted(RestartReport),
-    /// Of `partition`, `drop`, `slow`, `pause`, `resume` and the like.
+    /// `partition`, `drop`, `slow`, `pause`, `resume` and the other fault commands
     Faulted(FaultReport),
-    /// Of `heal`.
+    /// `heal`
     Healed(HealReport),
-    /// Of `advance`.
-    Advanced {
-        /// Virtual time.
-        now: Time,
-        /// The ring change that is under way by then.
-        change: Option<ChangeUnderWay>,
-    },
-    /// Of `step`.
-    Stepped {
-        /// What happened.
-        events: Vec<EventReport>,
-        /// Virtual time.
-        now: Time,
-    },
-    /// Of `back`, and of `goto` into the past.
-    WentBack {
-        /// The commands that were taken back, as they were typed.
-        undone: Vec<String>,
-        /// Virtual time.
-        now: Time,
-    },
-    /// Of `clients`.
-    ClientsStarted {
-        /// What they are to do.
-        options: ClientsOptions,
-        /// When they end.
-        until: Time,
-    },
-    /// Of `clients`, once they have ended.
+    /// `advance`
+    Advanced { now: Time, change: Option<ChangeUnderWay> },
+    /// `step`
+    Stepped { events: Vec<EventReport>, now: Time },
+    /// `back`, or `goto` into the past, with the undone commands as they were typed
+    WentBack { undone: Vec<String>, now: Time },
+    /// `clients`, when they start
+    ClientsStarted { options: ClientsOptions, until: Time },
+    /// `clients`, when they have ended
     ClientsEnded(ClientsReport),
-    /// Of `clock`.
-    Clock {
-        /// Virtual time.
-        now: Time,
-        /// Hash of all events.
-        event_hash: u64,
-    },
-    /// Of `events`.
+    /// `clock`
+    Clock { now: Time, event_hash: u64 },
+    /// `events`
     Events(Vec<EventReport>),
-    /// Of `consistency`.
-    Consistency {
-        /// The levels in force.
-        levels: Levels,
-        /// Whether one was set just now.
-        set: bool,
-    },
-    /// Of `check`.
-    Checked {
-        /// What was found.
-        report: CheckReport,
-        /// Whether every invariant is listed.
-        lists: bool,
-    },
-    /// Of `timing`.
-    Timing {
-        /// Whether commands are timed from here on.
-        on: bool,
-    },
-    /// Of `history`: numbered lines, oldest first; none where nobody types.
+    /// `consistency`. `set` is true if the command changed a level.
+    Consistency { levels: Levels, set: bool },
+    /// `check`. With `lists` every invariant is listed.
+    Checked { report: CheckReport, lists: bool },
+    /// `timing`
+    Timing { on: bool },
+    /// `history`: numbered lines, oldest first. Empty without a terminal.
     History(Vec<(usize, String)>),
-    /// Of `dump`.
-    Dumped {
-        /// Lines written.
-        keys: u64,
-        /// Bytes written.
-        bytes: u64,
-    },
-    /// Of `demo`: its lines, for those who do not watch it.
+    /// `dump`
+    Dumped { keys: u64, bytes: u64 },
+    /// `demo` and `lesson`: lines to show as they are
     Demonstrated(Vec<String>),
-    /// `save` has written a file.
-    Saved {
-        /// Its name, escaped.
-        path: String,
-        /// Its size.
-        bytes: u64,
-        /// A sentence on what to do with it.
-        what: String,
-        /// The things that a script lacks to replay exactly.
-        notes: Vec<String>,
-    },
-    /// `kvsim lesson --answer` has marked a solution.
-    Marked {
-        /// The number of exercises that are solved.
-        solved: usize,
-        /// The number of all exercises.
-        exercises: usize,
-        /// The first exercise that is not solved.
-        unsolved: Option<String>,
-        /// Its goals that are not reached.
-        missing: Vec<String>,
-    },
-    /// Of `benchmark`: the figures are of the wall clock and stand elsewhere.
-    Benchmarked {
-        /// Operations of each result.
-        ops: u64,
-    },
-    /// Of `help`.
+    /// `save`. The path is escaped, `what` says how to use the file, and the notes say why a replay may differ.
+    Saved { path: String, bytes: u64, what: String, notes: Vec<String> },
+    /// `kvsim lesson --answer`, with the first `unsolved` exercise and its `missing` goals
+    Marked { solved: usize, exercises: usize, unsolved: Option<String>, missing: Vec<String> },
+    /// `benchmark`. It prints its wall-clock results itself.
+    Benchmarked { ops: u64 },
+    /// `help`
     Help(HelpSubject),
-    /// Of `exit`: the session ends.
+    /// `exit`: the session ends.
     Exit,
-    /// Any of these where the nodes are processes of their own: times are of the wall clock.
+    /// Any response from nodes that run in real time. Its durations are wall-clock time.
     Live(Box<Response>),
 }
 
-/// What a live node counts, since it was started.
+/// The counters of a live node, since it was started.
 #[derive(Clone, Debug, Default)]
 pub struct NodeCounters {
-    /// Its label.
+    /// The node's name.
     pub id: String,
     /// Operations that it coordinated.
     pub operations: OperationCounts,
     /// Values read from this replica's cache.
     pub cache_hits: u64,
-    /// Values read from its log, or not there.
+    /// Values read from the log, or not found.
     pub cache_misses: u64,
-    /// Writes kept for replicas out of reach.
+    /// Hints that wait for unreachable replicas.
     pub hints: u64,
-    /// Keys with a tombstone in its table.
     pub tombstones: u64,
-    /// Bytes of its log.
     pub log_bytes: u64,
 }
 
-/// A value that was written.
+/// The response of one put.
 #[derive(Debug)]
 pub struct PutResponse {
-    /// The value.
     pub value: Vec<u8>,
-    /// How it went.
     pub report: WriteReport,
-    /// When a value with a time to live was put: that time, and virtual time now.
+    /// The time to live, if there is one, and the virtual time of the put.
     pub ttl: Option<(Time, Time)>,
 }
 
-/// One of several keys, which succeed and fail apart.
+/// The result for one key of `mput` or `mget`. Each key succeeds or fails by itself.
 #[derive(Debug)]
 pub struct KeyResult<T> {
-    /// The key.
     pub key: Vec<u8>,
-    /// What became of it.
     pub result: Result<T, Error>,
 }
 
-/// How far a `load` has come.
+/// The progress of a `load`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LoadProgress {
-    /// The first so many lines of the file are acknowledged.
+    /// The number of lines that are acknowledged, from the start of the file.
     pub keys: u64,
-    /// Bytes of the file read, of how many (0 if that is unknown).
+    /// The bytes read so far, and the size of the file (0 if unknown).
     pub bytes: (u64, u64),
-    /// Whether a byte order mark and carriage returns were left out: the file was written on Windows.
+    /// True if the file was written on Windows, and its byte order mark and carriage returns were left out.
     pub is_cleaned: bool,
-    /// Whether this is the end.
+    /// True if the whole file is loaded.
     pub done: bool,
-    /// What it took so far.
+    /// The total duration of the puts.
     pub took: Time,
 }
 
 impl Response {
-    /// Whether the command did what was asked. False when `check` found violations, one of several keys
-    /// failed, or what was explained did.
+    /// Returns false if the response reports a failure: a violated invariant, a failed key, an unsolved exercise.
     pub fn ok(&self) -> bool {
         match self {
             Response::PutMany(results) => results.iter().all(|keyed| keyed.result.is_ok()),
@@ -314,7 +182,7 @@ impl Response {
         }
     }
 
-    /// What goes with the answer as notes: complete sentences.
+    /// Returns the notes that go with the response, as complete sentences.
     pub fn notes(&self) -> &[String] {
         match self {
             Response::NodeAdded(report) | Response::NodeRemoved(report) => &report.notes,

@@ -1,5 +1,5 @@
-//! From the outcome of an operation, or the rejection of a ring change, to the error that is shown: one place for simulated
-//! clusters, processes and the library.
+//! Turns the outcome of a failed operation, or a rejected ring change, into an [`Error`]. Simulated clusters, processes
+//! and the library all use it.
 
 use std::borrow::Cow;
 
@@ -10,62 +10,66 @@ use crate::protocol::operation::{FailureReason, MissingReplicas, Outcome, Unavai
 use crate::topology::NoPlan;
 use crate::types::NodeId;
 
-/// What somebody who sees the nodes knows of them.
+/// The caller's knowledge of the nodes, for error messages.
 pub(crate) trait NodeFacts {
-    /// What a node is called.
+    /// Returns the name of a node.
     fn name(&self, node: NodeId) -> String;
 
-    /// Whether the coordinator takes it for alive.
+    /// Returns true if the coordinator believes that the node is alive.
     fn is_alive(&self, node: NodeId) -> bool;
 
-    /// Why it did not count. `known` says what its coordinator knows of that.
-    fn why(&self, _node: NodeId, _silence: FailureReason, known: Cow<'static, str>) -> Cow<'static, str> {
+    /// Returns the reason why a replica did not count.
+    /// `known` is all that the coordinator knows; the caller may know more.
+    fn why(&self, _node: NodeId, _reason: FailureReason, known: Cow<'static, str>) -> Cow<'static, str> {
         known
     }
 }
 
-/// What was tried.
+/// The kind of operation that failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ReadOrWrite {
     Read,
     Write,
 }
 
-/// Why an operation through `coordinator` did not succeed. For one that did there is no error to give.
+/// Returns the error of a failed operation.
+///
+/// # Panics
+/// Panics if the operation has succeeded.
 pub(crate) fn error(
     outcome: &Result<Outcome, Unavailable>,
     attempt: ReadOrWrite,
     coordinator: NodeId,
     facts: &impl NodeFacts,
 ) -> Error {
-    match outcome {
+    let is_write = attempt == ReadOrWrite::Write;
+    let (need, replicas) = match outcome {
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("the operation has succeeded"),
-        Ok(Outcome::Failed(shortfall)) => Error::NoQuorum {
-            is_write: attempt == ReadOrWrite::Write,
-            needed: usize::from(shortfall.needed),
-            reachable: shortfall.acks.len(),
-            missing: missing(shortfall, "not waited for", facts),
-        },
-        Ok(Outcome::Indeterminate(shortfall)) => {
-            let needed = usize::from(shortfall.needed);
-            let acks = shortfall.acks.as_slice().iter().map(|node| facts.name(*node)).collect();
-            let missing = missing(shortfall, "no answer", facts);
-            match attempt {
+        Ok(Outcome::Failed(votes)) => {
+            let missing = missing(votes, "not waited for", facts);
+            return Error::NoQuorum { is_write, needed: votes.needed.into(), reachable: votes.acks.len(), missing };
+        }
+        Ok(Outcome::Indeterminate(votes)) => {
+            let acks = votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect();
+            let (needed, missing) = (votes.needed.into(), missing(votes, "no answer", facts));
+            return match attempt {
                 ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
                 ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },
-            }
+            };
         }
-        Err(Unavailable::NoPlan(NoPlan::NoNodes)) => Error::NoNodes,
-        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => {
-            too_few_alive(*need, replicas.as_slice(), attempt, coordinator, facts)
-        }
-        Err(Unavailable::TooFewAlive(need)) => {
-            too_few_alive(need.need, need.replicas.as_slice(), attempt, coordinator, facts)
-        }
-    }
+        Err(Unavailable::NoPlan(NoPlan::NoNodes)) => return Error::NoNodes,
+        Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need, replicas })) => (*need, replicas.as_slice()),
+        Err(Unavailable::TooFewAlive(need)) => (need.need, need.replicas.as_slice()),
+    };
+    // Too few replicas are alive, so nothing was sent.
+    let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
+    let belief = format!("{} believes it is down", facts.name(coordinator));
+    let why = |node| (facts.name(node), facts.why(node, FailureReason::NoAnswer, belief.clone().into()));
+    let missing = dead.into_iter().map(why).collect();
+    Error::NoQuorum { is_write, needed: need.into(), reachable: alive.len(), missing }
 }
 
-/// Why a change of the ring is not begun.
+/// Returns the error for a ring change that the leader refused to begin.
 #[cfg(feature = "cli")]
 pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -> Error {
     match rejection {
@@ -88,44 +92,19 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
     }
 }
 
-/// Nothing was sent.
-fn too_few_alive(
-    needed: u8,
-    replicas: &[NodeId],
-    attempt: ReadOrWrite,
-    coordinator: NodeId,
-    facts: &impl NodeFacts,
-) -> Error {
-    let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
-    let belief = format!("{} believes it is down", facts.name(coordinator));
-    let why = |node| (facts.name(node), facts.why(node, FailureReason::NoAnswer, belief.clone().into()));
-    Error::NoQuorum {
-        is_write: attempt == ReadOrWrite::Write,
-        needed: usize::from(needed),
-        reachable: alive.len(),
-        missing: dead.into_iter().map(why).collect(),
-    }
-}
-
-/// Who has not answered, and why: `unanswered` where nothing is known of that.
-fn missing(
-    shortfall: &MissingReplicas,
-    unanswered: &'static str,
-    facts: &impl NodeFacts,
-) -> Vec<(String, Cow<'static, str>)> {
-    let known = |silence| match silence {
-        FailureReason::NoAnswer => unanswered,
+/// Lists the replicas that did not count, each with the reason. `default` is the reason if nothing more is known.
+fn missing(votes: &MissingReplicas, default: &'static str, facts: &impl NodeFacts) -> Vec<(String, Cow<'static, str>)> {
+    let known = |reason| match reason {
+        FailureReason::NoAnswer => default,
         FailureReason::ReadOnly => DISK_FULL,
         FailureReason::Stopped => FLUSH_FAILED,
         FailureReason::Recovering => "recovering",
         FailureReason::Refused => "refused",
         FailureReason::Future => "refused, the version is of the future by its clock",
     };
-    let why = |(node, silence): &(NodeId, FailureReason)| {
-        (facts.name(*node), facts.why(*node, *silence, known(*silence).into()))
-    };
-    shortfall.missing.iter().map(why).collect()
+    let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, reason, known(reason).into()));
+    votes.missing.iter().map(why).collect()
 }
 
-/// Why a node's log takes nothing more.
+/// The reason why a node whose log has failed accepts no more writes.
 pub(crate) const FLUSH_FAILED: &str = "stopped, a write to its disk failed";
