@@ -1,11 +1,11 @@
-//! Cuts a line into statements and words, with the quoting of redis-cli.
+//! Splits a line into statements and words, with the quoting rules of redis-cli.
 //!
-//! `"..."` knows `\n \r \t \b \a \\ \"` and `\xHH`; `'...'` knows `\'`; outside quotes a backslash is itself. A quote
-//! may begin inside a word, but must end at its end. `;` and newlines separate statements outside quotes; `#` at the
-//! start of a word begins a comment that runs to the end of the line. Words are bytes: nothing has to be UTF-8.
+//! `"..."` knows `\n \r \t \b \a \\ \"` and `\xHH`; `'...'` knows `\'`; outside quotes a backslash is an ordinary byte.
+//! A quote may begin inside a word, but must end the word. Outside quotes, `;` and newlines separate statements, and
+//! `#` at the start of a word begins a comment that runs to the end of the line. Words need not be UTF-8.
 //!
-//! Memory is bounded by one statement: [`statements`] checks the whole line first, so that a line with an unclosed
-//! quote runs nothing, and then cuts one statement at a time.
+//! [`statements`] checks the whole line first, so that a line with an unclosed quote runs nothing. It then yields one
+//! statement at a time, which bounds its memory.
 
 use super::error::UsageError;
 use crate::wire::resp;
@@ -13,145 +13,100 @@ use crate::wire::resp;
 /// One word of a statement.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Word {
-    /// The bytes, escapes decoded.
+    /// The bytes, with escapes decoded.
     pub bytes: Vec<u8>,
-    /// Whether any of it was quoted: then it is never a flag.
+    /// True if any part was quoted. A quoted word is never a flag.
     pub quoted: bool,
 }
 
-/// The words up to a `;`, a newline or the end. Never empty.
+/// The words up to a `;`, a newline or the end of the line. Never empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Statement {
-    /// The words, the command's name first.
+    /// The words, beginning with the command's name.
     pub words: Vec<Word>,
-    /// Whether a comment ended it: a `#` that was meant as an argument is worth a hint.
+    /// True if a comment ended the statement. If an argument is missing, the `#` may have been meant as one.
     pub commented: bool,
 }
 
-/// The most words of one statement: as many elements as a Redis request may have. Bounds memory, since a word of one
-/// byte costs some fifty.
+/// The most words in a statement, as in a Redis request. This bounds memory: a one-byte word costs some fifty bytes.
 pub const MAX_WORDS: usize = 65_536;
 
-/// The longest line, in bytes: the largest value there can be with each byte written `\xHH`, and room for its command.
+/// The longest line, in bytes: the largest value with each byte written `\xHH`, and room for its command.
 pub const MAX_LINE: usize = 4 * crate::types::MAX_VALUE_CAP + (64 << 10);
 
-/// The statements of `line`, or what is wrong with its quoting (then none of them should run).
+/// Returns the statements of `line`.
+///
+/// # Errors
+/// Fails if the line is too long, or any of its statements is malformed. None of them should run then.
 pub fn statements(line: &[u8]) -> Result<Statements<'_>, UsageError> {
     if line.len() > MAX_LINE {
         return Err(UsageError::LineTooLong);
     }
-    let all = Statements { scanner: WordScanner { rest: line } };
-    all.clone().try_for_each(|statement| statement.map(drop))?;
-    Ok(all)
+    Statements { rest: line }.try_for_each(|statement| statement.map(drop))?;
+    Ok(Statements { rest: line })
 }
 
-/// Whether `line` ends inside quotes, so that a prompt should go on reading.
+/// Returns true if `line` ends inside quotes, so that a prompt should read another line.
 pub fn is_open(line: &[u8]) -> bool {
     matches!(statements(line), Err(UsageError::UnclosedQuote { .. }))
 }
 
-/// An iterator over statements. After an error it ends.
+/// An iterator over the statements of a line. It ends after an error.
 #[derive(Clone, Debug)]
 pub struct Statements<'a> {
-    scanner: WordScanner<'a>,
+    rest: &'a [u8],
 }
 
 impl Iterator for Statements<'_> {
     type Item = Result<Statement, UsageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while !self.scanner.rest.is_empty() {
-            match self.scanner.statement() {
-                Ok(statement) if statement.words.is_empty() => {}
-                Ok(statement) => return Some(Ok(statement)),
-                Err(error) => {
-                    self.scanner.rest = &[];
-                    return Some(Err(error));
-                }
-            }
-        }
-        None
+        self.statement().inspect_err(|_| self.rest = &[]).transpose()
     }
 }
 
-#[derive(Clone, Debug)]
-struct WordScanner<'a> {
-    rest: &'a [u8],
-}
-
-impl WordScanner<'_> {
-    fn bump(&mut self) -> Option<u8> {
-        let (&first, rest) = self.rest.split_first()?;
-        self.rest = rest;
-        Some(first)
-    }
-
-    /// Reads up to and including the separator that ends the statement.
-    fn statement(&mut self) -> Result<Statement, UsageError> {
-        let mut statement = Statement::default();
-        while let Some(&byte) = self.rest.first() {
+impl<'a> Statements<'a> {
+    /// Reads the next statement that has words.
+    fn statement(&mut self) -> Result<Option<Statement>, UsageError> {
+        let (mut words, mut commented) = (Vec::new(), false);
+        while let Some((&byte, rest)) = self.rest.split_first() {
             match byte {
-                b';' | b'\n' => {
-                    self.bump();
-                    break;
-                }
+                b';' | b'\n' if !words.is_empty() => break,
                 b'#' => {
-                    statement.commented = true;
-                    self.skip_comment();
-                    break;
+                    commented = !words.is_empty();
+                    self.take_until(|byte| byte == b'\n');
                 }
-                _ if is_space(byte) => {
-                    self.bump();
-                }
-                _ if statement.words.len() == MAX_WORDS => return Err(UsageError::TooManyWords),
-                _ => statement.words.push(self.word()?),
+                _ if ends_word(byte) => self.rest = rest,
+                _ if words.len() == MAX_WORDS => return Err(UsageError::TooManyWords),
+                _ => words.push(self.word()?),
             }
         }
-        Ok(statement)
-    }
-
-    fn skip_comment(&mut self) {
-        let end = self.rest.iter().position(|byte| *byte == b'\n').map_or(self.rest.len(), |at| at + 1);
-        self.rest = self.rest.get(end..).unwrap_or_default();
+        Ok((!words.is_empty()).then_some(Statement { words, commented }))
     }
 
     fn word(&mut self) -> Result<Word, UsageError> {
-        let mut word = Word::default();
-        while let Some(&byte) = self.rest.first() {
-            if ends_word(byte) {
-                break;
-            }
-            self.bump();
-            if byte == b'"' || byte == b'\'' {
-                word.quoted = true;
-                self.quoted(byte, &mut word.bytes)?;
-                break;
-            }
-            word.bytes.push(byte);
+        let mut bytes = self.take_until(|byte| ends_word(byte) || byte == b'"' || byte == b'\'').to_vec();
+        let [quote @ (b'"' | b'\''), rest @ ..] = self.rest else { return Ok(Word { bytes, quoted: false }) };
+        let (text, rest) = resp::quoted(*quote, rest).ok_or(UsageError::UnclosedQuote { quote: char::from(*quote) })?;
+        if rest.first().is_some_and(|next| !ends_word(*next)) {
+            return Err(UsageError::TextAfterQuote { quote: char::from(*quote) });
         }
-        Ok(word)
+        bytes.extend(text);
+        self.rest = rest;
+        Ok(Word { bytes, quoted: true })
     }
 
-    /// Reads what follows an opening `quote`, with the closing one.
-    fn quoted(&mut self, quote: u8, into: &mut Vec<u8>) -> Result<(), UsageError> {
-        let (text, rest) =
-            resp::quoted(quote, self.rest).ok_or(UsageError::UnclosedQuote { quote: char::from(quote) })?;
-        into.extend(text);
-        self.rest = rest;
-        match self.rest.first() {
-            Some(&next) if !ends_word(next) => Err(UsageError::TextAfterQuote { quote: char::from(quote) }),
-            _ => Ok(()),
-        }
+    fn take_until(&mut self, is_end: impl Fn(u8) -> bool) -> &'a [u8] {
+        let end = self.rest.iter().position(|byte| is_end(*byte)).unwrap_or(self.rest.len());
+        self.rest.split_off(..end).unwrap_or_default()
     }
 }
 
 fn ends_word(byte: u8) -> bool {
-    byte == b';' || is_space(byte)
+    byte == b';' || byte.is_ascii_whitespace() || byte == VERTICAL_TAB
 }
 
-fn is_space(byte: u8) -> bool {
-    byte.is_ascii_whitespace() || byte == 0x0b
-}
+const VERTICAL_TAB: u8 = 0x0b;
 
 #[cfg(test)]
 mod tests;

@@ -1,13 +1,12 @@
-//! Did you mean: what a command is called elsewhere, and the nearest word by Damerau-Levenshtein distance.
+//! Did-you-mean: synonyms of commands, and the nearest word by edit distance.
 //!
-//! The distance is the restricted one ("optimal string alignment": insert, delete, replace, swap neighbours), divided
-//! by the longer length. Two words are near when at least 0.6 of the longer one stands: `pt` finds `put`, which
-//! Jaro-Winkler misses.
+//! The distance is the restricted Damerau-Levenshtein distance ("optimal string alignment"), divided by the longer
+//! length. Two words are near if it is at most 0.4. So `pt` finds `put`, which Jaro-Winkler misses.
 
-/// The longest word that is compared; a longer one is near nothing. Bounds the work, which is quadratic.
+/// The longest word that is compared, in characters. This bounds the work, which is quadratic.
 const MAX_COMPARED: usize = 32;
 
-/// The command for a word that other programs use for the same.
+/// Returns the command that other programs call `typed`.
 pub fn synonym(typed: &str) -> Option<&'static str> {
     let typed = typed.to_ascii_lowercase();
     SYNONYMS.iter().find(|(_, words)| words.contains(&typed.as_str())).map(|(command, _)| *command)
@@ -37,23 +36,15 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("clock", &["time", "now"]),
 ];
 
-/// The candidate nearest to `typed` in any case, the first one among equals; none when nothing is near.
+/// Returns the candidate nearest to `typed`, ignoring case, if one is near. The first wins a tie.
 pub fn nearest<'a>(typed: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let (typed, length) = (typed.to_lowercase(), typed.chars().count());
     if length > MAX_COMPARED {
         return None;
     }
-    let mut best: Option<(&str, usize, usize)> = None;
-    for candidate in candidates {
-        let longer = candidate.chars().count().max(length);
-        let distance = strsim::osa_distance(&typed, candidate);
-        let near = 10 * (longer - distance.min(longer)) >= 6 * longer;
-        let nearer = best.is_none_or(|(_, least, length)| distance * length < least * longer);
-        if near && nearer {
-            best = Some((candidate, distance, longer));
-        }
-    }
-    best.map(|(candidate, ..)| candidate)
+    let distance = |word: &str| strsim::osa_distance(&typed, word) as f64 / word.chars().count().max(length) as f64;
+    let near = candidates.into_iter().map(|word| (word, distance(word))).filter(|(_, distance)| *distance <= 0.4);
+    near.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(word, _)| word)
 }
 
 #[cfg(test)]
