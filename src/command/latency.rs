@@ -1,55 +1,37 @@
-//! A description of latencies as it is typed, with the file it may name.
+//! Parses a latency distribution as users type it, and reads the file that it may name.
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::Path;
 
-use super::error::{CommandError, UsageError};
-use super::escape;
+use super::{CommandError, UsageError, escape};
 use crate::sim::latency::Latency;
 
-/// Whether a description names a file, which [`read`] opens.
-pub(super) fn names_file(spec: &[u8]) -> bool {
-    spec.starts_with(FILE.as_bytes())
-}
+/// The prefix of a file name.
+pub(super) const FILE: &str = "file:";
+/// The largest file of latencies, in bytes. It holds a few million of them.
+const MAX_FILE: u64 = 16 << 20;
 
-/// Reads `const:1`, `file:PATH` and so on. E401 with what was expected and where; E402 for a file.
+/// Parses `const:1`, `file:PATH` and so on.
+///
+/// # Errors
+/// E401 says what was expected, and where. E402 says what is wrong with the file.
 pub fn read(spec: &str) -> Result<Latency, CommandError> {
-    match spec.strip_prefix(FILE) {
-        Some(path) => measured(path),
-        None => Latency::parse(spec).map_err(|wrong| {
+    let Some(path) = spec.strip_prefix(FILE) else {
+        return Latency::parse(spec).map_err(|error| {
             let typed = escape::escaped(spec.as_bytes());
-            UsageError::BadLatency { typed, at: wrong.at, expected: wrong.expected }.into()
-        }),
-    }
-}
-
-fn measured(path: &str) -> Result<Latency, CommandError> {
-    let name = escape::abbreviated(path.as_bytes());
-    let problem = |problem: String, remedy| CommandError::File {
-        path: name.clone(),
-        problem,
-        changed: "no latency was set".to_owned(),
-        remedy,
+            UsageError::BadLatency { typed, at: error.at, expected: error.expected }.into()
+        });
     };
-    let text =
-        text(Path::new(path)).map_err(|error| problem(error.to_string(), "check the name and the permissions"))?;
-    Latency::measured(&name, &text).map_err(|wrong| {
-        let what = format!("line {} is wrong, expected {}", wrong.at, wrong.expected);
-        problem(what, "write one number of milliseconds a line, and # before a heading")
+    let name = escape::abbreviated(path.as_bytes());
+    let failure = |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
+    let text = read_file(path).map_err(|error| failure(error.to_string(), "check the name and the permissions"))?;
+    Latency::measured(&name, &text).map_err(|error| {
+        let problem = format!("line {} is wrong, expected {}", error.at, error.expected);
+        failure(problem, "write one number of milliseconds a line, and # before a heading")
     })
 }
 
-fn text(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    File::open(path)?.take(MAX_FILE + 1).read_to_string(&mut text)?;
-    if text.len() as u64 > MAX_FILE {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, "is larger than 16 MiB"));
-    }
-    Ok(text)
+fn read_file(path: &str) -> io::Result<String> {
+    let text = io::read_to_string(File::open(path)?.take(MAX_FILE + 1))?;
+    if text.len() as u64 > MAX_FILE { Err(io::Error::other("is larger than 16 MiB")) } else { Ok(text) }
 }
-
-/// What the name of a file follows.
-const FILE: &str = "file:";
-/// Bytes of a file of latencies: some million of them.
-const MAX_FILE: u64 = 16 << 20;

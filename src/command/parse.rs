@@ -1,139 +1,57 @@
-//! From the words of a statement to a [`Command`], as its specification in the grammar says.
+//! [`Command`], and the parser that builds one from the words of a statement.
 
 use std::path::PathBuf;
 
-use super::error::UsageError;
-use super::escape;
-use super::grammar::{self, ArgValue, Args, Argument, Flag, Spec};
+use super::grammar::{self, Args, Spec};
 use super::help::HelpSubject;
 use super::split::{Statement, Word};
-use super::{suggest, topics};
+use super::{Query, UsageError};
 use crate::cluster::{ClientsOptions, DiskFault, HealScope, KillStage, RequestOptions};
 use crate::types::{Level, Time};
 
-/// A command that can be executed.
+/// A parsed command. Each variant is documented by its syntax.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// `addnode ID [--weight W] [--via NODE]`
-    AddNode {
-        /// The new node.
-        id: String,
-        /// Its share, relative to an ordinary node.
-        weight: f64,
-        /// The node it is introduced to.
-        via: Option<String>,
-    },
-    /// `removenode ID .. [--force]`
-    RemoveNode {
-        /// The nodes that go: one, or several that are down.
-        ids: Vec<String>,
-        /// Whether they are down, and their data to be copied from the survivors.
-        force: bool,
-    },
+    /// `addnode ID [--weight W] [--via NODE]`. An ordinary node has weight 1.
+    AddNode { id: String, weight: f64, via: Option<String> },
+    /// `removenode ID .. [--force]`. With `force` the nodes are down, and their data is copied from the survivors.
+    RemoveNode { ids: Vec<String>, force: bool },
     /// `plan addnode ID [--weight W]`
-    PlanAddNode {
-        /// The new node.
-        id: String,
-        /// Its share, relative to an ordinary node.
-        weight: f64,
-    },
+    PlanAddNode { id: String, weight: f64 },
     /// `plan removenode ID ..`
-    PlanRemoveNode {
-        /// The nodes that would go.
-        ids: Vec<String>,
-    },
+    PlanRemoveNode { ids: Vec<String> },
     /// `compare`, `balance` and the other commands of [`crate::answers`].
-    Query(super::Query),
+    Query(Query),
     /// `repair`
     Repair,
     /// `explain put KEY VALUE`
-    ExplainPut {
-        /// The key.
-        key: Vec<u8>,
-        /// The value.
-        value: Vec<u8>,
-        /// Level, coordinator, time to live.
-        options: RequestOptions,
-    },
+    ExplainPut { key: Vec<u8>, value: Vec<u8>, options: RequestOptions },
     /// `explain get KEY`
-    ExplainGet {
-        /// The key.
-        key: Vec<u8>,
-        /// Level and coordinator.
-        options: RequestOptions,
-    },
+    ExplainGet { key: Vec<u8>, options: RequestOptions },
     /// `put KEY VALUE`
-    Put {
-        /// The key.
-        key: Vec<u8>,
-        /// The value.
-        value: Vec<u8>,
-        /// Level, coordinator, time to live.
-        options: RequestOptions,
-    },
-    /// `get KEY`
-    Get {
-        /// The key.
-        key: Vec<u8>,
-        /// Only the value.
-        quiet: bool,
-        /// Level and coordinator.
-        options: RequestOptions,
-    },
+    Put { key: Vec<u8>, value: Vec<u8>, options: RequestOptions },
+    /// `get KEY [-q]`. With `quiet` only the value is printed.
+    Get { key: Vec<u8>, quiet: bool, options: RequestOptions },
     /// `del KEY`
-    Delete {
-        /// The key.
-        key: Vec<u8>,
-        /// Level and coordinator.
-        options: RequestOptions,
-    },
+    Delete { key: Vec<u8>, options: RequestOptions },
     /// `exists KEY`
-    Exists {
-        /// The key.
-        key: Vec<u8>,
-        /// Level and coordinator.
-        options: RequestOptions,
-    },
+    Exists { key: Vec<u8>, options: RequestOptions },
     /// `mput KEY VALUE ..`
-    PutMany {
-        /// Keys and values.
-        pairs: Vec<(Vec<u8>, Vec<u8>)>,
-        /// Level, coordinator, time to live.
-        options: RequestOptions,
-    },
+    PutMany { pairs: Vec<(Vec<u8>, Vec<u8>)>, options: RequestOptions },
     /// `mget KEY ..`
-    GetMany {
-        /// The keys.
-        keys: Vec<Vec<u8>>,
-        /// Level and coordinator.
-        options: RequestOptions,
-    },
+    GetMany { keys: Vec<Vec<u8>>, options: RequestOptions },
     /// `load FILE`
-    Load {
-        /// Relative to the current directory.
-        path: PathBuf,
-        /// Level and coordinator.
-        options: RequestOptions,
-    },
+    Load { path: PathBuf, options: RequestOptions },
     /// `where KEY`
-    Where {
-        /// The key.
-        key: Vec<u8>,
-    },
+    Where { key: Vec<u8> },
     /// `keys [NODE]`
-    Keys {
-        /// Only those this node holds.
-        node: Option<String>,
-    },
+    Keys { node: Option<String> },
     /// `count`
     Count,
     /// `clear`
     ClearScreen,
-    /// `clear --data [--yes]`
-    ClearData {
-        /// Whether the user has said yes.
-        confirmed: bool,
-    },
+    /// `clear --data [--yes]`. It is `confirmed` by `--yes`, or at the terminal.
+    ClearData { confirmed: bool },
     /// `nodes`
     Nodes,
     /// `show`
@@ -141,210 +59,90 @@ pub enum Command {
     /// `stats`
     Stats,
     /// `status [--as NODE]`
-    Status {
-        /// As this node sees it, instead of as it is.
-        seen_by: Option<String>,
-    },
+    Status { seen_by: Option<String> },
     /// `members [--as NODE]`
-    Members {
-        /// Only what this node believes.
-        seen_by: Option<String>,
-    },
+    Members { seen_by: Option<String> },
     /// `leader`
     Leader,
     /// `ring [--tokens]`
-    Ring {
-        /// Whether every token is listed.
-        tokens: bool,
-    },
+    Ring { tokens: bool },
     /// `metrics`
     Metrics,
     /// `kill ID [--power-loss]`
-    Kill {
-        /// The node.
-        id: String,
-        /// Whether its disk loses what was not synced.
-        power_loss: bool,
-    },
+    Kill { id: String, power_loss: bool },
     /// `restart ID`
-    Restart {
-        /// The node.
-        id: String,
-    },
-    /// What breaks something, or heals it.
+    Restart { id: String },
+    /// A command that injects a fault, or ends one.
     Fault(FaultCommand),
     /// `advance D`
-    Advance {
-        /// How far.
-        duration: Time,
-    },
+    Advance { duration: Time },
     /// `clients N [--mix R/W] [--for D] [--consistency L]`
     Clients(ClientsOptions),
     /// `clock`
     Clock,
-    /// `events [N] [--node ID] [--kind K]`
-    Events {
-        /// At most so many, the latest.
-        limit: usize,
-        /// Only of this node.
-        node: Option<String>,
-        /// Only of this kind.
-        kind: Option<String>,
-    },
-    /// `consistency [L] [--read L] [--write L]`
-    Consistency {
-        /// The new level of reads that name none.
-        read: Option<Level>,
-        /// The new level of writes that name none.
-        write: Option<Level>,
-    },
-    /// `check [--all]`
-    Check {
-        /// Whether every invariant is listed.
-        lists: bool,
-    },
+    /// `events [N] [--node ID] [--kind K]`: the latest `limit` events that match.
+    Events { limit: usize, node: Option<String>, kind: Option<String> },
+    /// `consistency [L] [--read L] [--write L]`: sets the default levels.
+    Consistency { read: Option<Level>, write: Option<Level> },
+    /// `check [--all]`. With `lists` every invariant is listed.
+    Check { lists: bool },
     /// `timing on|off`
-    Timing {
-        /// Whether commands are timed from here on.
-        on: bool,
-    },
+    Timing { on: bool },
     /// `step [N]`
-    Step {
-        /// Events that people are told.
-        count: u64,
-    },
+    Step { count: u64 },
     /// `back [N]`
-    Back {
-        /// Commands that are taken back.
-        count: usize,
-    },
+    Back { count: usize },
     /// `goto TIME`
-    GoTo {
-        /// Virtual time.
-        time: Time,
-    },
+    GoTo { time: Time },
     /// `history [N]`
-    History {
-        /// At most so many lines, the latest.
-        limit: usize,
-    },
+    History { limit: usize },
     /// `demo [N]`
-    Demo {
-        /// This chapter alone.
-        chapter: Option<u64>,
-    },
+    Demo { chapter: Option<u64> },
     /// `benchmark [OPS]`
-    Benchmark {
-        /// Operations of each result.
-        ops: u64,
-    },
+    Benchmark { ops: u64 },
     /// `dump FILE`
-    Dump {
-        /// Relative to the current directory.
-        path: PathBuf,
-        /// Level and coordinator.
-        options: RequestOptions,
-    },
-    /// `save FILE [--yes]`
-    Save {
-        /// Its ending decides what is saved.
-        path: PathBuf,
-        /// True to overwrite a file without asking.
-        confirmed: bool,
-    },
+    Dump { path: PathBuf, options: RequestOptions },
+    /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is overwritten.
+    Save { path: PathBuf, confirmed: bool },
     /// `source FILE`
-    Source {
-        /// The script.
-        path: PathBuf,
-    },
-    /// `lesson [N|FILE]`
-    Lesson {
-        /// A number or a file. Without one the lessons are listed.
-        name: Option<String>,
-    },
+    Source { path: PathBuf },
+    /// `lesson [N|FILE]`. Without a name the lessons are listed.
+    Lesson { name: Option<String> },
     /// `help [COMMAND|TOPIC]`
-    Help {
-        /// What is to be explained.
-        about: HelpSubject,
-    },
+    Help { about: HelpSubject },
     /// `exit`
     Exit,
 }
 
-/// A command that breaks the network, a clock, a disk or a process, or ends that.
+/// A command that breaks the network, a clock, a disk or a process, or repairs it.
 #[derive(Clone, Debug)]
 pub enum FaultCommand {
     /// `kill ID --at STAGE [--power-loss]`
-    KillAt {
-        /// The node.
-        id: String,
-        /// When.
-        at: KillStage,
-        /// Whether its disk loses what was not synced.
-        power_loss: bool,
-    },
+    KillAt { id: String, at: KillStage, power_loss: bool },
     /// `pause ID`
-    Pause {
-        /// The node.
-        id: String,
-    },
+    Pause { id: String },
     /// `resume ID`
-    Resume {
-        /// The node.
-        id: String,
-    },
-    /// `partition A,B | C`, `partition A -> B`
-    Partition {
-        /// The nodes on each side.
-        sides: Vec<Vec<String>>,
-        /// Whether only the first side does not reach the second.
-        is_one_way: bool,
-    },
+    Resume { id: String },
+    /// `partition A,B | C`, or one way: `partition A -> B`
+    Partition { sides: Vec<Vec<String>>, is_one_way: bool },
     /// `heal [network|disk|clock|all]`
-    Heal {
-        /// Which faults.
-        scope: HealScope,
-    },
+    Heal { scope: HealScope },
     /// `drop P%`
-    Drop {
-        /// Of 100 messages.
-        percent: f64,
-    },
+    Drop { percent: f64 },
     /// `duplicate P%`
-    Duplicate {
-        /// Of 100 messages.
-        percent: f64,
-    },
+    Duplicate { percent: f64 },
     /// `latency SPEC`
-    Latency {
-        /// The description.
-        spec: String,
-    },
+    Latency { spec: String },
     /// `slow ID Nx`
-    Slow {
-        /// The node.
-        id: String,
-        /// How many times slower.
-        factor: f64,
-    },
-    /// `skew ID +D`
-    Skew {
-        /// The node.
-        id: String,
-        /// How far its clock is ahead, in microseconds.
-        us: i64,
-    },
-    /// `disk ID full|slow|failing|ok`
-    Disk {
-        /// The node.
-        id: String,
-        /// What is to be wrong with it; nothing for `ok`.
-        fault: Option<DiskFault>,
-    },
+    Slow { id: String, factor: f64 },
+    /// `skew ID +D`. The clock is `us` microseconds ahead.
+    Skew { id: String, us: i64 },
+    /// `disk ID full|slow|failing|ok`. The fault is `None` for `ok`.
+    Disk { id: String, fault: Option<DiskFault> },
 }
 
 impl Command {
-    /// The keys it is about.
+    /// Returns the keys that the command names.
     pub fn keys(&self) -> Vec<&[u8]> {
         match self {
             Command::Put { key, .. }
@@ -359,129 +157,31 @@ impl Command {
     }
 }
 
-/// A command and the specification it was read by.
+/// A command with its specification.
 #[derive(Clone, Debug)]
 pub struct ParsedCommand {
-    /// Its specification, whose name JSON shows.
+    /// The specification. JSON shows its name.
     pub spec: &'static Spec,
-    /// The command.
     pub command: Command,
-    /// Whether it opens a file that was named. Only who has typed it on this machine may have that done.
+    /// True if the command opens a file that it names. Only a local user may run such a command.
     pub opens_file: bool,
 }
 
-/// Reads one statement. O(words).
-pub fn parse(statement: Statement) -> Result<ParsedCommand, UsageError> {
-    let commented = statement.commented;
-    let mut words = statement.words.into_iter();
-    let name = words.next().unwrap_or_default();
-    let spec = std::str::from_utf8(&name.bytes).ok().and_then(grammar::find);
-    let Some(spec) = spec else { return Err(UsageError::unknown_command(&name, words.as_slice())) };
-    let mut reader = ArgReader { spec, given: Args::new(spec), commented, opens_file: false };
+/// Parses one statement.
+///
+/// # Errors
+/// Fails if the command is unknown, or its arguments do not match its specification.
+pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedCommand, UsageError> {
+    let name = if words.is_empty() { Word::default() } else { words.remove(0) };
+    let spec = str::from_utf8(&name.bytes).ok().and_then(grammar::find);
+    let spec = spec.ok_or_else(|| UsageError::unknown_command(&name, &words))?;
     if spec.name == "help" && words.len() > 1 {
         // A topic may have several words: help stale read.
-        let topic = words.map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
-        words = vec![Word { bytes: topic, quoted: true }].into_iter();
+        let topic = words.into_iter().map(|word| word.bytes).collect::<Vec<_>>().join(&b' ');
+        words = vec![Word { bytes: topic, quoted: true }];
     }
-    reader.read(words)?;
-    Ok(ParsedCommand { spec, command: (spec.build)(&mut reader.given)?, opens_file: reader.opens_file })
-}
-
-/// Sorts words into arguments and flags.
-struct ArgReader {
-    spec: &'static Spec,
-    given: Args,
-    commented: bool,
-    opens_file: bool,
-}
-
-/// A flag, and what stood behind its `=`.
-struct TypedFlag {
-    flag: &'static Flag,
-    value: Option<Vec<u8>>,
-}
-
-impl ArgReader {
-    fn read(&mut self, mut words: impl Iterator<Item = Word>) -> Result<(), UsageError> {
-        let mut flags_may_follow = true;
-        while let Some(word) = words.next() {
-            if flags_may_follow && !word.quoted && word.bytes == b"--" {
-                flags_may_follow = false;
-            } else if flags_may_follow && let Some(typed) = self.flag(&word)? {
-                self.take_flag(typed, &mut words)?;
-            } else {
-                self.take_argument(word)?;
-            }
-        }
-        self.complete()
-    }
-
-    /// Which flag `word` is, with the value behind its `=`. A word that begins with two dashes is always meant as
-    /// one; a single dash may begin a value (`put a -5`).
-    fn flag(&self, word: &Word) -> Result<Option<TypedFlag>, UsageError> {
-        if word.quoted || word.bytes.first() != Some(&b'-') {
-            return Ok(None);
-        }
-        let long = word.bytes.starts_with(b"--");
-        let (name, value) = match word.bytes.iter().position(|byte| *byte == b'=') {
-            Some(at) if long => (word.bytes.get(..at), word.bytes.get(at + 1..).map(<[u8]>::to_vec)),
-            _ => (Some(word.bytes.as_slice()), None),
-        };
-        let name = name.and_then(|name| std::str::from_utf8(name).ok()).unwrap_or_default();
-        match self.spec.flag(&name.to_ascii_lowercase()) {
-            Some(flag) => Ok(Some(TypedFlag { flag, value })),
-            None if long => {
-                let name = if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
-                let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
-                Err(UsageError::UnknownFlag { spec: self.spec, typed: escape::abbreviated(&word.bytes), nearest })
-            }
-            None => Ok(None),
-        }
-    }
-
-    fn take_flag(&mut self, typed: TypedFlag, words: &mut impl Iterator<Item = Word>) -> Result<(), UsageError> {
-        let TypedFlag { flag, value: inline } = typed;
-        let spec = self.spec;
-        let problem = |problem| UsageError::BadFlag { spec, flag: flag.name, problem };
-        let datum = match flag.value {
-            None if inline.is_some() => return Err(problem("takes no value")),
-            None => ArgValue::Present,
-            Some(value) => {
-                let bytes = inline.or_else(|| words.next().map(|word| word.bytes));
-                self.datum(bytes.ok_or_else(|| problem("needs a value"))?, value)?
-            }
-        };
-        if self.given.set(flag.name, datum) { Ok(()) } else { Err(problem("is given twice")) }
-    }
-
-    fn take_argument(&mut self, word: Word) -> Result<(), UsageError> {
-        let Some(argument) = self.spec.arguments.get(self.spec.place(self.given.len())) else {
-            return Err(UsageError::ExtraArgument { spec: self.spec, typed: escape::abbreviated(&word.bytes) });
-        };
-        let datum = self.datum(word.bytes, *argument)?;
-        self.given.push(datum);
-        Ok(())
-    }
-
-    fn datum(&mut self, bytes: Vec<u8>, argument: Argument) -> Result<ArgValue, UsageError> {
-        self.opens_file |= argument.kind.names_file(&bytes);
-        let typed = escape::abbreviated(&bytes);
-        let expected = argument.kind.name();
-        ArgValue::read(bytes, argument.kind).ok_or_else(|| match argument.kind {
-            grammar::ArgKind::Command => UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed },
-            _ => UsageError::BadArgument { spec: self.spec, typed, expected },
-        })
-    }
-
-    /// Whether every argument that may not be left out is there.
-    fn complete(&self) -> Result<(), UsageError> {
-        match self.spec.missing(self.given.len()) {
-            Some(missing) => {
-                Err(UsageError::MissingArgument { spec: self.spec, name: missing.name, commented: self.commented })
-            }
-            None => Ok(()),
-        }
-    }
+    let mut args = Args::read(spec, words, commented)?;
+    Ok(ParsedCommand { spec, command: (spec.build)(&mut args)?, opens_file: args.opens_file })
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::{escape, units};
 pub struct Query {
     /// The command.
     pub spec: &'static Spec,
-    /// The words that are no flags.
+    /// The positional arguments.
     pub arguments: Vec<String>,
     /// The flags, with their dashes, and their values.
     pub flags: Vec<(&'static str, String)>,
@@ -89,5 +89,5 @@ fn from_to(range: &RangeInclusive<u64>) -> String {
     format!("from {} to {}", range.start(), range.end())
 }
 
-/// A plot has no more distinct colours.
+/// The longest list. A plot has this many distinct colours.
 const MAX_LIST: usize = 8;

@@ -1,4 +1,4 @@
-//! The subject in short: what `help quorum` says, with a command that shows it. The texts are the guide's glossary.
+//! The topics of `help`, such as `help quorum`. Their texts come from the guide's glossary.
 
 use std::sync::LazyLock;
 
@@ -6,31 +6,31 @@ use super::grammar::{SPECS, Spec};
 use super::suggest;
 use crate::guide;
 
-/// A word of the subject, explained.
+/// A term with a short explanation.
 #[derive(Debug)]
 pub struct Topic {
-    /// What it is called; the first name is listed.
+    /// The term and its synonyms. `help` lists the first.
     pub names: Vec<&'static str>,
     /// The guide's page that has more.
     pub page: &'static str,
-    /// What it is, in at most three lines.
+    /// The explanation, at most three lines long.
     pub text: String,
-    /// A line that shows it, on a new cluster of three nodes.
+    /// Commands that demonstrate the term on a new cluster of three nodes.
     pub example: &'static str,
 }
 
-/// The topic of that name, in any case.
+/// Returns the topic with this name, ignoring case.
 pub fn find(name: &str) -> Option<&'static Topic> {
     TOPICS.iter().find(|topic| topic.names.iter().any(|known| known.eq_ignore_ascii_case(name)))
 }
 
-/// The name of a command or a topic that is nearest to `typed`.
+/// Returns the name of the command or topic that is nearest to `typed`.
 pub(super) fn nearest(typed: &str) -> Option<&'static str> {
     let names = TOPICS.iter().flat_map(|topic| &topic.names).copied();
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names).chain(names))
 }
 
-/// Every topic, in the order in which one best reads them. Of those that share their name with a command, `help` shows both.
+/// All topics, in the best order for reading. If a command has the same name as a topic, `help` shows both.
 pub static TOPICS: LazyLock<Vec<Topic>> =
     LazyLock::new(|| guide::page("glossary").unwrap_or_default().split("\n## ").filter_map(read).collect());
 

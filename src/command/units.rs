@@ -1,22 +1,24 @@
-//! Durations, sizes and other figures as people write them: `10ms 5s 2m`, `1MiB 64KiB 100`, `5%`, `10x`. Durations and
-//! sizes are exact: no floating point, no wrap-around.
+//! Parsers for durations, sizes and other numbers as people write them: `10ms`, `64KiB`, `5%`, `10x`.
+//!
+//! Durations and sizes are exact: there is no floating point and no overflow.
+//! Each parser returns `None` for invalid input.
 
 use crate::types::Time;
 
-/// The longest duration that can be typed: a hundred years. Nothing overflows that adds a few of them.
+/// The longest duration that can be typed: a hundred years. The sum of a few of them does not overflow.
 pub const MAX_DURATION: Time = Time(100 * 365 * 86_400 * 1_000_000);
 
-/// The farthest a clock can be set off: 1,000 days.
+/// The largest offset of a clock: 1,000 days.
 pub const MAX_OFFSET: Time = Time(1_000 * 86_400 * 1_000_000);
 
-/// What [`duration`] takes, for messages.
+/// Describes the input of [`duration`] in error messages.
 pub const DURATION_FORM: &str = "a duration with a unit, up to 100 years (10ms, 5s, 2m, 500us, 1.5h)";
 
-/// What [`size`] takes, for messages.
+/// Describes the input of [`size`] in error messages.
 pub const SIZE_FORM: &str = "a size (100, 64KiB, 1MiB)";
 
-/// Reads `10ms`, `1.5s`: a decimal number and one of us, ms, s, m, h, d. None if it is not one, is finer than a
-/// microsecond, or is longer than [`MAX_DURATION`].
+/// Parses `10ms` or `1.5s`. The units are us, ms, s, m, h and d. The result must be whole microseconds, up to
+/// [`MAX_DURATION`].
 pub fn duration(text: &str) -> Option<Time> {
     let (number, unit) = number_and_unit(text);
     let micros = match unit {
@@ -32,7 +34,7 @@ pub fn duration(text: &str) -> Option<Time> {
     (total <= MAX_DURATION.0).then_some(Time(total))
 }
 
-/// Reads `5000`, `5k`, `1.5M`. None if it is no whole number, or beyond `u64`.
+/// Parses `5000`, `5k` or `1.5M`. The result must be whole.
 pub fn count(text: &str) -> Option<u64> {
     let (number, unit) = number_and_unit(text);
     let factor = match unit {
@@ -44,59 +46,52 @@ pub fn count(text: &str) -> Option<u64> {
     decimal_times(number, factor)
 }
 
-/// Reads `100`, `64KiB`, `1TiB` (powers of 1,024) and `5KB`, `2TB` (powers of 1,000), in any case. None if it is not
-/// one, or beyond `u64`.
+/// Parses `100`, `64KiB` (powers of 1,024) or `5KB` (powers of 1,000) as bytes, ignoring case.
 pub fn size(text: &str) -> Option<u64> {
     let (number, unit) = number_and_unit(text);
-    let bytes = match unit.to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "kib" => 1 << 10,
-        "mib" => 1 << 20,
-        "gib" => 1 << 30,
-        "tib" => 1 << 40,
-        "pib" => 1 << 50,
-        "kb" => 1_000,
-        "mb" => 1_000_u64.pow(2),
-        "gb" => 1_000_u64.pow(3),
-        "tb" => 1_000_u64.pow(4),
-        "pb" => 1_000_u64.pow(5),
-        _ => return None,
-    };
-    decimal_times(number, bytes)
+    let unit = if unit.is_empty() { "b" } else { unit };
+    let power = |names: [&str; 6]| names.iter().position(|name| name.eq_ignore_ascii_case(unit));
+    let binary = power(["B", "KiB", "MiB", "GiB", "TiB", "PiB"]).map(|power| 1_024_u64.pow(power as u32));
+    let decimal = power(["B", "KB", "MB", "GB", "TB", "PB"]).map(|power| 1_000_u64.pow(power as u32));
+    decimal_times(number, binary.or(decimal)?)
 }
 
-/// Reads `90/10` as the part that the first number is of both: 0.9. None if it is not one, or both are 0.
+/// Parses `90/10` as the share of the first number in the sum: 0.9.
 pub fn mix(text: &str) -> Option<f64> {
     let (first, second) = text.split_once('/')?;
-    let part = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse::<u32>().ok())?;
-    let (first, second) = (f64::from(part(first)?), f64::from(part(second)?));
-    let both = first + second;
+    let part = |text| u32::try_from(whole_number(text)?).ok().map(f64::from);
+    let (first, both) = (part(first)?, part(first)? + part(second)?);
     (both > 0.0).then(|| first / both)
 }
 
-/// Reads `5%`, `0.1%`: from 0 to 100.
+/// Parses digits alone, without a sign or a unit.
+pub fn whole_number(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|_| !text.starts_with('+'))
+}
+
+/// Parses the weight of a node: above 0, and at most 4,096.
+pub fn weight(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|weight| *weight > 0.0 && *weight <= 4096.0)
+}
+
+/// Parses `5%` or `0.1%` as a number from 0 to 100.
 pub fn percent(text: &str) -> Option<f64> {
     decimal(text.strip_suffix('%')?).filter(|percent| *percent <= 100.0)
 }
 
-/// Reads `10x`, `1.5x`: from 1 to 10,000.
+/// Parses `10x` or `1.5x` as a number from 1 to 10,000.
 pub fn factor(text: &str) -> Option<f64> {
     let number = text.strip_suffix(['x', 'X'])?;
     decimal(number).filter(|factor| (1.0..=10_000.0).contains(factor))
 }
 
-/// Reads `+400ms`, `-2s`, `0s` in microseconds. None beyond [`MAX_OFFSET`].
+/// Parses `+400ms`, `-2s` or `0s` as microseconds, up to [`MAX_OFFSET`].
 pub fn offset(text: &str) -> Option<i64> {
-    let (sign, rest) = match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text.strip_prefix('+').unwrap_or(text)),
-    };
-    let span = duration(rest).filter(|span| *span <= MAX_OFFSET)?;
-    Some(sign * i64::try_from(span.0).ok()?)
+    let span = duration(text.strip_prefix(['+', '-']).unwrap_or(text)).filter(|span| *span <= MAX_OFFSET)?;
+    i64::try_from(span.0).ok().map(|us| if text.starts_with('-') { -us } else { us })
 }
 
-/// Reads `a,b | c`, `a|b|c` as sides with at least one name each, and `a -> b` as two of which only the first does not
-/// reach the second.
+/// Parses the sides of a partition: `a,b | c`, or `a -> b`. The flag is true for the second form, a one-way partition.
 pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
     let is_one_way = !text.contains('|');
     let sides = text.split(if is_one_way { "->" } else { "|" });
@@ -107,7 +102,7 @@ pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
     is_whole.then_some((sides, is_one_way))
 }
 
-/// Reads a number without sign and exponent.
+/// Parses a number without a sign or an exponent.
 pub fn decimal(text: &str) -> Option<f64> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     text.parse().ok().filter(|_| is_plain)
@@ -118,7 +113,7 @@ fn number_and_unit(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// `number`, whole or with a decimal point, times `factor`: if that is whole and fits.
+/// Multiplies a decimal `number` by `factor`. The product must be whole, and fit in a `u64`.
 fn decimal_times(number: &str, factor: u64) -> Option<u64> {
     let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
     let is_number = |text: &str| (1..=MAX_DIGITS).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit());
@@ -131,8 +126,8 @@ fn decimal_times(number: &str, factor: u64) -> Option<u64> {
     whole.parse::<u64>().ok()?.checked_mul(factor)?.checked_add(rest)
 }
 
-/// Digits before the point, and behind it, that are looked at: more than fit in a `u64`, and their product with any
-/// unit fits in a `u128`.
+/// The most digits on each side of the point.
+/// That is enough for any `u64`, and the product with any unit fits in a `u128`.
 const MAX_DIGITS: usize = 20;
 
 #[cfg(test)]

@@ -1,214 +1,171 @@
-//! What was typed for one command, checked against its specification, and handed to its `build`.
+//! Sorts the words of a statement into arguments and flags, and checks them against the command's specification.
 
 use std::collections::VecDeque;
+use std::vec::IntoIter;
 
-use super::{ArgKind, Spec};
-use crate::cluster::{EVENT_KINDS, KillStage, RequestOptions};
-use crate::command::error::UsageError;
-use crate::command::help::HelpSubject;
-use crate::command::{Command, Query, escape, units};
-use crate::types::{Level, Time};
+use super::{ArgKind, Flag, Spec, level};
+use crate::cluster::RequestOptions;
+use crate::command::split::Word;
+use crate::command::{Command, Query, UsageError, escape, suggest, topics, units};
 
-/// One argument, read as its kind says.
-#[derive(Clone, Debug)]
-pub(in crate::command) enum ArgValue {
-    Bytes(Vec<u8>),
-    Text(String),
-    Duration(Time),
-    Count(u64),
-    Level(Level),
-    About(HelpSubject),
-    /// A percentage, a factor, a weight, or the part of a mix that is reads.
-    Number(f64),
-    /// In microseconds.
-    Offset(i64),
-    /// A flag without a value.
-    Present,
-}
-
-impl ArgValue {
-    /// Reads `bytes` as `kind`; none when they are not one.
-    pub(in crate::command) fn read(bytes: Vec<u8>, kind: ArgKind) -> Option<ArgValue> {
-        if matches!(kind, ArgKind::Key | ArgKind::Value) {
-            return Some(ArgValue::Bytes(bytes));
-        }
-        if matches!(kind, ArgKind::Node | ArgKind::NewNode) {
-            return Some(ArgValue::Text(escape::abbreviated(&bytes)));
-        }
-        let text = String::from_utf8(bytes).ok()?;
-        match kind {
-            ArgKind::Duration => units::duration(&text).map(ArgValue::Duration),
-            ArgKind::Lifetime => units::duration(&text).filter(|span| *span > Time(0)).map(ArgValue::Duration),
-            ArgKind::Count => text.bytes().all(|b| b.is_ascii_digit()).then(|| text.parse().ok())?.map(ArgValue::Count),
-            ArgKind::Weight => text.parse().ok().filter(|w| *w > 0.0 && *w <= 4096.0).map(ArgValue::Number),
-            ArgKind::Level => super::level(&text).map(ArgValue::Level),
-            ArgKind::Mix => units::mix(&text).map(ArgValue::Number),
-            ArgKind::RingChange => named(&text, &["addnode", "removenode"]),
-            ArgKind::Operation => named(&text, &["put", "get"]),
-            ArgKind::Scope => one_of(&text, &["network", "disk", "clock", "all"]),
-            ArgKind::DiskState => one_of(&text, &["full", "slow", "failing", "ok"]),
-            ArgKind::Stage => one_of(&text, &KillStage::ALL.map(KillStage::name)),
-            ArgKind::EventKind => one_of(&text, &EVENT_KINDS.map(|(kind, _)| kind)),
-            ArgKind::Percent => units::percent(&text).map(ArgValue::Number),
-            ArgKind::Factor => units::factor(&text).map(ArgValue::Number),
-            ArgKind::Offset => units::offset(&text).map(ArgValue::Offset),
-            ArgKind::Switch => one_of(&text, &["on", "off"]),
-            ArgKind::Command => HelpSubject::find(&text).map(ArgValue::About),
-            _ => Some(ArgValue::Text(text)),
-        }
-    }
-}
-
-/// Returns the content of an optional [`ArgValue`], if it is of this variant.
-macro_rules! payload {
-    ($variant:ident, $datum:expr) => {
-        if let Some(ArgValue::$variant(value)) = $datum { Some(value) } else { None }
-    };
-}
-
-/// The arguments and flags of one command.
+/// The arguments and flags of one command. Each is valid for its [`ArgKind`], and in its normal spelling.
+///
+/// [`Spec::build`] takes the arguments from left to right, and looks the flags up by name.
 #[derive(Debug)]
 pub(in crate::command) struct Args {
-    spec: &'static Spec,
-    arguments: VecDeque<ArgValue>,
-    flags: Vec<(&'static str, ArgValue)>,
+    pub spec: &'static Spec,
+    /// True if an argument or a flag names a file.
+    pub opens_file: bool,
+    arguments: VecDeque<Vec<u8>>,
+    flags: Vec<(&'static str, String)>,
 }
 
 impl Args {
-    pub(in crate::command) fn new(spec: &'static Spec) -> Args {
-        Args { spec, arguments: VecDeque::new(), flags: Vec::new() }
+    /// Reads the words that follow the command's name. `commented` says that a comment ended the statement.
+    pub(in crate::command) fn read(spec: &'static Spec, words: Vec<Word>, commented: bool) -> Result<Args, UsageError> {
+        let mut args = Args { spec, opens_file: false, arguments: VecDeque::new(), flags: Vec::new() };
+        let (mut words, mut flags_may_follow) = (words.into_iter(), true);
+        while let Some(Word { bytes, quoted }) = words.next() {
+            let may_be_flag = flags_may_follow && !quoted && bytes.starts_with(b"-");
+            if may_be_flag && bytes == b"--" {
+                flags_may_follow = false;
+            } else if may_be_flag && let Some(flag) = args.find_flag(&bytes)? {
+                let inline = bytes.splitn(2, |byte| *byte == b'=').nth(1);
+                args.add_flag(flag, inline, &mut words)?;
+            } else {
+                let next = spec.arguments.get(spec.place(args.arguments.len())).ok_or_else(|| args.extra(&bytes))?;
+                let argument = args.check(bytes, next.kind)?;
+                args.arguments.push_back(argument);
+            }
+        }
+        let missing = spec.missing(args.arguments.len());
+        missing.map_or(Ok(args), |missing| Err(UsageError::MissingArgument { spec, name: missing.name, commented }))
     }
 
-    pub(super) fn spec(&self) -> &'static Spec {
-        self.spec
+    /// Returns the flag that `word` names. Two dashes always begin a flag; one dash may begin a value (`put a -5`).
+    fn find_flag(&self, word: &[u8]) -> Result<Option<&'static Flag>, UsageError> {
+        let is_long = word.starts_with(b"--");
+        let name = word.split(|byte| is_long && *byte == b'=').next().unwrap_or_default();
+        let name = str::from_utf8(name).unwrap_or_default();
+        let flag = self.spec.flag(&name.to_ascii_lowercase());
+        if flag.is_some() || !is_long {
+            return Ok(flag);
+        }
+        let name = if matches!(name, "--read" | "--write" | "--level") { "--consistency" } else { name };
+        let nearest = suggest::nearest(name, self.spec.flags.iter().map(|flag| flag.name));
+        Err(UsageError::UnknownFlag { spec: self.spec, typed: escape::abbreviated(word), nearest })
     }
 
-    pub(in crate::command) fn push(&mut self, argument: ArgValue) {
-        self.arguments.push_back(argument);
+    /// Adds a flag. Its value is `inline` (`--ttl=5s`), or else the next word of `rest`.
+    fn add_flag(&mut self, flag: &Flag, inline: Option<&[u8]>, rest: &mut IntoIter<Word>) -> Result<(), UsageError> {
+        let value = match flag.value {
+            None if inline.is_some() => return Err(self.bad_flag(flag.name, "takes no value")),
+            None => Vec::new(),
+            Some(value) => {
+                let bytes = inline.map(<[u8]>::to_vec).or_else(|| rest.next().map(|word| word.bytes));
+                self.check(bytes.ok_or_else(|| self.bad_flag(flag.name, "needs a value"))?, value.kind)?
+            }
+        };
+        if self.has(flag.name) {
+            return Err(self.bad_flag(flag.name, "is given twice"));
+        }
+        self.flags.push((flag.name, into_text(value)));
+        Ok(())
     }
 
-    /// Notes a flag; false if it was there already.
-    pub(in crate::command) fn set(&mut self, flag: &'static str, value: ArgValue) -> bool {
-        let new = !self.has(flag);
-        self.flags.push((flag, value));
-        new
-    }
-
-    /// How many arguments are left to take.
-    pub(in crate::command) fn len(&self) -> usize {
-        self.arguments.len()
-    }
-
-    pub(super) fn bytes(&mut self) -> Result<Vec<u8>, UsageError> {
-        payload!(Bytes, self.arguments.pop_front()).ok_or_else(|| self.mismatch())
+    /// Checks that `word` is of this kind, and returns its normal spelling.
+    fn check(&mut self, word: Vec<u8>, kind: ArgKind) -> Result<Vec<u8>, UsageError> {
+        self.opens_file |= kind.names_file(&word);
+        let text = match kind {
+            ArgKind::Key | ArgKind::Value => return Ok(word),
+            ArgKind::Node | ArgKind::NewNode => Some(escape::abbreviated(&word)),
+            _ => str::from_utf8(&word).ok().and_then(|text| kind.normalize(text)),
+        };
+        text.map(String::into_bytes).ok_or_else(|| self.invalid(&word, kind))
     }
 
     pub(super) fn optional_bytes(&mut self) -> Option<Vec<u8>> {
-        payload!(Bytes, self.arguments.pop_front())
-    }
-
-    pub(super) fn text(&mut self) -> Result<String, UsageError> {
-        self.optional_text().ok_or_else(|| self.mismatch())
-    }
-
-    /// All the words that are left, at least one.
-    pub(super) fn texts(&mut self) -> Result<Vec<String>, UsageError> {
-        let mut texts = vec![self.text()?];
-        texts.extend(std::iter::from_fn(|| self.optional_text()));
-        Ok(texts)
+        self.arguments.pop_front()
     }
 
     pub(super) fn optional_text(&mut self) -> Option<String> {
-        payload!(Text, self.arguments.pop_front())
+        self.optional_bytes().map(into_text)
     }
 
-    pub(super) fn duration(&mut self) -> Result<Time, UsageError> {
-        payload!(Duration, self.arguments.pop_front()).ok_or_else(|| self.mismatch())
+    /// Takes the next argument, if there is one, and converts it with `parse`.
+    pub(super) fn optional<T>(&mut self, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+        parse(&self.optional_text()?)
     }
 
-    pub(super) fn count(&mut self) -> Result<u64, UsageError> {
-        self.optional_count().ok_or_else(|| self.mismatch())
+    /// Takes a required argument. This fails only if a `build` disagrees with its specification; a test runs them all.
+    pub(super) fn bytes(&mut self) -> Result<Vec<u8>, UsageError> {
+        self.optional_bytes().ok_or_else(|| self.missing("an argument"))
     }
 
-    pub(super) fn number(&mut self) -> Result<f64, UsageError> {
-        payload!(Number, self.arguments.pop_front()).ok_or_else(|| self.mismatch())
+    pub(super) fn text(&mut self) -> Result<String, UsageError> {
+        self.bytes().map(into_text)
     }
 
-    pub(super) fn offset(&mut self) -> Result<i64, UsageError> {
-        payload!(Offset, self.arguments.pop_front()).ok_or_else(|| self.mismatch())
+    /// Takes a required argument, and converts it with `parse`.
+    pub(super) fn value<T>(&mut self, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, UsageError> {
+        self.optional(parse).ok_or_else(|| self.missing("an argument"))
     }
 
-    pub(super) fn optional_count(&mut self) -> Option<u64> {
-        payload!(Count, self.arguments.pop_front())
+    /// Takes all remaining arguments.
+    pub(super) fn texts(&mut self) -> Vec<String> {
+        self.arguments.drain(..).map(into_text).collect()
     }
 
-    pub(super) fn optional_level(&mut self) -> Option<Level> {
-        payload!(Level, self.arguments.pop_front())
+    /// Converts the value of a flag with `parse`. Returns `None` if the flag was not given.
+    pub(super) fn flag<T>(&self, name: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+        self.flags.iter().find(|(flag, _)| *flag == name).and_then(|(_, value)| parse(value))
     }
 
-    pub(super) fn about(&mut self) -> HelpSubject {
-        payload!(About, self.arguments.pop_front()).unwrap_or(HelpSubject::Everything)
+    pub(super) fn flag_text(&self, name: &str) -> Option<String> {
+        self.flag(name, |text| Some(text.to_owned()))
     }
 
-    pub(super) fn has(&self, flag: &str) -> bool {
-        self.flag(flag).is_some()
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.flags.iter().any(|(flag, _)| *flag == name)
     }
 
-    pub(super) fn weight(&self) -> Option<f64> {
-        payload!(Number, self.flag("--weight").cloned())
+    pub(super) fn weight(&self) -> f64 {
+        self.flag("--weight", units::weight).unwrap_or(1.0)
     }
 
-    pub(super) fn flag_duration(&self, flag: &str) -> Option<Time> {
-        payload!(Duration, self.flag(flag).cloned())
-    }
-
-    pub(super) fn mix(&self) -> Option<f64> {
-        payload!(Number, self.flag("--mix").cloned())
-    }
-
-    pub(super) fn flag_text(&self, flag: &str) -> Option<String> {
-        payload!(Text, self.flag(flag).cloned())
-    }
-
-    pub(super) fn flag_level(&self, flag: &str) -> Option<Level> {
-        payload!(Level, self.flag(flag).cloned())
-    }
-
-    /// `--consistency`, `--via` and `--ttl`, where the command has them.
+    /// Returns `--consistency`, `--via` and `--ttl`.
     pub(super) fn request(&self) -> RequestOptions {
-        let level = self.flag_level("--consistency");
-        RequestOptions { level, via: self.flag_text("--via"), ttl: self.flag_duration("--ttl") }
+        let (level, ttl) = (self.flag("--consistency", level), self.flag("--ttl", units::duration));
+        RequestOptions { level, via: self.flag_text("--via"), ttl }
     }
 
-    /// Returns all arguments and flags as a [`Query`].
+    /// Takes all arguments and flags as a [`Query`].
     pub(super) fn query(&mut self) -> Result<Command, UsageError> {
-        let text = |datum| match datum {
-            ArgValue::Text(text) => text,
-            ArgValue::Number(number) => number.to_string(),
-            _ => String::new(),
-        };
-        let arguments = self.arguments.drain(..).map(text).collect();
-        let flags = self.flags.drain(..).map(|(name, value)| (name, text(value))).collect();
-        Ok(Command::Query(Query { spec: self.spec, arguments, flags }))
+        Ok(Command::Query(Query { spec: self.spec, arguments: self.texts(), flags: std::mem::take(&mut self.flags) }))
     }
 
-    fn flag(&self, name: &str) -> Option<&ArgValue> {
-        self.flags.iter().find(|(flag, _)| *flag == name).map(|(_, value)| value)
+    pub(super) fn missing(&self, name: &'static str) -> UsageError {
+        UsageError::MissingArgument { spec: self.spec, name, commented: false }
     }
 
-    /// A `build` that asks for what its specification does not have; a test runs every one of them.
-    fn mismatch(&self) -> UsageError {
-        UsageError::MissingArgument { spec: self.spec, name: "an argument", commented: false }
+    pub(super) fn extra(&self, word: &[u8]) -> UsageError {
+        UsageError::ExtraArgument { spec: self.spec, typed: escape::abbreviated(word) }
+    }
+
+    pub(super) fn invalid(&self, word: &[u8], kind: ArgKind) -> UsageError {
+        let typed = escape::abbreviated(word);
+        match kind {
+            ArgKind::Command => UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed },
+            _ => UsageError::BadArgument { spec: self.spec, typed, expected: kind.name() },
+        }
+    }
+
+    pub(super) fn bad_flag(&self, flag: &'static str, problem: &'static str) -> UsageError {
+        UsageError::BadFlag { spec: self.spec, flag, problem }
     }
 }
 
-/// The word among `words` that `text` is, in any case.
-fn one_of(text: &str, words: &[&str]) -> Option<ArgValue> {
-    words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|word| ArgValue::Text((*word).to_owned()))
-}
-
-/// The name of the command that `text` is, if it is one of `names`.
-fn named(text: &str, names: &[&str]) -> Option<ArgValue> {
-    let name = super::find(text)?.name;
-    names.contains(&name).then(|| ArgValue::Text(name.to_owned()))
+/// Converts a checked word. Only keys and values can be other than UTF-8, and they are never taken as text.
+fn into_text(word: Vec<u8>) -> String {
+    String::from_utf8(word).unwrap_or_default()
 }

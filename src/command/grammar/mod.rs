@@ -1,65 +1,65 @@
-//! What every command takes: one table that the parser, `help` and did-you-mean all read.
+//! The syntax of all commands: one table that the parser, `help`, completion and did-you-mean all read.
 //!
-//! To add a command, add a [`Spec`] to the table and a variant to [`Command`]; nothing else has to know its arguments.
+//! To add a command, add a [`Spec`] to the table and a variant to [`Command`].
 
 mod args;
 mod table;
 
-pub(super) use args::{ArgValue, Args};
+pub(super) use args::Args;
 pub use table::SPECS;
 
-use super::error::UsageError;
-use super::parse::Command;
-use super::{latency, suggest, units};
-use crate::types::{Level, named_enum};
+use super::help::HelpSubject;
+use super::{Command, UsageError, latency, suggest, units};
+use crate::cluster::{EVENT_KINDS, HealScope, KillStage};
+use crate::types::{Level, Time, named_enum};
 
-/// One command.
+/// The specification of one command: its syntax, its help, and how to build it.
 #[derive(Clone, Copy, Debug)]
 pub struct Spec {
-    /// Its name: what JSON calls it, whatever alias was typed.
+    /// The name. JSON shows it, whichever alias was typed.
     pub name: &'static str,
-    /// Other names for it.
+    /// Other names for the command.
     pub aliases: &'static [&'static str],
-    /// Where `help` lists it.
+    /// The group in which `help` lists the command.
     pub group: HelpGroup,
-    /// Its arguments in order, the optional ones last.
+    /// The arguments in order, with the optional ones last.
     pub arguments: &'static [Argument],
-    /// How many of its last arguments may be given again and again, together (`mput K V K V`: two).
+    /// The number of trailing arguments that may be repeated together: 2 for `mput K V K V`.
     pub repeats: usize,
-    /// Its flags, anywhere after the name and before `--`.
+    /// The flags. They may stand anywhere between the name and `--`.
     pub flags: &'static [Flag],
-    /// What it does, in one sentence.
+    /// The description that `help` shows.
     pub summary: &'static str,
-    /// A line that works now, on a new cluster of three nodes.
+    /// A line that works on a new cluster of three nodes.
     pub example: &'static str,
-    /// Makes the command of arguments that have been checked against this specification.
+    /// Builds the command from arguments that have been checked against this specification.
     pub(super) build: fn(&mut Args) -> Result<Command, UsageError>,
 }
 
-/// What an argument is called and what it has to be.
+/// A positional argument, or the value of a flag.
 #[derive(Clone, Copy, Debug)]
 pub struct Argument {
-    /// In upper case, as `help` shows it.
+    /// The placeholder that `help` shows, such as `KEY`.
     pub name: &'static str,
-    /// What it has to be.
+    /// The values that are valid.
     pub kind: ArgKind,
-    /// Whether it may be left out.
+    /// True if the argument may be left out.
     pub optional: bool,
 }
 
 /// A flag, with the value that follows it if it takes one.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {
-    /// With its dashes.
+    /// The name, with its dashes.
     pub name: &'static str,
-    /// The value.
+    /// The value, if the flag takes one.
     pub value: Option<Argument>,
-    /// What it does.
+    /// The description that `help` shows.
     pub summary: &'static str,
 }
 
 named_enum! {
-    /// What an argument has to be.
+    /// The type of an argument. Its name completes the sentence "'x' is not ..".
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum ArgKind {
         /// The id of a node that is a member.
@@ -84,7 +84,7 @@ named_enum! {
         Path = "a file name",
         /// The number of a lesson, or a file.
         Lesson = "the number of a lesson, or a file name",
-        /// Parts of reads and writes: `90/10`.
+        /// The ratio of reads to writes: `90/10`.
         Mix = "a mix of reads and writes (50/50, 95/5, 100/0)",
         /// `addnode` or `removenode`.
         RingChange = "a change of the ring (addnode, removenode)",
@@ -96,17 +96,17 @@ named_enum! {
         Switch = "on or off",
         /// Sides of a partition: `node1,node2 | node3`, in any number of words.
         Sides = "a partition with two sides (node1,node2 | node3; one way: node1 -> node2)",
-        /// What is healed.
+        /// The faults that `heal` ends.
         Scope = "one of network, disk, clock, all",
         /// A percentage: `5%`.
         Percent = "a percentage from 0% to 100% (5%, 0.1%)",
         /// A description of latencies.
         Latency = "a latency (const:1, uniform:1,3, exp:2)",
-        /// How many times slower: `10x`.
+        /// A slowdown: `10x`.
         Factor = "how many times slower, from 1x to 10000x (10x, 1.5x)",
-        /// How far a clock is off: `+400ms`.
+        /// The offset of a clock: `+400ms`.
         Offset = "an offset up to 1000 days (+400ms, -2s, 0s)",
-        /// What is wrong with a disk.
+        /// The fault of a disk, or `ok`.
         DiskState = "one of full, slow, failing, ok",
         /// A stage of a ring change.
         Stage = "one of fencing, copying, reading, retiring, settled",
@@ -118,32 +118,45 @@ named_enum! {
 }
 
 impl ArgKind {
-    /// Whether `typed` is the name of a file, which the command opens. There is no wildcard: a new kind has to decide.
-    pub(super) fn names_file(self, typed: &[u8]) -> bool {
+    /// Returns the normal spelling of `text` (`copying` for `COPYING`), or `None` if it is not of this kind.
+    fn normalize(self, text: &str) -> Option<String> {
+        let as_typed = |is_valid: bool| is_valid.then(|| text.to_owned());
+        let one_of = |words: &[&str]| words.iter().find(|word| word.eq_ignore_ascii_case(text)).map(|w| w.to_string());
+        let command = |names: [&str; 2]| find(text).filter(|spec| names.contains(&spec.name)).map(|s| s.name.into());
         match self {
-            ArgKind::Path => true,
-            ArgKind::Lesson => !typed.iter().all(u8::is_ascii_digit),
-            ArgKind::Text => String::from_utf8_lossy(typed).contains("file:"),
-            ArgKind::Latency => latency::names_file(typed),
-            ArgKind::Node
-            | ArgKind::NewNode
-            | ArgKind::Key
-            | ArgKind::Value
-            | ArgKind::Command
-            | ArgKind::Operation => false,
-            ArgKind::Duration
-            | ArgKind::Lifetime
-            | ArgKind::Count
-            | ArgKind::Weight
-            | ArgKind::Level
-            | ArgKind::Mix => false,
-            ArgKind::RingChange
-            | ArgKind::Switch
-            | ArgKind::Sides
-            | ArgKind::Scope
-            | ArgKind::Percent
-            | ArgKind::Factor => false,
-            ArgKind::Offset | ArgKind::DiskState | ArgKind::Stage | ArgKind::EventKind => false,
+            Self::Duration => as_typed(units::duration(text).is_some()),
+            Self::Lifetime => as_typed(units::duration(text).is_some_and(|span| span > Time(0))),
+            Self::Count => as_typed(units::whole_number(text).is_some()),
+            Self::Level => as_typed(level(text).is_some()),
+            Self::Mix => as_typed(units::mix(text).is_some()),
+            Self::Percent => as_typed(units::percent(text).is_some()),
+            Self::Factor => as_typed(units::factor(text).is_some()),
+            Self::Offset => as_typed(units::offset(text).is_some()),
+            Self::Command => as_typed(HelpSubject::find(text).is_some()),
+            Self::Weight => units::weight(text).map(|weight| weight.to_string()),
+            Self::RingChange => command(["addnode", "removenode"]),
+            Self::Operation => command(["put", "get"]),
+            Self::Scope => one_of(&HealScope::ALL.map(HealScope::name)),
+            Self::DiskState => one_of(&["full", "slow", "failing", "ok"]),
+            Self::Stage => one_of(&KillStage::ALL.map(KillStage::name)),
+            Self::EventKind => one_of(&EVENT_KINDS.map(|(kind, _)| kind)),
+            Self::Switch => one_of(&["on", "off"]),
+            _ => as_typed(true),
+        }
+    }
+
+    /// Returns true if `typed` names a file that the command opens.
+    /// There is no wildcard arm: each new kind must decide.
+    fn names_file(self, typed: &[u8]) -> bool {
+        match self {
+            Self::Path => true,
+            Self::Lesson => !typed.iter().all(u8::is_ascii_digit),
+            Self::Text => String::from_utf8_lossy(typed).contains(latency::FILE),
+            Self::Latency => typed.starts_with(latency::FILE.as_bytes()),
+            Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => false,
+            Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => false,
+            Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => false,
+            Self::Offset | Self::DiskState | Self::Stage | Self::EventKind => false,
         }
     }
 }
@@ -156,11 +169,11 @@ named_enum! {
         Data = "data",
         /// Nodes that come and go.
         Ring = "ring",
-        /// What there is; nothing changes.
+        /// Commands that inspect the cluster.
         Look = "look",
-        /// What can go wrong.
+        /// Commands that inject faults, and end them.
         Break = "break",
-        /// Answers for choosing a store.
+        /// Commands that help to choose a store. Each is also a subcommand of the program.
         Choose = "choose",
         /// Virtual time, and the session itself.
         Time = "time",
@@ -168,13 +181,18 @@ named_enum! {
 }
 
 impl Spec {
-    /// The command as a person types it: `put KEY VALUE [--ttl D] [--consistency L] [--via NODE]`.
+    /// Returns the name, then the aliases.
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
+        std::iter::once(self.name).chain(self.aliases.iter().copied())
+    }
+
+    /// Returns the full syntax: `put KEY VALUE [--ttl D] [--consistency L] [--via NODE]`.
     pub fn usage(&self) -> String {
         let flags = self.flags.iter().map(|flag| format!(" [{}]", flag.usage()));
         self.short_usage() + &flags.collect::<String>()
     }
 
-    /// The same without flags.
+    /// Returns the syntax without flags.
     pub fn short_usage(&self) -> String {
         let mut usage = self.name.to_owned();
         for argument in self.arguments {
@@ -185,57 +203,50 @@ impl Spec {
         usage + if self.repeats > 0 && !shows_all { " .." } else { "" }
     }
 
-    /// Which of its arguments follows `taken` others; past the end where no more are taken.
+    /// Returns the index of the argument that follows `taken` others. It is out of range if no more are allowed.
     pub fn place(&self, taken: usize) -> usize {
         let once = self.arguments.len().saturating_sub(self.repeats);
         let round = taken.checked_sub(once).and_then(|rest| rest.checked_rem(self.repeats));
         round.map_or(taken, |place| once + place)
     }
 
-    /// The argument that has to follow `taken` others.
-    pub(super) fn missing(&self, taken: usize) -> Option<&'static Argument> {
+    /// Returns the argument that must follow `taken` others, if any must.
+    fn missing(&self, taken: usize) -> Option<&'static Argument> {
         let place = self.place(taken);
         let is_round_complete = taken >= self.arguments.len() && place + self.repeats == self.arguments.len();
         self.arguments.get(place).filter(|argument| !argument.optional && !is_round_complete)
     }
 
-    /// The flag of that name.
+    /// Returns the flag with this name.
     pub fn flag(&self, name: &str) -> Option<&'static Flag> {
         self.flags.iter().find(|flag| flag.name == name)
     }
 }
 
 impl Flag {
-    /// The flag and its value's name: `--ttl D`.
+    /// Returns the flag with the name of its value: `--ttl D`.
     pub fn usage(&self) -> String {
         self.value.map_or(self.name.to_owned(), |value| format!("{} {}", self.name, value.name))
     }
 }
 
-/// The command of that name or alias, in any case.
+/// Returns the command with this name or alias, ignoring case.
 pub fn find(name: &str) -> Option<&'static Spec> {
     SPECS.iter().find(|spec| spec.names().any(|known| known.eq_ignore_ascii_case(name)))
 }
 
-/// The name or alias nearest to `typed`, if one is near.
+/// Returns the name or alias nearest to `typed`, if one is near.
 pub fn nearest(typed: &str) -> Option<&'static str> {
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names))
 }
 
-/// The level of that name, in any case, or of so many replicas.
+/// Parses a consistency level: its name in any case, or a number of replicas.
 pub fn level(name: &str) -> Option<Level> {
     match name {
         "1" => Some(Level::One),
         "2" => Some(Level::Two),
         "3" => Some(Level::Three),
         _ => Level::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(name)),
-    }
-}
-
-impl Spec {
-    /// The name, then the aliases.
-    pub fn names(&self) -> impl Iterator<Item = &'static str> {
-        std::iter::once(self.name).chain(self.aliases.iter().copied())
     }
 }
 

@@ -1,37 +1,479 @@
-//! The table itself, in the order in which `help` lists the commands of a group.
+//! The table of all commands, in the order in which `help` lists them.
 
-mod answers;
-mod data;
-mod faults;
-mod inspect;
-mod ring;
-mod session;
+use super::HelpGroup::{self, Break, Choose, Data, Look, Ring, Time as Session};
+use super::{ArgKind, Args, Argument, Flag, Spec, level};
+use crate::cluster::{ClientsOptions, DiskFault, HealScope, KillStage};
+use crate::command::help::HelpSubject;
+use crate::command::parse::{Command, FaultCommand};
+use crate::command::units::{self, whole_number};
+use crate::command::{UsageError, escape};
+use crate::types::Time;
 
-use super::{ArgKind, Args, Argument, Flag, HelpGroup, Spec, UsageError};
+/// All commands.
+pub static SPECS: &[Spec] = &[
+    command(Data, "put", &[KEY, VALUE])
+        .aliases(&["set"])
+        .flags(&[TTL, CONSISTENCY, VIA])
+        .summary("Writes a value to the key's replicas. Waits until as many as the level asks for have it.")
+        .example("put apple 1")
+        .build(|args| Ok(Command::Put { key: args.bytes()?, value: args.bytes()?, options: args.request() })),
+    command(Data, "get", &[KEY])
+        .flags(&[switch("-q", "prints only the value"), CONSISTENCY, VIA])
+        .summary("Reads a key from as many replicas as the level asks for. The newest version wins. (nil) if there is none.")
+        .example("get apple")
+        .build(|args| Ok(Command::Get { key: args.bytes()?, quiet: args.has("-q"), options: args.request() })),
+    command(Data, "del", &[KEY])
+        .aliases(&["remove"])
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Deletes a key, by writing a tombstone to its replicas.")
+        .example("del apple")
+        .build(|args| Ok(Command::Delete { key: args.bytes()?, options: args.request() })),
+    command(Data, "exists", &[KEY])
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Says whether a key has a value.")
+        .example("exists apple")
+        .build(|args| Ok(Command::Exists { key: args.bytes()?, options: args.request() })),
+    command(Data, "mput", &[KEY, VALUE])
+        .repeats(2)
+        .flags(&[TTL, CONSISTENCY, VIA])
+        .summary("Writes several keys, one after the other. Each succeeds or fails by itself.")
+        .example("mput apple 1 banana 2 cherry 3")
+        .build(|args| {
+            let pairs = std::iter::from_fn(|| args.optional_bytes().zip(args.optional_bytes())).collect();
+            Ok(Command::PutMany { pairs, options: args.request() })
+        }),
+    command(Data, "mget", &[KEY])
+        .repeats(1)
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Reads several keys, one after the other. Each succeeds or fails by itself.")
+        .example("mget apple banana cherry")
+        .build(|args| {
+            let keys = std::iter::from_fn(|| args.optional_bytes()).collect();
+            Ok(Command::GetMany { keys, options: args.request() })
+        }),
+    command(Data, "load", &[FILE])
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Puts every line of a file: key, tab, value. Stops at the first line that cannot be put.")
+        .example("put apple 1; dump apples.tsv; load apples.tsv")
+        .build(|args| Ok(Command::Load { path: args.text()?.into(), options: args.request() })),
+    command(Data, "dump", &[FILE])
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Writes every key and its value to a new file, in the form that load reads.")
+        .example("dump fruits.tsv")
+        .build(|args| Ok(Command::Dump { path: args.text()?.into(), options: args.request() })),
+    command(Data, "keys", &[optional("NODE", ArgKind::Node)])
+        .summary("Lists all keys, or those that one node holds.")
+        .example("keys node1")
+        .build(|args| Ok(Command::Keys { node: args.optional_text() })),
+    command(Data, "count", &[]).summary("Counts the keys.").build(|_| Ok(Command::Count)),
+    command(Data, "clear", &[])
+        .flags(&[
+            switch("--data", "deletes every key; asks first on a terminal"),
+            switch("--yes", "does not ask; needed in scripts"),
+        ])
+        .summary("Clears the screen. With --data, deletes every key.")
+        .build(|args| match (args.has("--data"), args.has("--yes")) {
+            (true, confirmed) => Ok(Command::ClearData { confirmed }),
+            (false, false) => Ok(Command::ClearScreen),
+            (false, true) => Err(args.bad_flag("--yes", "goes with --data")),
+        }),
+    command(Ring, "addnode", &[required("ID", ArgKind::NewNode)])
+        .flags(&[WEIGHT, option("--via", NAMED_NODE, "the node that it joins through, which must be up")])
+        .summary("Adds a node and copies to it the keys that it now owns. Reads and writes go on.")
+        .example("addnode node4")
+        .build(|args| Ok(Command::AddNode { id: args.text()?, weight: args.weight(), via: args.flag_text("--via") })),
+    command(Ring, "removenode", &[NODE])
+        .repeats(1)
+        .flags(&[switch("--force", "for dead nodes: copies from the survivors; the rest is lost")])
+        .summary("Hands a node's keys to their new owners, then removes the node. With --force, removes dead nodes.")
+        .example("removenode node3")
+        .build(|args| {
+            let (ids, force) = (args.texts(), args.has("--force"));
+            if ids.len() > 1 && !force {
+                let problem = "is needed to remove several nodes at once, which must all be down";
+                return Err(args.bad_flag("--force", problem));
+            }
+            Ok(Command::RemoveNode { ids, force })
+        }),
+    command(Ring, "plan", &[required("addnode|removenode", ArgKind::RingChange), optional("ID", ArgKind::NewNode)])
+        .repeats(1)
+        .flags(&[
+            WEIGHT,
+            setting("--nodes", "N", "nodes before the change (12, or the session's)"),
+            setting("--vnodes", "LIST", "virtual nodes to compare (16,64,256, and the session's)"),
+            setting("--replicas", "N", "copies of each key (3, or the session's)"),
+            setting("--data", "SIZE", "all keys and values, each counted once (1TB, or the session's)"),
+            setting("--bandwidth", "RATE", "bytes that one node can send or receive (100MB/s)"),
+            SAVE,
+        ])
+        .summary("Shows what adding or removing a node would move. Changes nothing. With --data, --bandwidth or \
+                  --nodes it needs no ID, and compares bytes and hours for several numbers of virtual nodes.")
+        .example("plan addnode --nodes 12 --data 2TB --bandwidth 100MB/s")
+        .build(build_plan),
+    command(Ring, "repair", &[])
+        .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
+        .build(|_| Ok(Command::Repair)),
+    command(Look, "explain", &[required("put|get", ArgKind::Operation), KEY, optional("VALUE", ArgKind::Value)])
+        .flags(&[TTL, CONSISTENCY, VIA])
+        .summary("Runs a put or a get and shows every message: when it was sent, when it arrived, which version won.")
+        .example("explain put apple 1")
+        .build(build_explain),
+    command(Look, "where", &[KEY])
+        .summary("Shows the nodes that hold a key, and its place on the ring.")
+        .example("where apple")
+        .build(|args| Ok(Command::Where { key: args.bytes()? })),
+    command(Look, "nodes", &[]).summary("Lists the nodes and their state.").build(|_| Ok(Command::Nodes)),
+    command(Look, "show", &[])
+        .summary("Draws a bar for each node: the keys it holds, and those whose primary it is.")
+        .build(|_| Ok(Command::Show)),
+    command(Look, "stats", &[])
+        .summary("Shows each node's keys, cache and log, and how many operations succeeded.")
+        .build(|_| Ok(Command::Stats)),
+    command(Look, "status", &[])
+        .flags(&[AS])
+        .summary("Shows the nodes as Cassandra's nodetool does: up or down, log size, tokens, share of the ring.")
+        .build(|args| Ok(Command::Status { seen_by: args.flag_text("--as") })),
+    command(Look, "members", &[])
+        .flags(&[AS])
+        .summary("Shows which nodes are believed to be up, suspect or down. Phi says how likely it is that a node has failed; at 8 it is suspected.")
+        .example("kill node2; advance 2500ms; members; members --as node3")
+        .build(|args| Ok(Command::Members { seen_by: args.flag_text("--as") })),
+    command(Look, "leader", &[])
+        .summary("Shows the leader, its term and the voters, or why there is no leader.")
+        .example("advance 1s; leader")
+        .build(|_| Ok(Command::Leader)),
+    command(Look, "ring", &[])
+        .flags(&[switch("--tokens", "lists every token with its replicas")])
+        .summary("Draws the ring and the part that each node owns.")
+        .build(|args| Ok(Command::Ring { tokens: args.has("--tokens") })),
+    command(Look, "metrics", &[])
+        .summary("Shows how long operations took, and what became of messages, hints and repairs.")
+        .build(|_| Ok(Command::Metrics)),
+    command(Look, "events", &[OPTIONAL_COUNT])
+        .flags(&[
+            option("--node", NODE, "only of this node"),
+            option("--kind", required("K", ArgKind::EventKind), EVENT_KINDS_NAMED),
+        ])
+        .summary("Shows the latest events, 20 unless you say how many.")
+        .example("advance 1s; events --kind elect")
+        .build(|args| {
+            let (node, kind) = (args.flag_text("--node"), args.flag_text("--kind"));
+            Ok(Command::Events { limit: args.optional(count).unwrap_or(20), node, kind })
+        }),
+    command(Look, "check", &[])
+        .flags(&[switch("--all", "lists every invariant, with how many things were checked")])
+        .summary("Checks what is visible now: ring, logs, caches, replicas, and every acknowledged write.")
+        .build(|args| Ok(Command::Check { lists: args.has("--all") })),
+    command(Break, "kill", &[NODE])
+        .flags(&[
+            switch("--power-loss", "its disk also loses what was not synced"),
+            option(
+                "--at",
+                required("STAGE", ArgKind::Stage),
+                "not now, but at this stage of the next ring change: fencing, copying, reading, retiring, settled",
+            ),
+        ])
+        .summary("Kills a node's process. Its log stays.")
+        .example("kill node2")
+        .build(|args| {
+            let (id, power_loss) = (args.text()?, args.has("--power-loss"));
+            Ok(match args.flag("--at", |name| KillStage::ALL.into_iter().find(|stage| stage.name() == name)) {
+                Some(at) => Command::Fault(FaultCommand::KillAt { id, at, power_loss }),
+                None => Command::Kill { id, power_loss },
+            })
+        }),
+    command(Break, "restart", &[NODE])
+        .summary("Starts a killed node again. It recovers from its log.")
+        .example("kill node2; restart node2")
+        .build(|args| Ok(Command::Restart { id: args.text()? })),
+    command(Break, "pause", &[NODE])
+        .summary("Stops a node's process without killing it. Up to 10000 messages wait for it.")
+        .example("pause node2")
+        .build(|args| Ok(Command::Fault(FaultCommand::Pause { id: args.text()? }))),
+    command(Break, "resume", &[NODE])
+        .summary("Lets a paused node go on. It first handles the messages that have waited.")
+        .example("pause node2; resume node2")
+        .build(|args| Ok(Command::Fault(FaultCommand::Resume { id: args.text()? }))),
+    command(Break, "partition", &[required("A,B | C", ArgKind::Sides)])
+        .repeats(1)
+        .summary("Loses all messages between the sides; with A -> B only those from A to B. Nodes that are not named talk to both sides. Partitions add up.")
+        .example("partition node1,node2 | node3")
+        .build(|args| {
+            let typed = args.texts().join(" ").into_bytes();
+            let (sides, is_one_way) =
+                units::sides(&escape::escaped(&typed)).ok_or_else(|| args.invalid(&typed, ArgKind::Sides))?;
+            Ok(Command::Fault(FaultCommand::Partition { sides, is_one_way }))
+        }),
+    command(Break, "heal", &[optional("network|disk|clock|all", ArgKind::Scope)])
+        .summary("Ends faults and lists them: all, or only those of the network, of disks or of clocks.")
+        .example("heal network")
+        .build(|args| {
+            let scope = args.optional(|name| HealScope::ALL.into_iter().find(|scope| scope.name() == name));
+            Ok(Command::Fault(FaultCommand::Heal { scope: scope.unwrap_or(HealScope::All) }))
+        }),
+    command(Break, "drop", &[PERCENT])
+        .summary("Loses this share of the messages between nodes. 0% ends it.")
+        .example("drop 5%")
+        .build(|args| Ok(Command::Fault(FaultCommand::Drop { percent: args.value(units::percent)? }))),
+    command(Break, "duplicate", &[PERCENT])
+        .summary("Delivers this share of the messages twice. 0% ends it.")
+        .example("duplicate 1%")
+        .build(|args| Ok(Command::Fault(FaultCommand::Duplicate { percent: args.value(units::percent)? }))),
+    command(Break, "latency", &[required("SPEC", ArgKind::Latency)])
+        .summary("Sets how long messages take, in ms: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+P%PART or file:PATH.")
+        .example("latency mix:91.22%pareto:.235,10+8.78%exp:1.66")
+        .build(|args| Ok(Command::Fault(FaultCommand::Latency { spec: args.text()? }))),
+    command(Break, "slow", &[NODE, required("Nx", ArgKind::Factor)])
+        .summary("Makes a node's network and disk slower by this factor. 1x ends it.")
+        .example("slow node2 10x")
+        .build(|args| Ok(Command::Fault(FaultCommand::Slow { id: args.text()?, factor: args.value(units::factor)? }))),
+    command(Break, "skew", &[NODE, required("+D", ArgKind::Offset)])
+        .summary("Sets a node's clock ahead (+400ms) or behind (-400ms). 0s ends it.")
+        .example("skew node1 +400ms")
+        .build(|args| Ok(Command::Fault(FaultCommand::Skew { id: args.text()?, us: args.value(units::offset)? }))),
+    command(Break, "disk", &[NODE, required("full|slow|failing|ok", ArgKind::DiskState)])
+        .summary("Makes a node's disk full (the node becomes read-only), a hundred times slower, or fail its next sync (the node stops). ok ends it; a node that has stopped needs a restart.")
+        .example("disk node1 slow")
+        .build(|args| {
+            let id = args.text()?;
+            let fault = args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
+            Ok(Command::Fault(FaultCommand::Disk { id, fault }))
+        }),
+    command(Choose, "compare", &[])
+        .aliases(&["predict"])
+        .flags(&[
+            PRESET,
+            LATENCY,
+            ROUND_TRIPS,
+            DELAYS,
+            setting("--replicas", "LIST", "replicas of a key, such as 3,5 (3, or the session's)"),
+            setting("--within", "D", "shows the chance of a fresh read this long after a write (0ms)"),
+            TRIALS,
+            switch("--measure", "runs one trial in 50 on the simulated cluster too, and compares"),
+            SEED,
+            THREADS,
+            SAVE,
+        ])
+        .summary("Shows how slow and how stale each N, R and W is. A key has N replicas; a read waits for R of them, a write for W. Without a flag the delays are those of the simulated network.")
+        .example("compare --preset lnkd-disk --trials 100k"),
+    command(Choose, "advise", &[])
+        .flags(&[
+            setting("--read-p999", "D", "999 of 1,000 reads must take at most this long"),
+            setting("--write-p999", "D", "the same for writes"),
+            setting("--read-p99", "D", "99 of 100 reads must take at most this long"),
+            setting("--write-p99", "D", "the same for writes"),
+            setting("--stale", "P%", "at most this share of reads may be stale; 0% means never"),
+            setting("--within", "D", "--stale counts reads this long after a write (0ms)"),
+            setting("--survive", "K", "reads and writes must work with K dead nodes"),
+            PRESET,
+            LATENCY,
+            ROUND_TRIPS,
+            DELAYS,
+            setting("--replicas", "LIST", "the numbers of replicas to try (1 to 5, or to 2K + 1)"),
+            TRIALS,
+            SEED,
+            THREADS,
+            SAVE,
+        ])
+        .summary("Finds the cheapest N, R and W within your limits. It lists what is possible, and gives the reason against everything else.")
+        .example("advise --preset ymmr --stale 1% --within 10ms --survive 1 --trials 50k"),
+    command(Choose, "balance", &[])
+        .flags(&[
+            setting("--nodes", "LIST", "cluster sizes, such as 10,100 (12, or the session's nodes)"),
+            setting("--vnodes", "LIST", "virtual nodes to compare (1,16,64,256, and the session's)"),
+            setting("--weights", "LIST", "weights of the first nodes, such as 2,2,0.5; the others have 1"),
+            setting("--keys", "KEYS", "counts keys: a number (100M), file:PATH with a key a line, or session"),
+            setting("--zipf", "S", "counts requests: key number i gets a share of 1/i^S (try 0.99)"),
+            switch("--time", "also times a lookup by the wall clock, which differs from run to run"),
+            SEED,
+            THREADS,
+            SAVE,
+        ])
+        .summary("Shows how evenly keys spread over the nodes. Compares the ring with jump hash, rendezvous hashing \
+                  and Maglev: load, keys moved, memory.")
+        .example("balance --nodes 10 --vnodes 1,16,256"),
+    command(Choose, "durability", &[])
+        .flags(&[
+            setting("--nodes", "N", "nodes in the cluster (100, or the session's)"),
+            setting("--dead", "K", "nodes that die at once: 50 or 1% (1%, but at least --replicas)"),
+            setting("--vnodes", "LIST", "virtual nodes to compare (1,16,128, and the session's)"),
+            setting("--replicas", "LIST", "copies of each key, such as 2,3 (3, or the session's)"),
+            setting("--copysets", "LIST", "adds copysets; a node shares keys with so many others (scatter width)"),
+            setting("--failures", "P%", "nodes that fail in a year (5%)"),
+            setting("--repair", "D", "time until a failed node's copies are restored (1d)"),
+            setting("--trials", "N", "trials for a figure that is not exact (10k)"),
+            SEED,
+            THREADS,
+            SAVE,
+        ])
+        .summary("Shows the chance that some key loses all its copies. Gives it for nodes that die at once, and for \
+                  a year of failures and repairs.")
+        .example("durability --nodes 60 --dead 4 --vnodes 1,16 --copysets 2"),
+    command(Choose, "inevitable", &[optional("SCRIPT", ArgKind::Path)])
+        .flags(&[
+            setting("--ending", "KIND", "the kind of ending to explain: lost, stale, refused or violation"),
+            setting("--key", "KEY", "explains an ending of this key"),
+            setting("--trials", "N", "replays from each moment (200; 100 for a seed)"),
+            setting("--seed", "N", "a seed of kvsim simulate, or the seed of the script"),
+            setting("--profile", "PROFILE", "the faults of the seed, as for kvsim simulate"),
+            setting("--ops", "N", "the operations of the seed (1000)"),
+            setting("--nodes", "N", "the nodes that the seed or the script starts with"),
+            THREADS,
+            SAVE,
+        ])
+        .summary("Finds the moment that caused a bad ending. Type it after a lost write, a stale read or a refused \
+                  request, or name a script or a seed. It replays the run from many moments with other random \
+                  numbers, and draws the chance of that ending. The cause is where the chance jumps.")
+        .example("inevitable --seed 4 --profile beyond-budget --ops 30 --trials 10"),
+    command(Choose, "validate", &[optional("SOURCE", ArgKind::Text)])
+        .flags(&[SEED, THREADS, SAVE])
+        .summary("Computes published figures again, and compares. SOURCE chooses one publication: pbs, jump, copysets, vnodes, tail or backblaze.")
+        .example("validate backblaze"),
+    command(Session, "advance", &[required("D", ArgKind::Duration)])
+        .summary("Lets virtual time pass.")
+        .example("advance 5s")
+        .build(|args| Ok(Command::Advance { duration: args.value(units::duration)? })),
+    command(Session, "step", &[OPTIONAL_COUNT])
+        .summary("Goes on to the next event, or the next N, but at most 10 seconds.")
+        .example("kill node2; step 3")
+        .build(|args| Ok(Command::Step { count: args.optional(whole_number).unwrap_or(1).max(1) })),
+    command(Session, "back", &[OPTIONAL_COUNT])
+        .aliases(&["undo"])
+        .summary("Undoes the last command that changed something, or the last N, by replaying the session up to there.")
+        .example("removenode node3; back")
+        .build(|args| Ok(Command::Back { count: args.optional(count).unwrap_or(1).max(1) })),
+    command(Session, "goto", &[required("TIME", ArgKind::Duration)])
+        .summary("Goes to a moment of virtual time, forward or back.")
+        .example("advance 5s; goto 2s")
+        .build(|args| Ok(Command::GoTo { time: args.value(units::duration)? })),
+    command(Session, "clients", &[required("N", ArgKind::Count)])
+        .flags(&[
+            option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
+            option("--for", required("D", ArgKind::Lifetime), "how long, in virtual time (1s)"),
+            CONSISTENCY,
+        ])
+        .summary("Starts N simulated clients that read and write while the next commands run. At their end it shows how long requests took and how many reads were stale. p99 is the time within which 99 of 100 requests were answered. Together they send at most 100,000 requests a virtual second.")
+        .example("addnode node4; clients 50 --mix 90/10 --for 2s")
+        .build(|args| {
+            let (clients, level) = (args.value(count)?, args.request().level);
+            let reads = args.flag("--mix", units::mix).unwrap_or(0.5);
+            let duration = args.flag("--for", units::duration).unwrap_or(Time::SECOND);
+            Ok(Command::Clients(ClientsOptions { clients, reads, level, duration }))
+        }),
+    command(Session, "clock", &[])
+        .summary("Shows virtual time, and a hash of all events: the same commands and seed give the same hash.")
+        .build(|_| Ok(Command::Clock)),
+    command(Session, "consistency", &[optional("L", ArgKind::Level)])
+        .flags(&[option("--read", LEVEL, "for reads only"), option("--write", LEVEL, "for writes and deletes only")])
+        .summary("Shows or sets how many replicas must answer: one, two, three (or 1, 2, 3), quorum, all.")
+        .example("consistency --read one --write quorum")
+        .build(|args| {
+            let both = args.optional(level);
+            let [read, write] = ["--read", "--write"].map(|flag| args.flag(flag, level).or(both));
+            Ok(Command::Consistency { read, write })
+        }),
+    command(Session, "timing", &[required("on|off", ArgKind::Switch)])
+        .summary("Shows after each command how long it took by the wall clock, or no longer.")
+        .example("timing on")
+        .build(|args| Ok(Command::Timing { on: args.text()? == "on" })),
+    command(Session, "history", &[OPTIONAL_COUNT])
+        .summary("Shows the lines that were typed last, 20 unless you say how many.")
+        .example("history 5")
+        .build(|args| Ok(Command::History { limit: args.optional(count).unwrap_or(20) })),
+    command(Session, "benchmark", &[optional("OPS", ArgKind::Count)])
+        .summary("Measures this machine on clusters of its own, with OPS operations each (100000). kvsim benchmark measures more.")
+        .example("benchmark 2000")
+        .build(|args| Ok(Command::Benchmark { ops: args.optional(whole_number).unwrap_or(100_000) })),
+    command(Session, "demo", &[OPTIONAL_COUNT])
+        .summary("Shows what kvsim does, or one chapter of it, on clusters of its own.")
+        .example("demo 1")
+        .build(|args| Ok(Command::Demo { chapter: args.optional(whole_number) })),
+    command(Session, "lesson", &[optional("N|FILE", ArgKind::Lesson)])
+        .summary("Lists the lessons, or plays one on a cluster of its own. In a lesson you can also type hint, again, solution, next and leave.")
+        .example("lesson 4")
+        .build(|args| Ok(Command::Lesson { name: args.optional_text() })),
+    command(Session, "save", &[FILE])
+        .flags(&[switch("--yes", "overwrites the file without asking")])
+        .summary("Saves the session. The ending decides how: .html is a page that plays it, .kvsim the commands, .jsonl the events, .svg a picture of the last explain, where, ring or plot.")
+        .example("put apple red; save apple.html")
+        .build(|args| Ok(Command::Save { path: args.text()?.into(), confirmed: args.has("--yes") })),
+    command(Session, "source", &[FILE])
+        .summary("Runs the commands of a script on this cluster.")
+        .example("put apple red; save apple.kvsim; source apple.kvsim")
+        .build(|args| Ok(Command::Source { path: args.text()?.into() })),
+    command(Session, "help", &[optional("COMMAND|TOPIC", ArgKind::Command)])
+        .aliases(&["?"])
+        .summary("Lists the commands and topics, or explains one of them.")
+        .example("help quorum")
+        .build(|args| Ok(Command::Help { about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Everything) })),
+    command(Session, "exit", &[])
+        .aliases(&["quit"])
+        .summary("Syncs the logs and leaves. Ctrl-D does the same.")
+        .build(|_| Ok(Command::Exit)),
+];
 
-/// Every command there is.
-pub static SPECS: &[Spec] = &{
-    const GROUPS: [&[Spec]; 6] =
-        [data::SPECS, ring::SPECS, inspect::SPECS, faults::SPECS, answers::SPECS, session::SPECS];
-    // `concat` and iterators are not available in constants.
-    let mut all = [plain(HelpGroup::Data); count(&GROUPS)];
-    let (mut groups, mut free) = (GROUPS.as_slice(), all.as_mut_slice());
-    while let [group, others @ ..] = groups {
-        let (filled, rest) = free.split_at_mut(group.len());
-        filled.copy_from_slice(group);
-        (groups, free) = (others, rest);
+/// Builds a dry run on the cluster. With any flag but `--weight`, it builds a query that estimates the change instead.
+fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
+    if args.spec.flags.iter().any(|flag| flag.name != WEIGHT.name && args.has(flag.name)) {
+        return args.query();
     }
-    all
-};
-
-const fn count(groups: &[&[Spec]]) -> usize {
-    if let [first, others @ ..] = groups { first.len() + count(others) } else { 0 }
+    let (is_addnode, ids) = (args.text()? == "addnode", args.texts());
+    match &ids[..] {
+        [] => Err(args.missing("ID")),
+        [id] if is_addnode => Ok(Command::PlanAddNode { id: id.clone(), weight: args.weight() }),
+        [_, extra, ..] if is_addnode => Err(UsageError::ExtraArgument { spec: args.spec, typed: extra.clone() }),
+        _ if args.has(WEIGHT.name) => Err(args.bad_flag(WEIGHT.name, "goes with addnode")),
+        _ => Ok(Command::PlanRemoveNode { ids }),
+    }
 }
 
-/// Returns the defaults of a command: no aliases, arguments or flags.
-const fn plain(group: HelpGroup) -> Spec {
-    let build = |given: &mut Args| Err(UsageError::MissingArgument { spec: given.spec(), name: "", commented: false });
-    Spec { name: "", aliases: &[], group, arguments: &[], repeats: 0, flags: &[], summary: "", example: "", build }
+fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
+    let (is_put, key, options) = (args.text()? == "put", args.bytes()?, args.request());
+    match args.optional_bytes() {
+        Some(value) if is_put => Ok(Command::ExplainPut { key, value, options }),
+        None if is_put => Err(args.missing("VALUE")),
+        Some(value) => Err(args.extra(&value)),
+        None if options.ttl.is_some() => Err(args.bad_flag(TTL.name, "goes with put")),
+        None => Ok(Command::ExplainGet { key, options }),
+    }
+}
+
+/// Parses a whole number, and saturates if it is too large for a `usize`.
+fn count(text: &str) -> Option<usize> {
+    whole_number(text).map(|number| usize::try_from(number).unwrap_or(usize::MAX))
+}
+
+/// Starts a specification.
+/// By default the example is the bare name, and the command is a [`Query`](crate::command::Query).
+const fn command(group: HelpGroup, name: &'static str, arguments: &'static [Argument]) -> Spec {
+    let build = Args::query;
+    Spec { name, aliases: &[], group, arguments, repeats: 0, flags: &[], summary: "", example: name, build }
+}
+
+impl Spec {
+    const fn repeats(self, repeats: usize) -> Spec {
+        Spec { repeats, ..self }
+    }
+
+    const fn aliases(self, aliases: &'static [&'static str]) -> Spec {
+        Spec { aliases, ..self }
+    }
+
+    const fn flags(self, flags: &'static [Flag]) -> Spec {
+        Spec { flags, ..self }
+    }
+
+    const fn summary(self, summary: &'static str) -> Spec {
+        Spec { summary, ..self }
+    }
+
+    const fn example(self, example: &'static str) -> Spec {
+        Spec { example, ..self }
+    }
+
+    const fn build(self, build: fn(&mut Args) -> Result<Command, UsageError>) -> Spec {
+        Spec { build, ..self }
+    }
 }
 
 const fn required(name: &'static str, kind: ArgKind) -> Argument {
@@ -57,11 +499,15 @@ const fn setting(name: &'static str, value: &'static str, summary: &'static str)
     option(name, required(value, ArgKind::Text), summary)
 }
 
-const SAVE: Flag =
-    option("--save", required("FILE", ArgKind::Path), "saves the answer as a page (.html) or a picture (.svg)");
+const SAVE: Flag = option("--save", FILE, "saves the answer as a page (.html) or a picture (.svg)");
 const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");
 const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the figures do not depend on it");
 
+const FILE: Argument = required("FILE", ArgKind::Path);
+const LEVEL: Argument = required("L", ArgKind::Level);
+const PERCENT: Argument = required("P%", ArgKind::Percent);
+const OPTIONAL_COUNT: Argument = optional("N", ArgKind::Count);
+const NAMED_NODE: Argument = required("NODE", ArgKind::Node);
 const KEY: Argument = required("KEY", ArgKind::Key);
 const VALUE: Argument = required("VALUE", ArgKind::Value);
 const NODE: Argument = required("ID", ArgKind::Node);
@@ -69,14 +515,32 @@ const NODE: Argument = required("ID", ArgKind::Node);
 const WEIGHT: Flag =
     option("--weight", required("W", ArgKind::Weight), "its share of the ring: 2 is twice that of an ordinary node");
 const TTL: Flag = option("--ttl", required("D", ArgKind::Lifetime), "how long the value lives: 10ms, 5s, 2m");
-const CONSISTENCY: Flag = option(
-    "--consistency",
-    required("L", ArgKind::Level),
-    "how many replicas must answer: one, two, three, quorum, all",
+const CONSISTENCY: Flag = option("--consistency", LEVEL, "how many replicas must answer: one, two, three, quorum, all");
+const AS: Flag = option("--as", NAMED_NODE, "as this node sees it; it must be up");
+const VIA: Flag =
+    option("--via", NAMED_NODE, "the node that coordinates the request, instead of the first replica that is up");
+
+const PRESET: Flag = setting(
+    "--preset",
+    "NAME",
+    "published delays: lnkd-ssd and lnkd-disk (LinkedIn), ymmr (Yammer), wan (75 ms between data centres)",
 );
-const AS: Flag = option("--as", required("NODE", ArgKind::Node), "as this node sees it; it must be up");
-const VIA: Flag = option(
-    "--via",
-    required("NODE", ArgKind::Node),
-    "the node that coordinates the request, instead of the first replica that is up",
+const LATENCY: Flag = setting(
+    "--latency",
+    "SPEC",
+    "the one-way delay of a message, in ms: const:1, uniform:1,3, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.., or file:PATH with one measured time a line",
 );
+const ROUND_TRIPS: Flag =
+    option("--round-trips", FILE, "measured times from a coordinator to one replica and back, in ms, one a line");
+const DELAYS: Flag = setting(
+    "--delays",
+    "SPECS",
+    "single delays, 'w=SPEC a=SPEC r=SPEC s=SPEC': a write to a replica, its acknowledgement, a read, its response",
+);
+const TRIALS: Flag = setting("--trials", "N", "random writes and reads for each N (1M)");
+
+/// Lists the kinds by subject: control plane, ring changes, processes and faults, operations, messages, disks.
+const EVENT_KINDS_NAMED: &str = "only of this kind: meet, suspect, refuted, dead, return, raise, left, removed, elect, \
+                                 depose; stage, change, add, remove, stop; open, kill, restart, fault, heal; \
+                                 start, answer, replan, hint; send, deliver, local, drop, cut, duplicate; \
+                                 commit, upkeep";
