@@ -1,21 +1,18 @@
-//! What commands are executed on: a simulated cluster, the embedded store, or live nodes.
+//! The target of commands: a simulated cluster, the embedded store, or live nodes.
 //!
-//! A [`BackendRequest`] takes time: it is started, and polled for its answer. Everything else is answered at once. Commands that a
-//! backend does not have are refused before it is asked ([`alternative`](super::alternative) and the like), so it need not
-//! implement them.
+//! A [`BackendRequest`] takes time: it is started, then polled for its reply. All other calls return at once. Commands
+//! that a backend lacks are refused earlier (see [`alternative`](super::alternative)), so it need not implement them.
 
-use super::error::CommandError;
 use super::parse::FaultCommand;
-use super::response::Response;
-use super::simulated;
+use super::{CommandError, Response, latency};
 use crate::cluster::{
-    self, AdminCommand, ChangeUnderWay, Cluster, Explanation, LeaderReport, MembersReport, NodeReport, Placement,
-    ReadReport, RequestOptions, RingPlan, RingReport, StatsReport, StatusReport, WriteReport,
+    AdminCommand, AdminJob, AdminResult, ChangeUnderWay, Cluster, LeaderReport, MembersReport, NodeReport, OpReport,
+    OperationId, Placement, ReadReport, RequestOptions, RingPlan, RingReport, StatsReport, StatusReport, WriteReport,
 };
 use crate::error::{Error, reword_for_plan};
 use crate::types::{Levels, Time};
 
-/// Something that takes time.
+/// A request that takes time.
 #[derive(Debug)]
 pub enum BackendRequest<'a> {
     /// Reads a key.
@@ -28,16 +25,16 @@ pub enum BackendRequest<'a> {
     Admin(AdminCommand),
 }
 
-/// The answer to a [`BackendRequest`].
+/// The reply to a [`BackendRequest`].
 #[derive(Debug)]
 pub enum BackendReply {
-    /// To a get, a put or a delete.
-    Operation(cluster::OpReport),
-    /// To what an administrator asked for.
+    /// The report of a get, a put or a delete.
+    Operation(OpReport),
+    /// The response to an admin command.
     Done(Response),
 }
 
-/// See the module's page. What a backend does not answer itself, its simulated cluster does.
+/// A cluster that executes commands. By default each method asks the simulated [`Backend::cluster`].
 pub trait Backend {
     /// A request that was started.
     type Pending;
@@ -45,144 +42,156 @@ pub trait Backend {
     /// Starts a request. An error means that nothing was sent.
     fn start(&mut self, request: BackendRequest<'_>) -> Result<Self::Pending, Error>;
 
-    /// The answer to a request, once it is there.
+    /// Returns the reply to a request, once it has arrived.
     fn poll(&mut self, pending: &mut Self::Pending) -> Option<Result<BackendReply, Error>>;
 
-    /// The simulated cluster.
+    /// Returns the simulated cluster.
     fn cluster(&mut self) -> &mut Cluster {
         unreachable!("a backend refuses the commands that it does not have before they are executed")
     }
 
-    /// Lets time pass while a request has no answer.
+    /// Lets time pass while a request has no reply.
     fn pass_time(&mut self) {
         assert!(self.cluster().step(), "a request without an answer has a timer or a message in the queue");
     }
 
-    /// Whether the command that runs is to stop.
+    /// Returns true if the user has interrupted the running command.
     fn must_stop(&mut self) -> bool {
         self.cluster().is_interrupted()
     }
 
-    /// The time by which values expire; `None` where that is not known here.
+    /// Returns the time by which values expire, or `None` if it is not known here.
     fn time(&mut self) -> Option<Time> {
         Some(self.cluster().now())
     }
 
-    /// The largest value that can be put, in bytes.
+    /// Returns the size of the largest value that can be put, in bytes.
     fn max_value(&mut self) -> usize {
         self.cluster().config().max_value
     }
 
-    /// The number of virtual nodes of a node of weight 1.
+    /// Returns the number of virtual nodes of a node of weight 1.
     fn base_vnodes(&mut self) -> u16 {
         self.cluster().config().vnodes
     }
 
-    /// The levels of requests that name none.
+    /// Returns the default consistency levels.
     fn levels(&mut self) -> Levels {
         self.cluster().config().levels
     }
 
-    /// Sets them.
+    /// Sets the default consistency levels.
     fn set_levels(&mut self, levels: Levels) {
         self.cluster().set_levels(levels);
     }
 
-    /// Every key with a value, in byte order, or those that one node holds.
+    /// Returns all keys that have a value, or those that one node holds, in byte order.
     fn key_list(&mut self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
         self.cluster().keys(node)
     }
 
-    /// The number of keys with a value.
+    /// Returns the number of keys that have a value.
     fn key_count(&mut self) -> Result<u64, Error> {
         Ok(self.cluster().count())
     }
 
-    /// The nodes that are down: `key_list` and `key_count` do not ask them.
+    /// Returns the nodes that are down, which `key_list` and `key_count` leave out.
     fn nodes_not_asked(&mut self) -> Vec<String> {
         self.cluster().down_nodes()
     }
 
-    /// Where a key is stored.
+    /// Returns the replicas of a key.
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
         self.cluster().locate(key)
     }
 
-    /// Each node with its state.
+    /// Returns the state of each node.
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
         Ok(self.stats_report()?.nodes)
     }
 
-    /// Balance, cache and log figures.
+    /// Returns statistics of balance, caches and logs.
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
         Ok(self.cluster().stats())
     }
 
-    /// The members, as they are or as one of them sees it.
+    /// Returns the members as they are, or as the node `seen_by` sees them.
     fn status_reports(&mut self, seen_by: Option<&str>) -> Result<Vec<StatusReport>, Error> {
         let cluster = self.cluster();
         seen_by.map_or_else(|| Ok(cluster.status()), |node| cluster.status_seen_by(node))
     }
 
-    /// The ring in force.
+    /// Returns the current ring.
     fn ring_report(&mut self) -> RingReport {
         self.cluster().ring()
     }
 
-    /// The ring change under way.
+    /// Returns the ring change in progress.
     fn running_change(&mut self) -> Option<ChangeUnderWay> {
         self.cluster().change_under_way()
     }
 
-    /// Operations, messages, disks in figures.
+    /// Returns the metrics of operations, messages and disks.
     fn metrics_report(&mut self) -> Result<Response, Error> {
         Ok(Response::Metrics(self.cluster().metrics()))
     }
 
-    /// What the nodes believe of each other, or one of them.
+    /// Returns the membership view of every node, or of the node `seen_by`.
     fn members_report(&mut self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
         self.cluster().member_views(seen_by)
     }
 
-    /// Who leads.
+    /// Returns the leader, or the reason why there is none.
     fn leader_report(&mut self) -> Result<LeaderReport, Error> {
         Ok(self.cluster().leader())
     }
 
-    /// What a new node would change.
+    /// Returns what adding a node would move.
     fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {
         self.cluster().plan_add_node(label, weight).map_err(reword_for_plan)
     }
 
-    /// What the removal of nodes would change.
+    /// Returns what removing nodes would move.
     fn removal_plan(&mut self, labels: &[String]) -> Result<RingPlan, Error> {
         self.cluster().plan_remove_nodes(labels).map_err(reword_for_plan)
     }
 
     /// Kills a node.
     fn kill_node(&mut self, node: String, power_loss: bool) -> Result<Response, Error> {
-        simulated::kill(self.cluster(), node, power_loss)
+        let cluster = self.cluster();
+        if power_loss {
+            return Ok(Response::PowerLost { report: cluster.power_loss(&node)?, now: cluster.now() });
+        }
+        cluster.kill(&node)?;
+        Ok(Response::Killed { node, now: cluster.now() })
     }
 
-    /// Breaks something, or mends it.
+    /// Injects a fault, or ends one.
     fn inject_fault(&mut self, fault: FaultCommand) -> Result<Response, CommandError> {
-        simulated::fault(self.cluster(), fault)
+        let cluster = self.cluster();
+        Ok(Response::Faulted(match fault {
+            FaultCommand::KillAt { id, at, power_loss } => cluster.kill_at(&id, at, power_loss)?,
+            FaultCommand::Pause { id } => cluster.pause(&id)?,
+            FaultCommand::Resume { id } => cluster.resume(&id)?,
+            FaultCommand::Partition { sides, is_one_way } => cluster.partition(&sides, is_one_way)?,
+            FaultCommand::Heal { scope } => return Ok(Response::Healed(cluster.heal(scope))),
+            FaultCommand::Drop { percent } => cluster.drop_messages(percent),
+            FaultCommand::Duplicate { percent } => cluster.duplicate_messages(percent),
+            FaultCommand::Latency { spec } => cluster.set_latency(latency::read(&spec)?),
+            FaultCommand::Slow { id, factor } => cluster.slow(&id, factor)?,
+            FaultCommand::Skew { id, us } => cluster.skew(&id, us)?,
+            FaultCommand::Disk { id, fault } => cluster.set_disk(&id, fault)?,
+        }))
     }
 
-    /// How an operation went that was started at `began`.
-    fn explanation(
-        &mut self,
-        _operation: &Self::Pending,
-        _key: &[u8],
-        _began: Time,
-        _answer: Result<cluster::OpReport, Error>,
-    ) -> Result<Explanation, Error> {
-        unreachable!("only messages that are simulated can be told of")
+    /// Returns the id under which the simulated cluster traces a request, if it is a get, a put or a delete.
+    fn operation_id(_pending: &Self::Pending) -> Option<OperationId> {
+        None
     }
 }
 
-/// Starts a request, and waits for the answer.
-pub(super) fn ask(backend: &mut impl Backend, request: BackendRequest<'_>) -> Result<BackendReply, Error> {
+/// Starts a request, and waits for its reply.
+pub(super) fn call(backend: &mut impl Backend, request: BackendRequest<'_>) -> Result<BackendReply, Error> {
     let mut pending = backend.start(request)?;
     loop {
         if let Some(answer) = backend.poll(&mut pending) {
@@ -193,27 +202,73 @@ pub(super) fn ask(backend: &mut impl Backend, request: BackendRequest<'_>) -> Re
 }
 
 impl BackendReply {
-    /// Of a get.
+    /// Unwraps the reply to a get.
     pub(super) fn read(self) -> ReadReport {
         match self {
-            BackendReply::Operation(cluster::OpReport::Read(report)) => report,
-            other => unreachable!("a get is answered by what was read: {other:?}"),
+            BackendReply::Operation(OpReport::Read(report)) => report,
+            other => unreachable!("not the reply to a get: {other:?}"),
         }
     }
 
-    /// Of a put or a delete.
+    /// Unwraps the reply to a put or a delete.
     pub(super) fn written(self) -> WriteReport {
         match self {
-            BackendReply::Operation(cluster::OpReport::Written(report)) => report,
-            other => unreachable!("a write is answered by what was written: {other:?}"),
+            BackendReply::Operation(OpReport::Written(report)) => report,
+            other => unreachable!("not the reply to a write: {other:?}"),
         }
     }
 
-    /// Of what an administrator asked for.
+    /// Unwraps the reply to an admin command.
     pub(super) fn done(self) -> Response {
         match self {
             BackendReply::Done(response) => response,
-            other => unreachable!("an administrator is told what was done: {other:?}"),
+            other => unreachable!("not the reply to an admin command: {other:?}"),
         }
+    }
+}
+
+/// A request in progress on a simulated cluster.
+#[derive(Debug)]
+pub enum SimulatedRequest {
+    /// A get, a put or a delete.
+    Operation(OperationId),
+    /// An admin command.
+    Admin(Box<AdminJob>),
+}
+
+/// Virtual time passes while a request has no reply, and only then.
+impl Backend for Cluster {
+    type Pending = SimulatedRequest;
+
+    fn start(&mut self, request: BackendRequest<'_>) -> Result<SimulatedRequest, Error> {
+        let operation = match request {
+            BackendRequest::Get(key, options) => self.start_get(key, options),
+            BackendRequest::Put(key, value, options) => self.start_put(key, value, options),
+            BackendRequest::Delete(key, options) => self.start_delete(key, options),
+            BackendRequest::Admin(command) => return Ok(SimulatedRequest::Admin(Box::new(self.start_admin(command)?))),
+        };
+        operation.map(SimulatedRequest::Operation)
+    }
+
+    fn poll(&mut self, pending: &mut SimulatedRequest) -> Option<Result<BackendReply, Error>> {
+        let response = |result| match result {
+            AdminResult::Added(report) => Response::NodeAdded(report),
+            AdminResult::Removed(report) => Response::NodeRemoved(report),
+            AdminResult::Restarted(report) => Response::Restarted(report),
+            AdminResult::Repaired(report) => Response::Repaired(report),
+            AdminResult::Cleared(keys) => Response::Cleared(keys),
+        };
+        match pending {
+            SimulatedRequest::Operation(id) => Some(self.take_answer(*id)?.map(BackendReply::Operation)),
+            SimulatedRequest::Admin(job) => Some(self.poll_admin(job)?.map(response).map(BackendReply::Done)),
+        }
+    }
+
+    fn cluster(&mut self) -> &mut Cluster {
+        self
+    }
+
+    fn operation_id(pending: &SimulatedRequest) -> Option<OperationId> {
+        if let SimulatedRequest::Operation(id) = pending { Some(*id) } else { None }
     }
 }

@@ -1,19 +1,17 @@
-//! Executes commands on a [`Backend`]. What comes back is data; nothing is printed here.
+//! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
 use super::backend::{Backend, BackendReply, BackendRequest};
-use super::error::{CommandError, UsageError};
-use super::parse::Command;
 use super::render::clock;
-use super::response::{KeyResult, LoadProgress, PutResponse, Response};
-use super::{dump, load};
-use crate::cluster::{AdminCommand, Cluster, RequestOptions, WriteReport, down_note};
+use super::response::{KeyResult, LoadProgress, PutResponse};
+use super::{Command, CommandError, Response, UsageError, bulk};
+use crate::cluster::{AdminCommand, Cluster, RequestOptions, down_note};
 use crate::error::Error;
 use crate::types::{Key, Levels, LimitError, MAX_VNODES, Time};
 
-/// Called now and then while a long command runs. An error stops a `load`.
+/// A callback that a long command calls now and then. An error from it stops a `load`.
 pub type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
 
-/// How far a long command has come.
+/// The progress of a long command.
 #[derive(Clone, Copy, Debug)]
 pub enum Milestone {
     /// A `load` has read this much.
@@ -22,33 +20,31 @@ pub enum Milestone {
     Advanced(Time, Time),
 }
 
-/// Events between two reports of an `advance`: some hundredths of a second, so that a short one shows no bar.
+/// The events between two reports of an `advance`. They take some hundredths of a second, so a short one shows no bar.
 const EVENTS_PER_REPORT: u64 = 50_000;
 
-/// Executes `command`, and waits for the answer.
+/// Executes `command`, and waits for its response.
 ///
-/// Errors leave the cluster as it was, but for E202 (see there) and a `load` that stopped in the middle (its error
-/// says where). `Command::ClearData` that nobody confirmed is refused: asking is the terminal's business.
-///
-/// Once the backend is told to stop ([`Cluster::set_interrupt`]), a command that takes long ends with
-/// [`CommandError::Stopped`], which says what holds.
+/// # Errors
+/// An error leaves the cluster unchanged, except for a write that timed out (E202) and a `load` that stopped in the
+/// middle. An unconfirmed [`Command::ClearData`] is refused: the terminal has to ask first. After an interrupt
+/// ([`Cluster::set_interrupt`]), a long command ends with [`CommandError::Stopped`].
 pub fn execute(
     backend: &mut impl Backend,
     command: Command,
     progress: ProgressFn<'_>,
 ) -> Result<Response, CommandError> {
     match command {
-        Command::Load { path, options } => load::load(backend, &path, &options, progress).map(Response::Loaded),
-        Command::Dump { path, options } => dump::dump(backend, &path, &options),
+        Command::Load { path, options } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
+        Command::Dump { path, options } => bulk::dump(backend, &path, &options),
         Command::Advance { duration } => advance(backend.cluster(), duration, progress),
         Command::GoTo { time } if time >= backend.cluster().now() => {
             let duration = time.since(backend.cluster().now());
             advance(backend.cluster(), duration, progress)
         }
-        Command::Back { .. } | Command::GoTo { .. } => Err(CommandError::CannotUndo {
-            why: "no commands were recorded".to_owned(),
-            remedy: "try it at the prompt",
-        }),
+        Command::Back { .. } | Command::GoTo { .. } => {
+            Err(CommandError::CannotUndo { why: "no commands were recorded".into(), remedy: "try it at the prompt" })
+        }
         command => {
             let mut execution = Execution::new(command);
             loop {
@@ -61,33 +57,34 @@ pub fn execute(
     }
 }
 
-/// Executes a command again, of which nothing but its effect on the cluster is wanted: nothing is answered, and no file written.
+/// Replays a command for its effect on the cluster alone: the response is dropped, and no file is written.
 pub fn repeat(cluster: &mut Cluster, command: Command, progress: ProgressFn<'_>) {
     match command {
-        Command::Dump { options, .. } => dump::read(cluster, &options),
+        Command::Dump { options, .. } => bulk::read_all(cluster, &options),
         command => drop(execute(cluster, command, progress)),
     }
 }
 
-/// A command under way, for who has other things to do meanwhile.
+/// A command in progress, for callers that cannot block in [`execute`].
 #[derive(Debug)]
 pub struct Execution<P> {
     command: Option<Command>,
-    /// The request that has no answer yet, and when it began.
+    /// The request that has no reply yet, and its start time.
     pending: Option<(P, Time)>,
     answers: Vec<FinishedRequest<P>>,
 }
 
-/// What came of a request. The first field is missing where it was refused before it began.
+/// A request with its start time, and its result. The request is `None` if it was refused before it started.
 type FinishedRequest<P> = (Option<(P, Time)>, Result<BackendReply, Error>);
 
 impl<P> Execution<P> {
-    /// Begins with the first poll. Commands that take files or move virtual time are for [`execute`] alone.
+    /// Prepares a command; the first poll starts it.
+    /// Only [`execute`] runs commands that use files or move virtual time.
     pub fn new(command: Command) -> Execution<P> {
         Execution { command: Some(command), pending: None, answers: Vec::new() }
     }
 
-    /// Makes the next request once the last is answered. Gives the answer to the command when there is no more.
+    /// Starts the next request once the previous one has its reply. Returns the response after the last.
     pub fn poll(&mut self, backend: &mut impl Backend<Pending = P>) -> Option<Result<Response, CommandError>> {
         let command = self.command.as_ref()?;
         if self.pending.is_none()
@@ -108,43 +105,34 @@ impl<P> Execution<P> {
             }
         }
         let command = self.command.take()?;
-        Some(answer(backend, command, std::mem::take(&mut self.answers).into_iter()))
+        Some(respond(backend, command, std::mem::take(&mut self.answers).into_iter()))
     }
 }
 
-/// The requests that a command makes, one after the other.
+/// Returns the `nth` request of a command, counted from 0, or `None` after its last.
 pub(crate) fn request(command: &Command, nth: usize) -> Option<BackendRequest<'_>> {
-    match command {
-        Command::GetMany { keys, options } => return keys.get(nth).map(|key| BackendRequest::Get(key, options)),
-        Command::PutMany { pairs, options } => {
-            return pairs.get(nth).map(|(key, value)| BackendRequest::Put(key, value, options));
-        }
-        _ if nth > 0 => return None,
-        _ => {}
-    }
+    use BackendRequest::{Admin, Delete, Get, Put};
     Some(match command {
-        Command::Get { key, options, .. } | Command::Exists { key, options } | Command::ExplainGet { key, options } => {
-            BackendRequest::Get(key, options)
-        }
-        Command::Put { key, value, options } | Command::ExplainPut { key, value, options } => {
-            BackendRequest::Put(key, value, options)
-        }
-        Command::Delete { key, options } => BackendRequest::Delete(key, options),
+        Command::GetMany { keys, options } => Get(keys.get(nth)?, options),
+        Command::PutMany { pairs, options } => pairs.get(nth).map(|(key, value)| Put(key, value, options))?,
+        _ if nth > 0 => return None,
+        Command::Get { key, options, .. } | Command::Exists { key, options } => Get(key, options),
+        Command::ExplainGet { key, options } => Get(key, options),
+        Command::Put { key, value, options } | Command::ExplainPut { key, value, options } => Put(key, value, options),
+        Command::Delete { key, options } => Delete(key, options),
         Command::AddNode { id, weight, via } => {
-            BackendRequest::Admin(AdminCommand::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
+            Admin(AdminCommand::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
         }
-        Command::RemoveNode { ids, force } => {
-            BackendRequest::Admin(AdminCommand::RemoveNodes { labels: ids.clone(), force: *force })
-        }
-        Command::Restart { id } => BackendRequest::Admin(AdminCommand::Restart { label: id.clone() }),
-        Command::Repair => BackendRequest::Admin(AdminCommand::Repair),
-        Command::ClearData { confirmed: true } => BackendRequest::Admin(AdminCommand::ClearData),
+        Command::RemoveNode { ids, force } => Admin(AdminCommand::RemoveNodes { labels: ids.clone(), force: *force }),
+        Command::Restart { id } => Admin(AdminCommand::Restart { label: id.clone() }),
+        Command::Repair => Admin(AdminCommand::Repair),
+        Command::ClearData { confirmed: true } => Admin(AdminCommand::ClearData),
         _ => return None,
     })
 }
 
-/// The answer to a command whose requests were answered.
-fn answer<B: Backend>(
+/// Builds the response to a command whose requests have all finished.
+fn respond<B: Backend>(
     backend: &mut B,
     command: Command,
     mut answers: impl Iterator<Item = FinishedRequest<B::Pending>>,
@@ -153,34 +141,26 @@ fn answer<B: Backend>(
     Ok(match command {
         Command::Get { quiet, .. } => Response::Get { read: next().1?.read(), quiet },
         Command::Exists { .. } => Response::Exists(next().1?.read()),
-        Command::Put { value, options, .. } => {
-            Response::Put(written(next().1?.written(), value, &options, backend.time()))
-        }
+        Command::Put { value, options, .. } => Response::Put(put_response(backend, next().1?, value, &options)),
         Command::Delete { .. } => Response::Deleted(next().1?.written()),
         Command::GetMany { keys, .. } => {
-            let each = keys.into_iter().map(|key| KeyResult { key, result: next().1.map(BackendReply::read) });
-            Response::GetMany(each.collect())
+            let results = keys.into_iter().map(|key| KeyResult { key, result: next().1.map(BackendReply::read) });
+            Response::GetMany(results.collect())
         }
         Command::PutMany { pairs, options } => {
-            let each = pairs.into_iter().map(|(key, value)| {
-                let report = next().1.map(BackendReply::written);
-                KeyResult { key, result: report.map(|report| written(report, value, &options, backend.time())) }
-            });
-            Response::PutMany(each.collect())
+            let mut put = |value| next().1.map(|reply| put_response(backend, reply, value, &options));
+            Response::PutMany(pairs.into_iter().map(|(key, value)| KeyResult { key, result: put(value) }).collect())
         }
         Command::ExplainPut { key, value, .. } => explained(backend, key, Some(value), next())?,
         Command::ExplainGet { key, .. } => explained(backend, key, None, next())?,
-        Command::AddNode { .. } => next().1.map_err(|error| stopped(backend, "addnode", error))?.done(),
-        Command::RemoveNode { .. } => next().1.map_err(|error| stopped(backend, "removenode", error))?.done(),
-        Command::Restart { .. } => next().1.map_err(|error| stopped(backend, "restart", error))?.done(),
-        Command::Repair => next().1.map_err(|error| stopped(backend, "repair", error))?.done(),
+        Command::AddNode { .. } => next().1.map_err(|error| interrupted(backend, "addnode", error))?.done(),
+        Command::RemoveNode { .. } => next().1.map_err(|error| interrupted(backend, "removenode", error))?.done(),
+        Command::Restart { .. } => next().1.map_err(|error| interrupted(backend, "restart", error))?.done(),
+        Command::Repair => next().1.map_err(|error| interrupted(backend, "repair", error))?.done(),
         Command::ClearData { .. } => next().1?.done(),
         Command::PlanAddNode { id, weight } => Response::Planned(backend.addition_plan(&id, weight)?),
         Command::PlanRemoveNode { ids } => Response::Planned(backend.removal_plan(&ids)?),
-        Command::Where { key } => {
-            let placement = backend.placement(&key)?;
-            Response::Where { key, placement }
-        }
+        Command::Where { key } => Response::Where { placement: backend.placement(&key)?, key },
         Command::Keys { node } => Response::Keys {
             keys: backend.key_list(node.as_deref())?,
             notes: if node.is_none() { not_asked(backend) } else { Vec::new() },
@@ -201,14 +181,14 @@ fn answer<B: Backend>(
         Command::Kill { id, power_loss } => backend.kill_node(id, power_loss)?,
         Command::Fault(fault) => backend.inject_fault(fault)?,
         Command::Consistency { read, write } => {
-            let known = backend.levels();
-            let levels = Levels { read: read.unwrap_or(known.read), write: write.unwrap_or(known.write) };
+            let old = backend.levels();
+            let levels = Levels { read: read.unwrap_or(old.read), write: write.unwrap_or(old.write) };
             backend.set_levels(levels);
             Response::Consistency { levels, set: read.is_some() || write.is_some() }
         }
         Command::ClearScreen => Response::ClearScreen,
         Command::Timing { on } => Response::Timing { on },
-        // Only a terminal has one: there the shell answers.
+        // Only a terminal has a history, and there the shell answers first.
         Command::History { .. } => Response::History(Vec::new()),
         Command::Help { about } => Response::Help(about),
         Command::Exit => Response::Exit,
@@ -216,18 +196,15 @@ fn answer<B: Backend>(
     })
 }
 
-/// Which nodes a list of all keys is without.
+/// Returns a note that names the nodes whose keys are missing from a list or a count.
 fn not_asked(backend: &mut impl Backend) -> Vec<String> {
     down_note(&backend.nodes_not_asked(), "keys that only it holds are missing", "keys that only they hold are missing")
 }
 
-/// Executes what only a simulated cluster has: virtual time, and what is seen from outside.
+/// Executes a command that only a simulated cluster has.
 fn on_simulated(cluster: &mut Cluster, command: Command) -> Result<Response, CommandError> {
     Ok(match command {
-        Command::Step { count } => {
-            let events = cluster.step_traced(count);
-            Response::Stepped { events, now: cluster.now() }
-        }
+        Command::Step { count } => Response::Stepped { events: cluster.step_traced(count), now: cluster.now() },
         Command::Clients(options) => {
             cluster.start_clients(options)?;
             Response::ClientsStarted { options, until: cluster.now().plus(options.duration) }
@@ -237,7 +214,7 @@ fn on_simulated(cluster: &mut Cluster, command: Command) -> Result<Response, Com
             Response::Events(cluster.events(limit, node.as_deref(), kind.as_deref())?)
         }
         Command::Check { lists } => Response::Checked { report: cluster.check(), lists },
-        // What has clusters of its own is the shell's.
+        // The shell runs the following commands, which need a session or clusters of their own.
         Command::Demo { .. } => Response::Demonstrated(Vec::new()),
         Command::Save { .. } => return Err(needs_session("save")),
         Command::Query(query) => return Err(needs_session(query.spec.name)),
@@ -258,12 +235,13 @@ fn explained<B: Backend>(
     put: Option<Vec<u8>>,
     (request, answer): FinishedRequest<B::Pending>,
 ) -> Result<Response, Error> {
-    let Some((operation, began)) = request else { return answer.map(BackendReply::done) };
-    let answer = answer.map(|answer| match answer {
-        BackendReply::Operation(answer) => answer,
-        BackendReply::Done(response) => unreachable!("an operation is no administrator's: {response:?}"),
+    let Some((pending, began)) = request else { return answer.map(BackendReply::done) };
+    let Some(id) = B::operation_id(&pending) else { unreachable!("only simulated operations are explained") };
+    let report = answer.map(|reply| match reply {
+        BackendReply::Operation(report) => report,
+        BackendReply::Done(response) => unreachable!("not the reply to an operation: {response:?}"),
     });
-    let explanation = backend.explanation(&operation, &key, began, answer)?;
+    let explanation = backend.cluster().explain(id, &key, began, report)?;
     Ok(Response::Explained { key, put, explanation: Box::new(explanation) })
 }
 
@@ -273,7 +251,7 @@ fn advance(cluster: &mut Cluster, duration: Time, progress: ProgressFn<'_>) -> R
     cluster.advance_with_progress(duration, |now| {
         events += 1;
         if events.is_multiple_of(EVENTS_PER_REPORT) {
-            // If the output is broken, the answer finds that out.
+            // A broken output is reported when the response is written.
             let _ = progress(Milestone::Advanced(now.since(start), duration));
         }
     });
@@ -284,8 +262,8 @@ fn advance(cluster: &mut Cluster, duration: Time, progress: ProgressFn<'_>) -> R
     Ok(Response::Advanced { now: cluster.now(), change: cluster.change_under_way() })
 }
 
-/// A change of the ring that is interrupted goes on beside the commands that follow.
-fn stopped(backend: &mut impl Backend, command: &'static str, error: Error) -> CommandError {
+/// Rewords the error of an interrupted ring change, which continues in the background.
+fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) -> CommandError {
     match error {
         Error::ChangeUnfinished { percent } if backend.must_stop() => {
             let holds = format!(
@@ -297,41 +275,39 @@ fn stopped(backend: &mut impl Backend, command: &'static str, error: Error) -> C
     }
 }
 
-fn written(report: WriteReport, value: Vec<u8>, options: &RequestOptions, now: Option<Time>) -> PutResponse {
-    PutResponse { value, report, ttl: options.ttl.zip(now) }
+fn put_response(
+    backend: &mut impl Backend,
+    reply: BackendReply,
+    value: Vec<u8>,
+    options: &RequestOptions,
+) -> PutResponse {
+    PutResponse { value, report: reply.written(), ttl: options.ttl.zip(backend.time()) }
 }
 
-/// Refuses a command that cannot be meant, or is outside the limits: of several keys as a whole, while nothing is written.
+/// Refuses a command that is unconfirmed or outside the limits.
+/// `mput` and `mget` are checked whole, before any key is sent.
 fn check(command: &Command, backend: &mut impl Backend) -> Result<(), CommandError> {
     match command {
-        Command::ClearData { confirmed: false } => Err(UsageError::NotConfirmed.into()),
-        Command::AddNode { weight, .. } | Command::PlanAddNode { weight, .. } => {
-            Ok(check_weight(*weight, backend.base_vnodes())?)
-        }
-        Command::GetMany { .. } | Command::PutMany { .. } => {
-            let max = backend.max_value();
-            for request in (0..).map_while(|nth| request(command, nth)) {
-                let (key, len) = match request {
-                    BackendRequest::Put(key, value, _) => (key, value.len()),
-                    BackendRequest::Get(key, _) | BackendRequest::Delete(key, _) => (key, 0),
-                    BackendRequest::Admin(_) => continue,
-                };
-                Key::new(key).map_err(Error::from)?;
-                if len > max {
-                    return Err(Error::from(LimitError::Value { len, max }).into());
-                }
+        Command::ClearData { confirmed: false } => return Err(UsageError::NotConfirmed.into()),
+        &Command::AddNode { weight, .. } | &Command::PlanAddNode { weight, .. } => {
+            let vnodes = backend.base_vnodes();
+            let tokens = (weight * f64::from(vnodes)).round();
+            if !(1.0..=f64::from(MAX_VNODES)).contains(&tokens) {
+                return Err(UsageError::BadWeight { weight, tokens, vnodes }.into());
             }
-            Ok(())
         }
-        _ => Ok(()),
+        Command::GetMany { keys, .. } => keys.iter().try_for_each(|key| check_limits(key, 0, 0))?,
+        Command::PutMany { pairs, .. } => {
+            let max = backend.max_value();
+            pairs.iter().try_for_each(|(key, value)| check_limits(key, value.len(), max))?;
+        }
+        _ => {}
     }
+    Ok(())
 }
 
-/// E401 for a weight that gives a node no token, or too many.
-fn check_weight(weight: f64, vnodes: u16) -> Result<(), UsageError> {
-    let tokens = (weight * f64::from(vnodes)).round();
-    if tokens >= 1.0 && tokens <= f64::from(MAX_VNODES) {
-        return Ok(());
-    }
-    Err(UsageError::BadWeight { weight, tokens, vnodes })
+/// Checks a key, and that a value of `len` bytes has at most `max`.
+fn check_limits(key: &[u8], len: usize, max: usize) -> Result<(), Error> {
+    Key::new(key)?;
+    if len > max { Err(LimitError::Value { len, max }.into()) } else { Ok(()) }
 }

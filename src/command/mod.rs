@@ -1,28 +1,33 @@
-//! What a person or a script can ask of a cluster, from the bytes of a line to the bytes of the answer.
+//! The command language of the prompt and of scripts, from the bytes of a line to the bytes of its response.
 //!
-//! A line is cut into statements and words ([`split`]); one table of specifications ([`grammar`]) says what each
-//! command takes, and everything that has to know it reads that table: the parser, `help`, did-you-mean. A parsed
-//! [`Command`] is executed on a [`Backend`] into a [`Response`], which is data;
-//! [`render`] makes text or JSON of it and knows nothing about clusters.
+//! 1. [`split`] cuts a line into statements and words.
+//! 2. [`parse()`] checks a statement against the table in [`grammar`], and builds a [`Command`].
+//! 3. [`execute()`] runs it on a [`Backend`], and returns a [`Response`], which is data.
+//! 4. [`render`] turns the response into text or JSON.
 //!
-//! Nothing here reads a clock, a terminal or the environment, and no input makes it panic: a line may hold any bytes.
+//! A new command, its help and its output belong here. Terminals and sessions belong in `shell`: nothing here reads a
+//! clock, a terminal or the environment. A line may hold any bytes, and no input causes a panic.
+//!
+//! Tests: the `tests.rs` beside each file; `tests/cli_scripts.rs` runs the golden scripts in `tests/scripts`;
+//! `tests/cli_render.rs`, `tests/cli_json.rs` and `tests/cli_help.rs` pin text, JSON and help; `tests/any_bytes.rs`
+//! tries arbitrary input.
+
+#![allow(missing_docs, reason = "the fields of a variant are explained by its own doc, where they need it")]
 
 pub mod availability;
 pub mod backend;
-pub mod dump;
+mod bulk;
 pub mod error;
 pub mod execute;
 pub mod findings;
 pub mod grammar;
 pub mod help;
 pub mod latency;
-pub mod load;
 pub mod parse;
 mod query;
 pub mod render;
 pub mod response;
 pub mod script_header;
-pub mod simulated;
 pub mod split;
 pub mod suggest;
 pub mod topics;

@@ -1,0 +1,161 @@
+//! `load FILE` and `dump FILE`: keys and values in a file, one `key<TAB>value` a line.
+//!
+//! The value is everything after the first tab, byte for byte. A line ends with `\n` and has no quoting. Times to live
+//! are not stored.
+//!
+//! A spreadsheet on Windows writes a byte order mark and ends lines with `\r\n`. If the first line has these marks,
+//! `load` leaves them out and says so. If a dump's own first line would look like that, `dump` writes [`EXACT`] before
+//! it. That line has no tab, so it cannot be taken for a key.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::path::Path;
+
+use super::backend::{Backend, BackendRequest, call};
+use super::error::{CommandError, lines_are};
+use super::response::{LoadProgress, Response};
+use super::{Milestone, ProgressFn, escape};
+use crate::cluster::RequestOptions;
+use crate::types::{Key, Time};
+
+/// The first line of a file from which `load` leaves nothing out.
+const EXACT: &[u8] = b"# kvsim: every byte counts\n";
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+const UTF_16_MARK: &[u8] = b"\xff\xfe";
+/// The number of keys between two reports of progress.
+const REPORT_EVERY: u64 = 500;
+
+/// Puts the lines of a file in order. Holds one line in memory at a time.
+///
+/// Stops at the first line that cannot be put, so that "n keys" always means the first n lines.
+pub(super) fn load(
+    backend: &mut impl Backend,
+    path: &Path,
+    options: &RequestOptions,
+    progress: ProgressFn<'_>,
+) -> Result<LoadProgress, CommandError> {
+    let name = shown_name(path);
+    let failure = |problem: &str, keys: u64, remedy| match keys {
+        0 => CommandError::file(&name, problem, "nothing was changed", remedy),
+        _ => CommandError::file(&name, problem, &format!("{} acknowledged", lines_are(keys)), remedy),
+    };
+    let unreadable = |error: io::Error, keys| failure(&error.to_string(), keys, "check the name and the permissions");
+    let (mut reader, size) = open(path).map_err(|error| unreadable(error, 0))?;
+    let max_len = Key::MAX_LEN + 1 + backend.max_value();
+    let mut loaded = LoadProgress { keys: 0, bytes: (0, size), is_cleaned: false, done: false, took: Time(0) };
+    let (mut line, mut has_returns) = (Vec::new(), false);
+    while !backend.must_stop() {
+        line.clear();
+        let mut limited = reader.by_ref().take((BYTE_ORDER_MARK.len() + max_len + 3) as u64);
+        if limited.read_until(b'\n', &mut line).map_err(|error| unreadable(error, loaded.keys))? == 0 {
+            return Ok(LoadProgress { done: true, ..loaded });
+        }
+        let is_first = loaded.bytes.0 == 0;
+        loaded.bytes.0 += line.len() as u64;
+        if is_first && line == EXACT {
+            continue;
+        } else if is_first && line.starts_with(UTF_16_MARK) {
+            return Err(failure("is UTF-16", 0, "save it as UTF-8 and load again"));
+        } else if is_first {
+            (loaded.is_cleaned, has_returns) = (has_windows_marks(&line), line.ends_with(b"\r\n"));
+        }
+        let number = loaded.keys + 1;
+        let text = line.strip_prefix(BYTE_ORDER_MARK).filter(|_| is_first).unwrap_or(&line);
+        let text = text.strip_suffix(b"\r\n").filter(|_| has_returns).unwrap_or(text);
+        let malformed = |what| failure(&format!("line {number} {what}"), loaded.keys, "mend the line and load again");
+        let (key, value) = parse_line(text, max_len).map_err(malformed)?;
+        let reply = call(backend, BackendRequest::Put(key, value, options));
+        let report = reply.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?.written();
+        (loaded.keys, loaded.took) = (number, loaded.took.plus(report.took));
+        if loaded.keys.is_multiple_of(REPORT_EVERY) {
+            progress(Milestone::Loaded(loaded))?;
+        }
+    }
+    Err(CommandError::Stopped { command: "load", holds: format!(": {} acknowledged", lines_are(loaded.keys)) })
+}
+
+/// Opens a file, and returns its size too.
+fn open(path: &Path) -> io::Result<(BufReader<File>, u64)> {
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
+    // Some systems open a directory and fail at the first read, with a stranger message.
+    if metadata.is_dir() {
+        return Err(io::Error::new(ErrorKind::IsADirectory, "is a directory"));
+    }
+    Ok((BufReader::new(file), metadata.len()))
+}
+
+/// Returns the key and the value of a line, or what is wrong with the line.
+fn parse_line(line: &[u8], max_len: usize) -> Result<(&[u8], &[u8]), &'static str> {
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
+    if line.len() > max_len {
+        return Err("is longer than the largest key and value");
+    }
+    let mut parts = line.splitn(2, |byte| *byte == b'\t');
+    parts.next().zip(parts.next()).ok_or("has no tab between key and value")
+}
+
+/// Writes every key to a new file. Fails if a key or a value does not fit on a line.
+///
+/// No file is left after an error, because a partial dump would be taken for a whole one.
+pub(super) fn dump(
+    backend: &mut impl Backend,
+    path: &Path,
+    options: &RequestOptions,
+) -> Result<Response, CommandError> {
+    let name = shown_name(path);
+    let failure = |problem: &str, remedy| CommandError::file(&name, problem, "no file was written", remedy);
+    let unwritable = |error: io::Error| match error.kind() {
+        ErrorKind::AlreadyExists => failure(&error.to_string(), "choose another name"),
+        _ => failure(&error.to_string(), "check the name, the permissions and the space"),
+    };
+    let mut write_keys = |mut file: BufWriter<File>| {
+        let (mut keys, mut bytes) = (0, 0);
+        for key in backend.key_list(None)? {
+            if backend.must_stop() {
+                return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
+            }
+            let Some(value) = call(backend, BackendRequest::Get(&key, options))?.read().value else { continue };
+            let line = format_line(&key, &value).map_err(|problem| {
+                failure(&format!("the key {} {problem}", escape::word(&key)), "delete the key, or read it with get")
+            })?;
+            if keys == 0 && has_windows_marks(&line) {
+                file.write_all(EXACT).map_err(unwritable)?;
+            }
+            file.write_all(&line).map_err(unwritable)?;
+            (keys, bytes) = (keys + 1, bytes + line.len() as u64);
+        }
+        file.flush().and_then(|()| file.get_ref().sync_all()).map_err(unwritable)?;
+        Ok(Response::Dumped { keys, bytes })
+    };
+    let file = File::create_new(path).map_err(unwritable)?;
+    write_keys(BufWriter::new(file)).inspect_err(|_| drop(fs::remove_file(path)))
+}
+
+/// Reads every key as [`dump`] does, but writes no file.
+pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
+    for key in backend.key_list(None).unwrap_or_default() {
+        if backend.must_stop() || call(backend, BackendRequest::Get(&key, options)).is_err() {
+            return;
+        }
+    }
+}
+
+/// Returns the line for a key and its value, or the reason why they do not fit on one.
+fn format_line(key: &[u8], value: &[u8]) -> Result<Vec<u8>, &'static str> {
+    if key.contains(&b'\t') || key.contains(&b'\n') {
+        Err("has a tab or a line end in it")
+    } else if value.contains(&b'\n') {
+        Err("has a line end in its value")
+    } else {
+        Ok([key, b"\t", value, b"\n"].concat())
+    }
+}
+
+fn has_windows_marks(first_line: &[u8]) -> bool {
+    first_line.starts_with(BYTE_ORDER_MARK) || first_line.starts_with(UTF_16_MARK) || first_line.ends_with(b"\r\n")
+}
+
+fn shown_name(path: &Path) -> String {
+    escape::abbreviated(path.as_os_str().as_encoded_bytes())
+}
