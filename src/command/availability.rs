@@ -1,8 +1,6 @@
-//! Commands that only a simulated cluster has, and what to do instead where the nodes are processes of their own.
+//! Commands that only a simulated cluster has, and what to do instead on live nodes.
 
-use super::grammar::SPECS;
-
-/// What to do instead of a command on live nodes; nothing for one that works there too.
+/// Returns what to do instead of `command` on live nodes, or `None` if it works there too.
 pub fn alternative(command: &str) -> Option<&'static str> {
     Some(match command {
         "addnode" => "start one: kvsim node PORT --join HOST:PORT",
@@ -28,10 +26,5 @@ pub fn alternative(command: &str) -> Option<&'static str> {
     })
 }
 
-/// The hint for `compare` and its like on a server: they would keep it busy.
+/// The hint for `compare` and the other queries on a server, which they would keep busy.
 pub const INSTEAD_OF_QUERY: &str = "type it in your shell, with kvsim in front";
-
-/// Those commands, as `help` lists them.
-pub(super) fn simulated_only() -> Vec<String> {
-    SPECS.iter().filter(|spec| alternative(spec.name).is_some()).map(|spec| spec.name.to_owned()).collect()
-}

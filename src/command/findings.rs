@@ -1,4 +1,4 @@
-//! The answer to a [`Query`](super::Query), as data. Text, JSON, SVG and the page are all made of it.
+//! The answer to a [`Query`](super::Query), as data. Text, JSON, SVG and the browser page are all rendered from it.
 
 use serde_json::Value;
 
@@ -24,7 +24,7 @@ pub struct Findings {
 pub struct FigureTable {
     /// Its name in JSON, where it is a list of objects. The main table is `rows`.
     pub field: &'static str,
-    /// A line above it, or nothing.
+    /// The line above the table. It may be empty.
     pub title: String,
     /// The number of shown columns that name a row. A table that is too wide is cut into parts, which repeat them.
     pub key_columns: usize,
@@ -75,28 +75,29 @@ impl Figure {
 /// A picture of figures.
 #[derive(Clone, Debug)]
 pub enum Plot {
-    /// Curves over two axes.
+    /// At most eight named curves over two axes, each with its points from left to right.
+    ///
+    /// `title` describes the vertical axis and `x_label` the horizontal one. `scales` has the horizontal scale first.
+    /// `marks` are labelled places on the horizontal axis.
     Lines {
-        /// Says what the vertical axis shows.
         title: String,
-        /// Says what the horizontal axis shows, with its unit.
         x_label: String,
-        /// The scales of the horizontal and the vertical axis.
         scales: (Scale, Scale),
-        /// At most eight curves, each with its name and its points from left to right.
         curves: Vec<(String, Vec<(f64, f64)>)>,
-        /// Labelled places on the horizontal axis.
         marks: Vec<(f64, String)>,
     },
-    /// Horizontal bars that start at zero.
-    Bars {
-        /// Says what the lengths show.
-        title: String,
-        /// For each bar its label, its length, and the text beside it.
-        bars: Vec<(String, f64, String)>,
-        /// A labelled line across the bars, such as a mean or a limit.
-        limit: Option<(f64, String)>,
-    },
+    /// Horizontal bars that start at zero, each with its label, its length and the text beside it.
+    ///
+    /// `limit` is a labelled line across the bars, such as a mean.
+    Bars { title: String, bars: Vec<(String, f64, String)>, limit: Option<(f64, String)> },
+}
+
+impl Plot {
+    /// Returns the title, which says what the plot shows.
+    pub fn title(&self) -> &str {
+        let (Plot::Lines { title, .. } | Plot::Bars { title, .. }) = self;
+        title
+    }
 }
 
 /// The scale of an axis. A logarithmic one leaves out points at or below zero.

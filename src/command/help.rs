@@ -1,64 +1,64 @@
-//! The texts of `help`, made of the grammar and the topics.
+//! The text of `help`, built from the grammar and the topics.
 
-use super::availability;
-use super::grammar::{HelpGroup, SPECS, Spec};
+use super::alternative;
+use super::grammar::{self, HelpGroup, SPECS, Spec};
 use super::render::{flow, fold};
 use super::topics::{self, TOPICS, Topic};
 
-/// What `help` is asked about.
+/// The subject of `help`.
 #[derive(Clone, Copy, Debug)]
 pub enum HelpSubject {
     /// All commands.
     Everything,
-    /// One of them.
+    /// One command.
     Command(&'static Spec),
-    /// A word of the subject.
+    /// A term from the glossary.
     Topic(&'static Topic),
 }
 
 impl HelpSubject {
-    /// Finds the command or topic of that name, in any case. Of several words (`read repair`) the first known one counts.
+    /// Finds the command or topic with this name, ignoring case.
+    /// Given several words, it falls back to the first known one.
     pub fn find(name: &str) -> Option<HelpSubject> {
         let find = |word: &str| {
-            super::grammar::find(word).map(HelpSubject::Command).or_else(|| topics::find(word).map(HelpSubject::Topic))
+            grammar::find(word).map(HelpSubject::Command).or_else(|| topics::find(word).map(HelpSubject::Topic))
         };
         find(&name.replace(' ', "-")).or_else(|| name.split([' ', '-']).find_map(find))
     }
 }
 
-/// The width help is set in: an ordinary terminal's, less one column.
+/// The width of help: one column less than an ordinary terminal.
 const WIDTH: usize = 79;
-/// Columns of the group's name.
+/// The columns for the name of a group.
 const INDENT: usize = 7;
 
 const FOOTER: &str = "help COMMAND or TOPIC explains it, with an example. ; separates commands, # begins a comment.";
 
-/// The overview, a command or a topic, for a window of `width` columns.
-pub fn text(about: HelpSubject, width: usize) -> Vec<String> {
+/// Returns the lines of help for a window of `width` columns.
+pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
-    match about {
+    match subject {
         HelpSubject::Everything => overview(width),
         HelpSubject::Command(spec) => explain(spec, width),
         HelpSubject::Topic(topic) => {
-            let mut lines = fold(&topic.text, width, 0);
-            lines.push(String::new());
-            lines.extend(example(topic.example, width));
-            lines.push(format!("More, in your shell: kvsim guide {}", topic.page));
-            lines
+            let more = format!("More, in your shell: kvsim guide {}", topic.page);
+            [fold(&topic.text, width, 0), example(topic.example, width), vec![more]].concat()
         }
     }
 }
 
-/// What is to be added where the nodes are processes of their own: that a command, or some of all, are not for them.
-pub fn not_live(about: HelpSubject, width: usize) -> Vec<String> {
-    let width = width.min(WIDTH);
-    match about {
-        HelpSubject::Topic(_) => Vec::new(),
-        HelpSubject::Everything => flow("Simulated only: ", &availability::simulated_only(), ", ", width),
-        HelpSubject::Command(spec) => {
-            let instead = availability::alternative(spec.name).map(|instead| format!("Simulated only: {instead}"));
-            instead.map_or_else(Vec::new, |text| fold(&text, width, 0))
+/// Returns the lines that `help` adds on live nodes: they say which commands need a simulated cluster.
+pub fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
+    let (prefix, width) = ("Simulated only: ", width.min(WIDTH));
+    match subject {
+        HelpSubject::Everything => {
+            let names = SPECS.iter().map(|spec| spec.name).filter(|name| alternative(name).is_some());
+            flow(prefix, names, ", ", width)
         }
+        HelpSubject::Command(spec) => {
+            alternative(spec.name).map_or_else(Vec::new, |instead| fold(&format!("{prefix}{instead}"), width, 0))
+        }
+        HelpSubject::Topic(_) => Vec::new(),
     }
 }
 
@@ -66,25 +66,24 @@ pub fn not_live(about: HelpSubject, width: usize) -> Vec<String> {
 fn overview(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for group in HelpGroup::ALL {
-        let name = group.name();
-        let usages: Vec<String> = SPECS.iter().filter(|spec| spec.group == group).map(Spec::short_usage).collect();
-        lines.extend(flow(&format!("{name:<INDENT$}"), &usages, "   ", width));
+        let usages = SPECS.iter().filter(|spec| spec.group == group).map(Spec::short_usage);
+        lines.extend(flow(&format!("{:<INDENT$}", group.name()), usages, "   ", width));
     }
-    let names: Vec<String> = TOPICS.iter().filter_map(|topic| topic.names.first()).map(|name| (*name).into()).collect();
-    lines.extend(flow(&format!("{:<INDENT$}", "topics"), &names, "  ", width));
+    let names = TOPICS.iter().filter_map(|topic| topic.names.first());
+    lines.extend(flow(&format!("{:<INDENT$}", "topics"), names, "  ", width));
     lines.push(String::new());
     lines.extend(fold(FOOTER, width, 0));
     lines
 }
 
+/// Returns an empty line and the example.
 fn example(line: &str, width: usize) -> Vec<String> {
-    fold(&format!("Example: {line}"), width, "Example: ".len())
+    [vec![String::new()], fold(&format!("Example: {line}"), width, "Example: ".len())].concat()
 }
 
 /// Explains one command: usage, other names, what it does, flags, and an example that works now.
 fn explain(spec: &Spec, width: usize) -> Vec<String> {
-    let parts: Vec<_> = spec.usage().split_inclusive("] ").map(|part| part.trim_end().to_owned()).collect();
-    let mut lines = flow("", &parts, " ", width);
+    let mut lines = flow("", spec.usage().split_inclusive("] ").map(str::trim_end), " ", width);
     lines.extend(fold(spec.summary, width, 0));
     if !spec.aliases.is_empty() {
         lines.push(format!("Also: {}", spec.aliases.join(", ")));
@@ -100,7 +99,6 @@ fn explain(spec: &Spec, width: usize) -> Vec<String> {
         lines.push(String::new());
         lines.extend(fold(&topic.text, width, 0));
     }
-    lines.push(String::new());
     lines.extend(example(spec.example, width));
     lines
 }

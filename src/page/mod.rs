@@ -2,15 +2,18 @@
 //!
 //! The page is written in TypeScript, in `web/`. Its build is committed as `page.html`, so that building kvsim needs no
 //! Node; `.ci/page` builds it again, compares, and tests it in Chromium.
+//!
+//! Tests: `svg/plots/tests.rs` covers the plots, `tests/cli_save.rs` the saved files, and `tests/cli_ui.rs` the live
+//! page.
 
-mod findings;
 pub mod svg;
 
 use serde::Serialize;
 
-use crate::sim::recording::{Recording, RecordingHeader, TimedEvent};
+use crate::command::findings::{FigureTable, Findings};
+use crate::command::render::Column;
+use crate::sim::recording::{PlotImage, Recording, RecordingHeader, TimedEvent};
 use crate::types::escape;
-pub use findings::FindingsPage;
 
 /// The data that a page starts with.
 #[derive(Debug, Serialize)]
@@ -32,9 +35,45 @@ pub enum PageData<'a> {
     Findings(&'a FindingsPage),
 }
 
+/// An answer with tables and plots, ready to be shown.
+#[derive(Debug, Serialize)]
+pub struct FindingsPage {
+    command: String,
+    headline: String,
+    tables: Vec<PageTable>,
+    plots: Vec<PlotImage>,
+    remarks: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct PageTable {
+    title: String,
+    key_columns: usize,
+    columns: Vec<Column>,
+}
+
+impl FindingsPage {
+    /// Draws the plots, and escapes the text as for a terminal.
+    pub fn new(command: &str, findings: &Findings) -> FindingsPage {
+        let shown = |text: &str| escape::escaped(text.as_bytes());
+        let table = |table: &FigureTable| PageTable {
+            title: shown(&table.title),
+            key_columns: table.key_columns,
+            columns: Column::all(table),
+        };
+        FindingsPage {
+            command: shown(command),
+            headline: shown(&findings.headline),
+            tables: findings.tables.iter().map(table).filter(|table| !table.columns.is_empty()).collect(),
+            plots: findings.plots.iter().map(svg::plot).collect(),
+            remarks: findings.remarks.iter().map(|remark| shown(remark)).collect(),
+        }
+    }
+}
+
 /// Returns the page with `data` inside.
 pub fn html(data: &PageData<'_>) -> String {
-    // A `<` can only stand in a string of JSON. Without it no value can end the script element.
+    // In JSON, `<` occurs only inside strings. Escaping it keeps a value from closing the script element.
     include_str!("page.html").replacen(">KVSIM_DATA<", &format!(">{}<", json(data).replace('<', "\\u003c")), 1)
 }
 
@@ -59,13 +98,13 @@ pub struct LiveState {
     pub recording: Recording,
     /// Virtual seconds for each real second.
     pub speed: f64,
-    /// The thing that an open lesson waits for: `question`, `exercise` or `end`.
+    /// The step at which an open lesson waits: `question`, `exercise` or `end`.
     pub lesson: Option<&'static str>,
 }
 
 impl LiveState {
-    /// Returns the server-sent event that brings a page from the state that it `knows` to this one.
-    pub fn update(&self, knows: &LiveState) -> String {
+    /// Returns the server-sent event that brings a page from the state `shown` to this one.
+    pub fn update(&self, shown: &LiveState) -> String {
         #[derive(Serialize)]
         struct Update<'a> {
             #[serde(flatten)]
@@ -77,13 +116,13 @@ impl LiveState {
             lesson: Option<&'static str>,
         }
         let Recording { header, events } = &self.recording;
-        let keep = events.iter().zip(&knows.recording.events).take_while(|(new, old)| new == old).count();
+        let keep = events.iter().zip(&shown.recording.events).take_while(|(new, old)| new == old).count();
         let update = Update { header, keep, events: &events[keep..], speed: self.speed, lesson: self.lesson };
         format!("retry: 1000\ndata: {}\n\n", json(&update))
     }
 }
 
 fn json(data: &impl Serialize) -> String {
-    // Only maps with keys that are no strings fail.
+    // Serialization fails only for a map whose keys are not strings, and there is none.
     escape::json(&serde_json::to_string(data).unwrap_or_default())
 }

@@ -5,7 +5,7 @@ mod plots;
 use std::f64::consts::TAU;
 
 use crate::cluster::{Cluster, Explanation, MessageEnd, OpReport, TracedMessage};
-use crate::command::render::{counted, participants, percent, timespan};
+use crate::command::render::{counted, is_same_loss, participants, percent, timespan};
 use crate::types::{Time, escape};
 pub use plots::{findings, plot};
 
@@ -64,19 +64,13 @@ pub fn ring(cluster: &Cluster, key: Option<&[u8]>) -> String {
 }
 
 /// Draws the messages of a get, or of a put of that value. Time runs downwards, one row for each moment.
-pub fn explanation(key: &[u8], put: Option<&[u8]>, story: &Explanation) -> String {
-    let nodes = participants(story);
-    // Of a message that is lost again and again, only the first is drawn.
-    let mut messages: Vec<&TracedMessage> = Vec::new();
-    let lost = |message: &TracedMessage| {
-        matches!(message.end, MessageEnd::Lost(_)).then(|| (message.from.clone(), message.to.clone(), message.what))
-    };
-    for message in &story.messages {
-        if lost(message).is_none() || messages.iter().all(|drawn| lost(drawn) != lost(message)) {
-            messages.push(message);
-        }
-    }
-    let answered = story.started.plus(story.took);
+pub fn explanation(key: &[u8], put: Option<&[u8]>, trace: &Explanation) -> String {
+    let nodes = participants(trace);
+    // A message that is lost again and again is drawn once.
+    let is_retry = |nth: usize| trace.messages[..nth].iter().any(|earlier| is_same_loss(earlier, &trace.messages[nth]));
+    let messages =
+        Vec::from_iter((0..trace.messages.len()).filter(|nth| !is_retry(*nth)).map(|nth| &trace.messages[nth]));
+    let answered = trace.started.plus(trace.took);
     let end = |message: &TracedMessage| match message.end {
         MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
         MessageEnd::InFlight => answered,
@@ -103,11 +97,11 @@ pub fn explanation(key: &[u8], put: Option<&[u8]>, story: &Explanation) -> Strin
         svg.text((x(node), 76.0), "middle bold", &short(node.as_bytes(), 20));
         svg.line((x(node), 110.0), (x(node), bottom), "#c9ced6", "");
     }
-    svg.text((x(&story.coordinator), 96.0), "middle dim", "coordinator");
-    rows.iter().for_each(|row| svg.text((84.0, y(*row)), "end dim", &timespan(row.0.since(story.started))));
+    svg.text((x(&trace.coordinator), 96.0), "middle dim", "coordinator");
+    rows.iter().for_each(|row| svg.text((84.0, y(*row)), "end dim", &timespan(row.0.since(trace.started))));
     for (nth, message) in messages.iter().enumerate() {
         let (from, to) = ((x(&message.from), y((message.sent, 0))), (x(&message.to), y((end(message), nth + 1))));
-        let color = if message.from == story.coordinator { COLORS[0] } else { COLORS[2] };
+        let color = if message.from == trace.coordinator { COLORS[0] } else { COLORS[2] };
         let (color, style, fate) = match message.end {
             MessageEnd::Arrived(_) => (color, ARROW, ""),
             MessageEnd::Lost(_) => (COLORS[5], DASHED, ", lost"),
@@ -121,13 +115,13 @@ pub fn explanation(key: &[u8], put: Option<&[u8]>, story: &Explanation) -> Strin
         let (gap, class) = if to.0 > from.0 { (12.0, "") } else { (-12.0, "end") };
         svg.text((to.0 + gap, to.1), class, &format!("{}{fate}", message.what));
     }
-    svg.text((24.0, bottom + 36.0), "bold", &outcome(story));
+    svg.text((24.0, bottom + 36.0), "bold", &outcome(trace));
     svg.finish()
 }
 
-fn outcome(story: &Explanation) -> String {
-    let took = timespan(story.took);
-    let (result, acks, replicas, needed) = match &story.answer {
+fn outcome(trace: &Explanation) -> String {
+    let took = timespan(trace.took);
+    let (result, acks, replicas, needed) = match &trace.answer {
         Ok(OpReport::Written(write)) => ("acknowledged".to_owned(), &write.acks, &write.replicas, write.needed),
         Ok(OpReport::Read(read)) => {
             let value = read.value.as_ref().map_or("(nil)".to_owned(), |value| short(value, 20));

@@ -7,29 +7,30 @@ use serde_json::{Value, json};
 
 use super::json::merge;
 use super::plot::{self, widest};
-use super::{TextStyle, TextWriter, fold};
+use super::{TextWriter, fold};
 use crate::command::escape;
 use crate::command::findings::{Figure, FigureTable, Findings};
 
-pub(super) fn text(page: &mut TextWriter, findings: &Findings, look: TextStyle) {
-    page.lead(&findings.headline);
+pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
+    let width = out.style.width;
+    out.lead(&findings.headline);
     for table in &findings.tables {
-        for (nth, part) in parts(&Column::all(table), table.key_columns, look.width).iter().enumerate() {
-            page.row("");
+        for (nth, part) in parts(&Column::all(table), table.key_columns, width).iter().enumerate() {
+            out.row("");
             if nth == 0 && !table.title.is_empty() {
-                page.line(&table.title);
+                out.line(&table.title);
             }
-            draw_table(page, part, look.width);
+            draw_table(out, part, width);
         }
     }
     if let Some(first) = findings.plots.first() {
-        page.row("");
-        plot::draw(page, first, look.width);
+        out.row("");
+        plot::draw(out, first, width);
     }
     if !findings.remarks.is_empty() {
-        page.row("");
+        out.row("");
     }
-    findings.remarks.iter().for_each(|remark| page.dim(remark));
+    findings.remarks.iter().for_each(|remark| out.dim(remark));
 }
 
 /// Returns the headline, the single figures, and a list for each table. Tables with the same name share a list.
@@ -45,11 +46,11 @@ pub(super) fn json(findings: &Findings) -> Value {
     object
 }
 
-/// A column of a table as people see it, with escaped cells.
+/// A column of a table as it is displayed. Its cells are escaped.
 #[derive(Debug, Serialize)]
 pub struct Column {
     heading: &'static str,
-    /// Words are aligned left, and may wrap.
+    /// True for text, which is aligned left and may wrap. Numbers are aligned right.
     has_words: bool,
     cells: Vec<String>,
 }
@@ -99,7 +100,7 @@ fn table_width(columns: &[&Column], limit: usize) -> usize {
     columns.iter().map(|column| column.width(limit) + GAP.len()).sum::<usize>() - GAP.len()
 }
 
-fn draw_table(page: &mut TextWriter, columns: &[&Column], width: usize) {
+fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
     let limit = (1..=width).rfind(|limit| table_width(columns, *limit) <= width).unwrap_or(1);
     let widths: Vec<usize> = columns.iter().map(|column| column.width(limit)).collect();
     let mut draw_row = |style: Style, cells: Vec<Vec<String>>| {
@@ -108,7 +109,7 @@ fn draw_table(page: &mut TextWriter, columns: &[&Column], width: usize) {
                 let side = if column.has_words { Alignment::Left } else { Alignment::Right };
                 pad_str(lines.get(line).map_or("", String::as_str), *width, side, None)
             });
-            page.spans([(style, padded.collect::<Vec<_>>().join(GAP).trim_end().to_owned())]);
+            out.spans([(style, padded.collect::<Vec<_>>().join(GAP).trim_end().to_owned())]);
         }
     };
     // All headings end on the same line.

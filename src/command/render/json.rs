@@ -353,7 +353,9 @@ fn node_counters(node: &NodeCounters) -> Value {
     let ops = node.operations;
     json!({
         "id": node.id,
-        "operations": { "ok": ops.ok, "failed": ops.failed, "indeterminate": ops.indeterminate, "in_flight": ops.in_flight },
+        "operations": {
+            "ok": ops.ok, "failed": ops.failed, "indeterminate": ops.indeterminate, "in_flight": ops.in_flight,
+        },
         "cache_hits": node.cache_hits, "cache_misses": node.cache_misses,
         "hints_pending": node.hints, "tombstones": node.tombstones, "log_bytes": node.log_bytes,
     })

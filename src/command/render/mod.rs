@@ -1,4 +1,4 @@
-//! Bytes of data: text for people, JSON for programs. Neither knows where the bytes go.
+//! Turns responses into bytes: text for people, JSON for programs. Nothing here writes to a stream.
 
 mod axis;
 mod explain;
@@ -7,35 +7,34 @@ mod findings;
 pub mod json;
 mod membership;
 mod metrics;
+mod nodes;
 mod numbers;
-mod ownership;
 mod plot;
-mod ring;
-mod tables;
+mod ring_change;
 pub mod text;
 mod writer;
 
 pub use axis::{PlotLayout, bar_scale};
-pub use explain::{diagram, participants};
+pub use explain::{diagram, is_same_loss, participants};
 pub use findings::Column;
-pub use numbers::{bytes, chance, clock, counted, grouped, percent, significant, timespan};
+pub use numbers::{bytes, chance, clock, counted, duration_literal, grouped, percent, significant, timespan};
 pub use plot::{clipped, widest};
-pub use text::{TextStyle, duration_literal};
+pub use text::TextStyle;
 pub use writer::{TextWriter, flow, fold, split_hint};
 
 use crate::types::Time;
 
-/// The clock that times are of.
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// The clock that measured the durations in a response.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum TimeBase {
-    /// Of a simulation.
+    /// The simulation's clock.
     Virtual,
-    /// Of this machine, where the nodes are processes of their own.
+    /// This machine's clock, for nodes that run in real time.
     Wall,
 }
 
 impl TimeBase {
-    /// A duration, for people.
+    /// Formats a duration for people.
     fn timespan(self, time: Time) -> String {
         match self {
             TimeBase::Virtual => format!("{} virtual", timespan(time)),
@@ -43,11 +42,23 @@ impl TimeBase {
         }
     }
 
-    /// What JSON calls a duration.
+    /// Returns the name of a duration in JSON.
     fn field(self) -> &'static str {
         match self {
             TimeBase::Virtual => "virtual_us",
             TimeBase::Wall => "took_us",
         }
     }
+}
+
+/// Collects the values that have equal keys. The groups keep the order in which their keys first appear.
+fn group_by_key<K: PartialEq, V>(pairs: impl IntoIterator<Item = (K, V)>) -> Vec<(K, Vec<V>)> {
+    let mut groups: Vec<(K, Vec<V>)> = Vec::new();
+    for (key, value) in pairs {
+        match groups.iter_mut().find(|(known, _)| *known == key) {
+            Some((_, values)) => values.push(value),
+            None => groups.push((key, vec![value])),
+        }
+    }
+    groups
 }

@@ -7,19 +7,16 @@ use super::{PlotLayout, TextWriter, bar_scale};
 use crate::command::escape;
 use crate::command::findings::Plot;
 
-pub(super) fn draw(page: &mut TextWriter, plot: &Plot, width: usize) {
+pub(super) fn draw(out: &mut TextWriter, plot: &Plot, width: usize) {
     let width = width.clamp(MIN_WIDTH, MAX_WIDTH);
+    out.line(plot.title());
     match plot {
-        Plot::Lines { title, x_label, scales, curves, marks } => {
+        Plot::Lines { x_label, scales, curves, marks, .. } => {
             let layout = PlotLayout::new(*scales, curves, marks, width / 10);
-            page.line(title);
-            draw_curves(page, &layout, x_label, width);
-            draw_legend(page, &layout, width);
+            draw_curves(out, &layout, x_label, width);
+            draw_legend(out, &layout, width);
         }
-        Plot::Bars { title, bars, limit } => {
-            page.line(title);
-            draw_bars(page, bars, limit.as_ref(), width);
-        }
+        Plot::Bars { bars, limit, .. } => draw_bars(out, bars, limit.as_ref(), width),
     }
 }
 
@@ -33,7 +30,7 @@ pub fn clipped(label: &str, width: usize) -> String {
     format!("{}…", starts.take_while(|start| measure_text_width(start) < width).last().unwrap_or_default())
 }
 
-fn draw_curves(page: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: usize) {
+fn draw_curves(out: &mut TextWriter, layout: &PlotLayout, x_label: &str, width: usize) {
     let margin = layout.y_ticks.iter().map(|(_, label)| label.len()).max().unwrap_or(0);
     // The ticks are a whole number of rows apart.
     let (columns, rows) = (width - margin - 2, MIN_ROWS.next_multiple_of(layout.y_ticks.len() - 1) + 1);
@@ -42,7 +39,7 @@ fn draw_curves(page: &mut TextWriter, layout: &PlotLayout, x_label: &str, width:
     for (place, label) in &layout.marks {
         let column = nearest(*place, columns);
         canvas.cells.iter_mut().skip(column).step_by(columns).for_each(|cell| *cell = ('┊', DIM));
-        page.row(&flag(&above, margin + 2 + column, label));
+        out.row(&flag(&above, margin + 2 + column, label));
         above[margin + 2 + column] = '┊';
     }
     let paths: Vec<_> = layout.curves.iter().zip(PENS).map(|(curve, pen)| canvas.curve(&curve.1, pen.1)).collect();
@@ -56,7 +53,7 @@ fn draw_curves(page: &mut TextWriter, layout: &PlotLayout, x_label: &str, width:
         let (label, axis) = tick.map_or(("", '│'), |(_, label)| (label, '┤'));
         let end = cells.iter().rposition(|cell| cell.0 != ' ').map_or(0, |last| last + 1);
         let runs = cells[..end].chunk_by(|a, b| a.1 == b.1).map(|run| (run[0].1, run.iter().map(|c| c.0).collect()));
-        page.spans([(DIM, format!("{label:>margin$} {axis}"))].into_iter().chain(runs));
+        out.spans([(DIM, format!("{label:>margin$} {axis}"))].into_iter().chain(runs));
     }
     let (mut axis, mut labels) = (vec!['─'; columns], String::new());
     for (place, label) in &layout.x_ticks {
@@ -69,14 +66,14 @@ fn draw_curves(page: &mut TextWriter, layout: &PlotLayout, x_label: &str, width:
     }
     let x_label = pad_str(&clipped(x_label, width), width, Alignment::Right, None).into_owned();
     for line in [format!("{:margin$} └{}", "", String::from_iter(axis)), labels, x_label] {
-        page.spans([(DIM, line)]);
+        out.spans([(DIM, line)]);
     }
 }
 
-fn draw_legend(page: &mut TextWriter, layout: &PlotLayout, width: usize) {
+fn draw_legend(out: &mut TextWriter, layout: &PlotLayout, width: usize) {
     if let [(name, _)] = &layout.curves[..] {
         if !name.is_empty() {
-            page.spans([(PENS[0].1.on_default(), "⠒⠒ ".to_owned()), (Style::new(), clipped(name, width - 3))]);
+            out.spans([(PENS[0].1.on_default(), "⠒⠒ ".to_owned()), (Style::new(), clipped(name, width - 3))]);
         }
         return;
     }
@@ -84,14 +81,14 @@ fn draw_legend(page: &mut TextWriter, layout: &PlotLayout, width: usize) {
     let entries: Vec<_> = names.iter().zip(PENS).collect();
     let room = widest(&names) + 3;
     for line in entries.chunks((width + 3) / (room + 3)) {
-        page.spans(line.iter().enumerate().flat_map(|(nth, (name, (letter, color)))| {
+        out.spans(line.iter().enumerate().flat_map(|(nth, (name, (letter, color)))| {
             let name = pad_str(name, if nth + 1 < line.len() { room } else { 0 }, Alignment::Left, None);
             [(color.on_default().bold(), letter.to_string()), (Style::new(), format!(": {name}"))]
         }));
     }
 }
 
-fn draw_bars(page: &mut TextWriter, bars: &[(String, f64, String)], limit: Option<&(f64, String)>, width: usize) {
+fn draw_bars(out: &mut TextWriter, bars: &[(String, f64, String)], limit: Option<&(f64, String)>, width: usize) {
     let texts: Vec<_> = bars.iter().map(|bar| clipped(&bar.2, width / 3)).collect();
     let text_width = widest(&texts);
     let labels: Vec<_> = bars.iter().map(|bar| clipped(&bar.0, width * 3 / 4 - text_width - 2)).collect();
@@ -101,20 +98,15 @@ fn draw_bars(page: &mut TextWriter, bars: &[(String, f64, String)], limit: Optio
     // The longest bar ends in the middle of the last column, where a line can be drawn.
     let eighths = |length| (place(length) * (8 * columns - 4) as f64).round() as usize;
     if let Some((length, label)) = limit {
-        page.row(&flag(&vec![' '; width], label_width + 1 + eighths(*length) / 8, label));
+        out.row(&flag(&vec![' '; width], label_width + 1 + eighths(*length) / 8, label));
     }
     for ((label, text), (_, length, _)) in labels.iter().zip(&texts).zip(bars) {
         let cell = |column: usize| match limit {
-            Some((limit, _)) if eighths(*limit) / 8 == column => {
-                if length > limit {
-                    '▒'
-                } else {
-                    '┊'
-                }
-            }
+            Some((limit, _)) if eighths(*limit) / 8 == column && length > limit => '▒',
+            Some((limit, _)) if eighths(*limit) / 8 == column => '┊',
             _ => BLOCKS[eighths(*length).saturating_sub(8 * column).min(8)],
         };
-        page.spans([
+        out.spans([
             (Style::new(), pad_str(label, label_width + 1, Alignment::Left, None).into_owned()),
             (PENS[0].1.on_default(), (0..columns).map(cell).collect()),
             (Style::new(), pad_str(text, text_width + 1, Alignment::Right, None).into_owned()),
@@ -182,7 +174,7 @@ pub fn widest<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> usize {
 
 /// The label of any tick fits in this many columns.
 const MIN_WIDTH: usize = 30;
-/// Wider curves would look flat.
+/// Wider curves would style flat.
 const MAX_WIDTH: usize = 100;
 const MIN_ROWS: usize = 12;
 /// Cells from one letter of a curve to the next.

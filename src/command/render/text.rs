@@ -1,139 +1,47 @@
-//! Text for people. The first line carries the answer; what may be overlooked is dim.
+//! Text for people. The first line carries the answer; details are dim.
 
-use super::numbers::{bytes, clock, counted, grouped, percent};
-use super::writer::flow;
-use super::{TextWriter, TimeBase, explain, faults, membership, metrics, ownership, ring, tables};
-use crate::cluster::{
-    ChangeUnderWay, CheckReport, ClientsOptions, EventReport, Placement, PowerLossReport, ReadReport, RestartReport,
-    WriteReport,
-};
+use super::numbers::precise_clock;
+use super::{TextWriter, TimeBase, bytes, clock, counted, duration_literal, flow, grouped, percent};
+use super::{explain, faults, findings, group_by_key, membership, metrics, nodes, ring_change};
+use crate::cluster::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::{CommandError, without_code};
-use crate::command::help::HelpSubject;
 use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
 use crate::command::{escape, help};
 use crate::types::Time;
 
-/// How text is to look.
+/// The properties of the output that text is written for.
 #[derive(Clone, Copy, Debug)]
 pub struct TextStyle {
-    /// Whether a person reads it on a terminal: then values are escaped too, and hints are given.
+    /// True for a terminal. Values are then escaped too, long lines are folded, and hints are added.
     pub terminal: bool,
-    /// Whether colour may be used.
+    /// True if colour may be used.
     pub color: bool,
-    /// Columns; 80 where nobody knows.
+    /// The width in columns; 80 if it is unknown.
     pub width: usize,
 }
 
-/// The look of a pipe or a file.
+/// The style of a pipe or a file.
 impl Default for TextStyle {
     fn default() -> TextStyle {
         TextStyle { terminal: false, color: false, width: TEXT_WIDTH }
     }
 }
 
-/// The text of an answer.
-pub fn render(response: &Response, look: TextStyle) -> Vec<u8> {
-    let mut page = TextWriter::new(look);
-    fill(&mut page, response, look, TimeBase::Virtual);
-    page.into_bytes()
+/// Returns the text of a response.
+pub fn render(response: &Response, style: TextStyle) -> Vec<u8> {
+    let mut out = TextWriter::new(style);
+    write_response(&mut out, response);
+    out.into_bytes()
 }
 
-fn fill(page: &mut TextWriter, response: &Response, look: TextStyle, by: TimeBase) {
-    match response {
-        Response::Live(answer) => return fill(page, answer, look, TimeBase::Wall),
-        Response::NodeAdded(report) => ring::added(page, report, look),
-        Response::NodeRemoved(report) => ring::removed(page, report),
-        Response::Planned(plan) => ring::planned(page, plan, look),
-        Response::Removed { nodes, pairs, took } => ring::handed_over(page, nodes, pairs, *took),
-        Response::Repaired(report) => ring::repaired(page, report, by),
-        Response::Explained { key, put, explanation } => {
-            explain::explained(page, key, put.as_deref(), explanation, look);
-        }
-        Response::Put(written) => put(page, written, look, by),
-        Response::Get { read, quiet } => get(page, read, *quiet, look, by),
-        Response::Deleted(report) => deleted(page, report, by),
-        Response::Exists(read) => {
-            page.line(if read.value.is_some() { "true" } else { "false" });
-            read_details(page, read, by);
-        }
-        Response::PutMany(results) => put_many(page, results, by),
-        Response::GetMany(results) => get_many(page, results, by),
-        Response::Loaded(loaded) => load(page, loaded, by),
-        Response::Where { key, placement } => place(page, key, placement),
-        Response::Keys { keys, .. } => listed_keys(page, keys),
-        Response::Count { keys, .. } => page.line(&counted(*keys, "key")),
-        Response::ClearScreen if look.terminal => page.clear_screen(),
-        Response::ClearScreen => {}
-        Response::Cleared(count) => page.line(&format!("cleared {}", counted(*count, "key"))),
-        Response::Nodes { nodes, change } => tables::nodes(page, nodes, change.as_ref(), look),
-        Response::Show(stats) => tables::show(page, stats, look),
-        Response::Stats(stats) => tables::stats(page, stats, look, by),
-        Response::Status { nodes, seen_by, change } => {
-            ownership::status(page, nodes, seen_by.as_deref(), change.as_ref(), look);
-        }
-        Response::Members(report) => membership::members(page, report, look),
-        Response::Leader(report) => membership::leader(page, report, look),
-        Response::Ring { ring, tokens } => ownership::ring(page, ring, *tokens, look),
-        Response::Metrics(report) => metrics::metrics(page, report, look),
-        Response::NodeCounters(nodes) => metrics::figures(page, nodes, look),
-        Response::Killed { node, now } => killed(page, node, *now, look),
-        Response::PowerLost { report, now } => power_lost(page, report, *now, look),
-        Response::Restarted(report) => restarted(page, report, by),
-        Response::Faulted(report) => faults::faulted(page, report, look),
-        Response::Healed(report) => faults::healed(page, report, by),
-        Response::Advanced { now, change } => advanced(page, *now, change.as_ref()),
-        Response::Stepped { events, now } => stepped(page, events, *now),
-        Response::WentBack { undone, now } => went_back(page, undone, *now),
-        Response::ClientsStarted { options, until } => clients_started(page, options, *until),
-        Response::ClientsEnded(report) => metrics::clients(page, report, look),
-        Response::Clock { now, event_hash } => {
-            page.line(&format!("virtual time {}, event hash {event_hash:016x}", clock(*now)));
-        }
-        Response::Events(events) => list(page, events),
-        Response::Consistency { levels, set: true } => page.line(&format!("consistency is now {levels}")),
-        Response::Consistency { levels, set: false } => page.line(&format!("consistency {levels}")),
-        Response::Checked { report, lists } => checked(page, report, *lists, look),
-        Response::Timing { on: true } => page.line("commands are timed from here on, by the wall clock"),
-        Response::Timing { on: false } => page.line("commands are no longer timed"),
-        Response::History(lines) => {
-            lines.iter().for_each(|(number, line)| page.row(&format!("{number:>5}  {line}")));
-            page.dim(&counted(len(lines), "line"));
-        }
-        Response::Dumped { keys, bytes: size } => {
-            page.line(&format!("dumped {}, {}", counted(*keys, "key"), bytes(*size)))
-        }
-        Response::Help(about) => helped(page, *about, look, by),
-        Response::Findings(findings) => super::findings::text(page, findings, look),
-        Response::Saved { path, bytes: size, what, .. } => saved(page, path, *size, what),
-        Response::Marked { solved, exercises, unsolved, missing } => {
-            marked(page, [*solved, *exercises], unsolved.as_deref(), missing)
-        }
-        Response::Demonstrated(lines) => lines.iter().for_each(|line| page.row(line)),
-        Response::Benchmarked { .. } | Response::Exit => {}
-    }
-    let notes = match response {
-        // They end with the one to look at next, and have their notes before it.
-        Response::Show(_) | Response::Stats(_) | Response::Members(_) => &[],
-        _ => response.notes(),
-    };
-    self::notes(page, notes);
+/// Returns the text of an error: the code and what happened, then a hint on a line of its own.
+pub fn error(error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u8> {
+    let mut out = TextWriter::new(style);
+    out.failure(&error_line(error, line));
+    out.into_bytes()
 }
 
-fn helped(page: &mut TextWriter, about: HelpSubject, look: TextStyle, by: TimeBase) {
-    help::text(about, look.width).iter().for_each(|line| page.line(line));
-    if by == TimeBase::Wall {
-        help::not_live(about, look.width).iter().for_each(|line| page.line(line));
-    }
-}
-
-/// The text of an error: the code and what happened, then what to do.
-pub fn error(error: &CommandError, line: Option<u64>, look: TextStyle) -> Vec<u8> {
-    let mut page = TextWriter::new(look);
-    page.failure(&error_line(error, line));
-    page.into_bytes()
-}
-
-/// An error as one line: the code, the line of the script, what happened, what changed, what to do.
+/// Returns an error as one line: the code, the `line` of the script, and the message.
 pub fn error_line(error: &CommandError, line: Option<u64>) -> String {
     let text = error.to_string();
     match (error.code(), line) {
@@ -143,275 +51,288 @@ pub fn error_line(error: &CommandError, line: Option<u64>) -> String {
     }
 }
 
-fn listed_keys(page: &mut TextWriter, keys: &[Vec<u8>]) {
-    keys.iter().for_each(|key| page.row(&escape::word(key)));
-    page.dim(&counted(len(keys), "key"));
+fn write_response(out: &mut TextWriter, response: &Response) {
+    match response {
+        Response::Live(response) => {
+            out.base = TimeBase::Wall;
+            return write_response(out, response);
+        }
+        _ if lists_no_nodes(response) => {
+            out.line("no nodes");
+            return out.dim("next: addnode node1");
+        }
+        // These three write their notes themselves, before the line that suggests the next command.
+        Response::Show(stats) => return nodes::show(out, stats),
+        Response::Stats(stats) => return nodes::stats(out, stats),
+        Response::Members(report) => return membership::members(out, report),
+        Response::NodeAdded(report) => ring_change::added(out, report),
+        Response::NodeRemoved(report) => ring_change::removed(out, report),
+        Response::Planned(plan) => ring_change::planned(out, plan),
+        Response::Removed { nodes, pairs, took } => ring_change::handed_over(out, nodes, pairs, *took),
+        Response::Repaired(report) => ring_change::repaired(out, report),
+        Response::Explained { key, put, explanation } => explain::explained(out, key, put.as_deref(), explanation),
+        Response::Put(response) => put(out, response),
+        Response::Get { read, quiet } => get(out, read, *quiet),
+        Response::Deleted(report) => deleted(out, report),
+        Response::Exists(read) => exists(out, read),
+        Response::PutMany(results) => key_results(out, results, "written", put_line),
+        Response::GetMany(results) => key_results(out, results, "read", get_line),
+        Response::Loaded(load) => loaded(out, load),
+        Response::Where { key, placement } => {
+            out.line(&format!("{} is on {}", escape::word(key), placement.replicas.join(" ")));
+            out.dim(&format!("hash {:016x}; owned by token {:016x}", placement.hash, placement.token));
+        }
+        Response::Keys { keys, .. } => list(out, keys, "key", |key| escape::word(key)),
+        Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
+        Response::ClearScreen if out.style.terminal => out.clear_screen(),
+        Response::Cleared(count) => out.line(&format!("cleared {}", counted(*count, "key"))),
+        Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
+        Response::Status { nodes, seen_by, change } => nodes::status(out, nodes, seen_by.as_deref(), change.as_ref()),
+        Response::Leader(report) => membership::leader(out, report),
+        Response::Ring { ring, tokens } => nodes::ring(out, ring, *tokens),
+        Response::Metrics(report) => metrics::metrics(out, report),
+        Response::NodeCounters(nodes) => metrics::node_counters(out, nodes),
+        Response::Killed { node, now } => killed(out, node, None, *now),
+        Response::PowerLost { report, now } => killed(out, &report.node, Some(report), *now),
+        Response::Restarted(report) => restarted(out, &report.node, report.records),
+        Response::Faulted(report) => faults::faulted(out, report),
+        Response::Healed(report) => faults::healed(out, report),
+        Response::Advanced { now, change } => {
+            out.line(&virtual_time(*now));
+            nodes::running_change(out, change.as_ref());
+        }
+        Response::Stepped { events: steps, now } => {
+            events(out, steps);
+            out.line(&virtual_time(*now));
+        }
+        Response::WentBack { undone, now } => went_back(out, undone, *now),
+        Response::ClientsStarted { options, until } => clients_started(out, options, *until),
+        Response::ClientsEnded(report) => metrics::clients_ended(out, report),
+        Response::Clock { now, event_hash: hash } => {
+            out.line(&format!("{}, event hash {hash:016x}", virtual_time(*now)))
+        }
+        Response::Events(reports) => events(out, reports),
+        Response::Consistency { levels, set: true } => out.line(&format!("consistency is now {levels}")),
+        Response::Consistency { levels, set: false } => out.line(&format!("consistency {levels}")),
+        Response::Checked { report, lists } => checked(out, report, *lists),
+        Response::Timing { on: true } => out.line("commands are timed from here on, by the wall clock"),
+        Response::Timing { on: false } => out.line("commands are no longer timed"),
+        Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),
+        Response::Dumped { keys, bytes: n } => out.line(&format!("dumped {}, {}", counted(*keys, "key"), bytes(*n))),
+        Response::Help(subject) => help_text(out, *subject),
+        Response::Findings(findings) => findings::text(out, findings),
+        Response::Saved { path, bytes: size, what, .. } => {
+            out.lead(&format!("saved {path}, {}", bytes(*size)));
+            out.dim(what);
+        }
+        Response::Marked { solved, exercises, unsolved, missing } => {
+            out.lead(&format!("{solved} of {} solved", counted(*exercises as u64, "exercise")));
+            unsolved.iter().for_each(|task| out.line(&format!("not solved: {task}")));
+            missing.iter().for_each(|goal| out.line(&format!("missing: {goal}")));
+        }
+        Response::Demonstrated(lines) => lines.iter().for_each(|line| out.row(line)),
+        Response::ClearScreen | Response::Benchmarked { .. } | Response::Exit => {}
+    }
+    out.notes(response.notes());
 }
 
-fn saved(page: &mut TextWriter, path: &str, size: u64, what: &str) {
-    page.lead(&format!("saved {path}, {}", bytes(size)));
-    page.dim(what);
-}
-
-fn marked(page: &mut TextWriter, [solved, exercises]: [usize; 2], unsolved: Option<&str>, missing: &[String]) {
-    page.lead(&format!("{solved} of {} solved", counted(exercises as u64, "exercise")));
-    unsolved.iter().for_each(|task| page.line(&format!("not solved: {task}")));
-    missing.iter().for_each(|goal| page.line(&format!("missing: {goal}")));
-}
-
-fn put(page: &mut TextWriter, written: &PutResponse, look: TextStyle, by: TimeBase) {
-    page.line(&put_line(&written.report, &written.value));
-    write_details(page, "stored on ", &written.report, by);
-    if let (true, Some((ttl, now))) = (look.terminal, written.ttl) {
-        page.dim(&format!("time stands at {}; advance {} lets it expire", clock(now), duration_literal(ttl)));
+/// Returns true if the response describes the nodes of a cluster that has none.
+fn lists_no_nodes(response: &Response) -> bool {
+    match response {
+        Response::Nodes { nodes, .. } => nodes.is_empty(),
+        Response::Show(stats) | Response::Stats(stats) => stats.nodes.is_empty(),
+        Response::Status { nodes, .. } => nodes.is_empty(),
+        Response::Ring { ring, .. } => ring.owners.is_empty(),
+        Response::Leader(report) => report.voters.is_empty(),
+        _ => false,
     }
 }
 
-fn put_line(report: &WriteReport, value: &[u8]) -> String {
-    let node = report.stored_on().first().copied().unwrap_or("-");
-    format!("[{node}] PUT {} = {}", escape::word(&report.key), preview(value))
+fn put(out: &mut TextWriter, put: &PutResponse) {
+    put_line(out, put);
+    write_details(out, "stored", &put.report);
+    if let Some((ttl, now)) = put.ttl.filter(|_| out.style.terminal) {
+        out.dim(&format!("time stands at {}; advance {} lets it expire", clock(now), duration_literal(ttl)));
+    }
 }
 
-fn get(page: &mut TextWriter, read: &ReadReport, quiet: bool, look: TextStyle, by: TimeBase) {
+/// Writes the first line of a put, and returns how long the put took. A long value is cut, and its size is added.
+fn put_line(out: &mut TextWriter, PutResponse { value, report, .. }: &PutResponse) -> Time {
+    let mut shown = if value.is_empty() { "\"\"".to_owned() } else { escape::abbreviated(value) };
+    if shown.len() < escape::escaped(value).len() {
+        shown += &format!(" ({})", bytes(value.len() as u64));
+    }
+    out.line(&format!("{} = {shown}", write_heading("PUT", report)));
+    report.took
+}
+
+fn deleted(out: &mut TextWriter, report: &WriteReport) {
+    out.line(&(write_heading("DEL", report) + if report.existed { "" } else { " (it was not there)" }));
+    write_details(out, "deleted", report);
+}
+
+fn write_heading(operation: &str, report: &WriteReport) -> String {
+    format!("[{}] {operation} {}", report.stored_on().first().unwrap_or(&"-"), escape::word(&report.key))
+}
+
+/// Writes a line such as `stored on node1 node3 (2 needed); node2 is down, hint kept; 1.2 ms virtual`.
+fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
+    let mut parts = vec![format!("{verb} on {} ({} needed)", report.stored_on().join(" "), report.needed)];
+    let unconfirmed = report.replicas.iter().filter(|node| !report.acks.contains(node)).map(|node| {
+        let why = report.unreachable.iter().find(|(unreachable, _)| unreachable == node).map(|(_, why)| why);
+        let hint = if report.hinted.contains(node) { ", hint kept" } else { "" };
+        ((why, hint), node.as_str())
+    });
+    for ((why, hint), nodes) in group_by_key(unconfirmed) {
+        let [is, has] = if nodes.len() == 1 { ["is", "has"] } else { ["are", "have"] };
+        let state = why.map_or_else(|| format!("{has} not answered yet"), |why| format!("{is} {why}"));
+        parts.push(format!("{} {state}{hint}", nodes.join(" ")));
+    }
+    parts.push(out.base.timespan(report.took));
+    parts.extend(report.newer.map(|_| "a newer version hides it".to_owned()));
+    out.dim(&parts.join("; "));
+}
+
+fn get(out: &mut TextWriter, read: &ReadReport, quiet: bool) {
     match &read.value {
-        Some(value) if look.terminal => page.row(&escape::escaped(value)),
-        Some(value) => page.raw(value),
-        None => page.line("(nil)"),
+        Some(value) if out.style.terminal => out.row(&escape::escaped(value)),
+        Some(value) => out.raw(value),
+        None => out.line("(nil)"),
     }
     if !quiet {
-        read_details(page, read, by);
+        read_details(out, read);
     }
 }
 
-fn deleted(page: &mut TextWriter, report: &WriteReport, by: TimeBase) {
-    let absent = if report.existed { "" } else { " (it was not there)" };
-    let node = report.stored_on().first().copied().unwrap_or("-");
-    page.line(&format!("[{node}] DEL {}{absent}", escape::word(&report.key)));
-    write_details(page, "deleted on ", report, by);
+fn exists(out: &mut TextWriter, read: &ReadReport) {
+    out.line(&read.value.is_some().to_string());
+    read_details(out, read);
 }
 
-fn put_many(page: &mut TextWriter, results: &[KeyResult<PutResponse>], by: TimeBase) {
-    for keyed in results {
-        match &keyed.result {
-            Ok(written) => page.line(&put_line(&written.report, &written.value)),
-            Err(error) => page.failure(&format!("{}: {error}", escape::word(&keyed.key))),
-        }
-    }
-    let took = results.iter().filter_map(|keyed| keyed.result.as_ref().ok()).map(|written| written.report.took);
-    page.dim(&several(results.len(), results.iter().filter(|keyed| keyed.result.is_ok()).count(), took, "written", by));
+/// Writes one key of `mget`, and returns how long its read took.
+fn get_line(out: &mut TextWriter, read: &ReadReport) -> Time {
+    let value = read.value.as_ref().map_or("(nil)".to_owned(), |value| format!("= {}", escape::escaped(value)));
+    out.line(&format!("{} {value}", escape::word(&read.key)));
+    metrics::read_anomalies(out, read);
+    read.took
 }
 
-fn get_many(page: &mut TextWriter, results: &[KeyResult<ReadReport>], by: TimeBase) {
-    for keyed in results {
-        let key = escape::word(&keyed.key);
-        match &keyed.result {
-            Ok(ReadReport { value: Some(value), .. }) => page.line(&format!("{key} = {}", escape::escaped(value))),
-            Ok(_) => page.line(&format!("{key} (nil)")),
-            Err(error) => page.failure(&format!("{key}: {error}")),
-        }
-        keyed.result.iter().for_each(|read| anomalies(page, read));
-    }
-    let took = results.iter().filter_map(|keyed| keyed.result.as_ref().ok()).map(|read| read.took);
-    page.dim(&several(results.len(), results.iter().filter(|keyed| keyed.result.is_ok()).count(), took, "read", by));
-}
-
-fn several(all: usize, done: usize, took: impl Iterator<Item = Time>, verb: &str, by: TimeBase) -> String {
-    let took = took.fold(Time(0), Time::plus);
-    format!("{done} of {} {verb}; {}", counted(u64::try_from(all).unwrap_or(u64::MAX), "key"), by.timespan(took))
-}
-
-fn load(page: &mut TextWriter, loaded: &LoadProgress, by: TimeBase) {
-    page.line(&format!("loaded {}, {}", counted(loaded.keys, "key"), bytes(loaded.bytes.0)));
-    if loaded.is_cleaned {
-        page.dim("note: written on Windows: its byte order mark and the carriage returns at line ends were left out");
-    }
-    page.dim(&by.timespan(loaded.took));
-}
-
-fn place(page: &mut TextWriter, key: &[u8], placement: &Placement) {
-    page.line(&format!("{} is on {}", escape::word(key), placement.replicas.join(" ")));
-    page.dim(&format!("hash {:016x}; owned by token {:016x}", placement.hash, placement.token));
-}
-
-fn killed(page: &mut TextWriter, node: &str, now: Time, look: TextStyle) {
-    page.lead(&format!("{node} is down"));
-    if look.terminal {
-        page.dim(&stands(node, now));
-    }
-}
-
-/// Nobody knows of a death yet.
-fn stands(node: &str, now: Time) -> String {
-    format!(
-        "time stands at {}; advance 5s lets the others notice, restart {node} brings it back from its log",
-        clock(now)
-    )
-}
-
-fn power_lost(page: &mut TextWriter, report: &PowerLossReport, now: Time, look: TextStyle) {
-    page.lead(&format!("{} is down: its power failed", report.node));
-    page.dim(&match report.unsynced_bytes {
-        0 => "everything in its log was synced: nothing is lost".to_owned(),
-        unsynced => format!("{} of its log were not synced: some of them are gone, or all", bytes(unsynced)),
-    });
-    if look.terminal {
-        page.dim(&stands(&report.node, now));
-    }
-}
-
-fn restarted(page: &mut TextWriter, report: &RestartReport, by: TimeBase) {
-    page.lead(&match by {
-        TimeBase::Virtual => {
-            format!("{} is up: {} recovered from its log", report.node, counted(report.records, "record"))
-        }
-        // Its process has never ended.
-        TimeBase::Wall => {
-            format!("{} is up and has received {} that it had missed", report.node, counted(report.records, "version"))
-        }
-    });
-}
-
-fn advanced(page: &mut TextWriter, now: Time, change: Option<&ChangeUnderWay>) {
-    page.line(&format!("virtual time {}", clock(now)));
-    tables::under_way(page, change);
-}
-
-fn clients_started(page: &mut TextWriter, options: &ClientsOptions, until: Time) {
-    let clients = counted(u64::try_from(options.clients).unwrap_or(u64::MAX), "client");
-    let level = options.level.map_or(String::new(), |level| format!(" at {}", level.name()));
-    let reads = percent(options.reads);
-    page.line(&format!("{clients} at work{level}, {reads} reads, until {} of virtual time", clock(until)));
-    page.dim("they work while virtual time passes: try advance 1s");
-}
-
-fn stepped(page: &mut TextWriter, events: &[EventReport], now: Time) {
-    list(page, events);
-    page.line(&format!("virtual time {}", clock(now)));
-}
-
-fn went_back(page: &mut TextWriter, undone: &[String], now: Time) {
-    undone.iter().take(SHOWN_UNDONE).for_each(|command| page.row(&format!("undone: {command}")));
-    if undone.len() > SHOWN_UNDONE {
-        page.dim(&format!("and {}", counted(len(undone) - SHOWN_UNDONE as u64, "more command")));
-    }
-    page.line(&format!("virtual time {}", clock(now)));
-}
-
-/// Commands that are named when they are taken back.
-const SHOWN_UNDONE: usize = 10;
-
-fn list(page: &mut TextWriter, events: &[EventReport]) {
-    let widest = events.iter().filter_map(|event| event.node.as_ref()).map(String::len).max().unwrap_or(0);
-    for event in events {
-        let node = event.node.as_deref().unwrap_or("-");
-        let at = format!("{}.{:06}", event.at.0 / 1_000_000, event.at.0 % 1_000_000);
-        page.row(format!("{at}  {node:<widest$}  {:<9} {}", event.kind, event.detail).trim_end());
-    }
-    page.dim(&counted(len(events), "event"));
-}
-
-fn checked(page: &mut TextWriter, report: &CheckReport, lists: bool, look: TextStyle) {
-    if report.violations.is_empty() {
-        let more = if lists { "" } else { " (check --all names the unchecked ones too)" };
-        page.lead(&format!("every checked invariant holds{more}"));
-    }
-    report.violations.iter().for_each(|violation| page.error(violation));
-    if !lists {
-        return;
-    }
-    let each: Vec<String> = report.checked.iter().map(|(name, over)| format!("{name} {}", grouped(*over))).collect();
-    flow("checked ", &each, "; ", look.width.min(TEXT_WIDTH)).iter().for_each(|line| page.dim(line));
-    page.dim("not checked here, only by kvsim simulate:");
-    report.unchecked.iter().for_each(|(name, what)| page.dim(&format!("  {name}: {what}")));
-}
-
-/// `stored on node1 node3 (2 needed); node2 is down, hint kept; 1.2 ms virtual`.
-fn write_details(page: &mut TextWriter, beginning: &str, report: &WriteReport, by: TimeBase) {
-    let mut each = vec![format!("{} ({} needed)", report.stored_on().join(" "), report.needed)];
-    each.extend(missing(report));
-    each.push(by.timespan(report.took));
-    each.extend(report.newer.map(|_| "a newer version hides it".to_owned()));
-    page.dim(&(beginning.to_owned() + &each.join("; ")));
-}
-
-/// The replicas that had not confirmed it when the client was answered, those with the same reason together.
-fn missing(report: &WriteReport) -> Vec<String> {
-    let mut groups: Vec<(String, Vec<&str>)> = Vec::new();
-    for node in report.replicas.iter().filter(|node| !report.acks.contains(node)) {
-        let known = report.unreachable.iter().find(|(unreachable, _)| unreachable == node);
-        let hint = if report.hinted.contains(node) { ", hint kept" } else { "" };
-        let why = known.map_or("", |(_, why)| why).to_owned() + hint;
-        match groups.iter_mut().find(|(reason, _)| *reason == why) {
-            Some((_, nodes)) => nodes.push(node),
-            None => groups.push((why, vec![node])),
-        }
-    }
-    let told = |(why, nodes): (String, Vec<&str>)| {
-        let [is, has] = if nodes.len() == 1 { ["is", "has"] } else { ["are", "have"] };
-        let nodes = nodes.join(" ");
-        match why.is_empty() || why.starts_with(',') {
-            true => format!("{nodes} {has} not answered yet{why}"),
-            false => format!("{nodes} {is} {why}"),
-        }
+/// Writes a line such as `read from node2; node1 answered too (2 needed); 1.1 ms virtual`.
+fn read_details(out: &mut TextWriter, read: &ReadReport) {
+    metrics::read_anomalies(out, read);
+    let from = match &read.acks[..] {
+        [] => "-".to_owned(),
+        [node] => node.clone(),
+        [node, others @ ..] => format!("{node}; {} answered too", others.join(" ")),
     };
-    groups.into_iter().map(told).collect()
-}
-
-/// Names the write that a stale read has missed, and the writes that were lost in a conflict which the read has settled.
-fn anomalies(page: &mut TextWriter, read: &ReadReport) {
-    read.missed.iter().for_each(|missed| page.line(&metrics::stale(missed)));
-    metrics::lost(page, &read.lost);
-}
-
-/// `read from node2; node1 answered too (2 needed); 1.1 ms virtual`.
-fn read_details(page: &mut TextWriter, read: &ReadReport, by: TimeBase) {
-    anomalies(page, read);
-    let needed = format!(" ({} needed)", read.needed);
-    let mut each = match read.acks.as_slice() {
-        [] => vec!["-".to_owned() + &needed],
-        [node] => vec![node.clone() + &needed],
-        [node, others @ ..] => vec![node.clone(), format!("{} answered too{needed}", others.join(" "))],
-    };
-    each.push(by.timespan(read.took));
+    let mut line = format!("read from {from} ({} needed); {}", read.needed, out.base.timespan(read.took));
     if !read.repaired.is_empty() {
-        each.push(format!("written back to {}", read.repaired.join(" ")));
+        line += &format!("; written back to {}", read.repaired.join(" "));
     }
-    page.dim(&("read from ".to_owned() + &each.join("; ")));
+    out.dim(&line);
 }
 
-/// The beginning of a value, and how long it is if that is not all of it.
-fn preview(value: &[u8]) -> String {
-    if value.is_empty() {
-        return "\"\"".to_owned();
+/// Writes each key of `mput` or `mget`, then the totals. `write` writes a success and returns its duration.
+fn key_results<T>(out: &mut TextWriter, results: &[KeyResult<T>], verb: &str, write: fn(&mut TextWriter, &T) -> Time) {
+    let (mut succeeded, mut took) = (0, Time(0));
+    for KeyResult { key, result } in results {
+        match result {
+            Ok(report) => (succeeded, took) = (succeeded + 1, took.plus(write(out, report))),
+            Err(error) => out.failure(&format!("{}: {error}", escape::word(key))),
+        }
     }
-    let shown = escape::abbreviated(value);
-    if shown.len() >= escape::escaped(value).len() {
-        return shown;
-    }
-    format!("{shown} ({})", bytes(len(value)))
+    out.dim(&format!("{succeeded} of {} {verb}; {}", counted(results.len() as u64, "key"), out.base.timespan(took)));
 }
 
-/// A duration as it can be typed again: `90s`, `1500ms`.
-pub fn duration_literal(time: Time) -> String {
-    match time.0 {
-        us if us.is_multiple_of(1_000_000) => format!("{}s", us / 1_000_000),
-        us if us.is_multiple_of(1_000) => format!("{}ms", us / 1_000),
-        us => format!("{us}us"),
+fn loaded(out: &mut TextWriter, load: &LoadProgress) {
+    out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes.0)));
+    if load.is_cleaned {
+        out.dim("note: written on Windows: its byte order mark and the carriage returns at line ends were left out");
+    }
+    out.dim(&out.base.timespan(load.took));
+}
+
+fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>, now: Time) {
+    out.lead(&format!("{node} is down{}", if power_loss.is_some() { ": its power failed" } else { "" }));
+    match power_loss.map(|report| report.unsynced_bytes) {
+        Some(0) => out.dim("everything in its log was synced: nothing is lost"),
+        Some(size) => out.dim(&format!("{} of its log were not synced: some of them are gone, or all", bytes(size))),
+        None => {}
+    }
+    if out.style.terminal {
+        let advice = format!("advance 5s lets the others notice, restart {node} brings it back from its log");
+        out.dim(&format!("time stands at {}; {advice}", clock(now)));
     }
 }
 
-pub(super) fn notes(page: &mut TextWriter, notes: &[String]) {
-    notes.iter().for_each(|note| page.dim(&with_prefix("note: ", note)));
+fn restarted(out: &mut TextWriter, node: &str, records: u64) {
+    out.lead(&match out.base {
+        TimeBase::Virtual => format!("{node} is up: {} recovered from its log", counted(records, "record")),
+        // The embedded store only switches a node off and on, so there is no log to recover.
+        TimeBase::Wall => format!("{node} is up and has received {} that it had missed", counted(records, "version")),
+    });
 }
 
-/// `text` with `prefix`, unless it has it.
+fn clients_started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
+    let (clients, reads) = (counted(options.clients as u64, "client"), percent(options.reads));
+    let level = options.level.map_or(String::new(), |level| format!(" at {}", level.name()));
+    out.line(&format!("{clients} at work{level}, {reads} reads, until {} of virtual time", clock(until)));
+    out.dim("they work while virtual time passes: try advance 1s");
+}
+
+fn went_back(out: &mut TextWriter, undone: &[String], now: Time) {
+    undone.iter().take(MAX_UNDONE).for_each(|command| out.row(&format!("undone: {command}")));
+    if undone.len() > MAX_UNDONE {
+        out.dim(&format!("and {}", counted((undone.len() - MAX_UNDONE) as u64, "more command")));
+    }
+    out.line(&virtual_time(now));
+}
+
+fn events(out: &mut TextWriter, events: &[EventReport]) {
+    let width = events.iter().filter_map(|event| event.node.as_ref()).map(String::len).max().unwrap_or(0);
+    list(out, events, "event", |EventReport { at, node, kind, detail }| {
+        let node = node.as_deref().unwrap_or("-");
+        format!("{}  {node:<width$}  {kind:<9} {detail}", precise_clock(*at)).trim_end().to_owned()
+    });
+}
+
+fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
+    if report.violations.is_empty() {
+        let more = if lists_all { "" } else { " (check --all names the unchecked ones too)" };
+        out.lead(&format!("every checked invariant holds{more}"));
+    }
+    report.violations.iter().for_each(|violation| out.error(violation));
+    if lists_all {
+        let counts = report.checked.iter().map(|(name, count)| format!("{name} {}", grouped(*count)));
+        flow("checked ", counts, "; ", out.style.width.min(TEXT_WIDTH)).iter().for_each(|line| out.dim(line));
+        out.dim("not checked here, only by kvsim simulate:");
+        report.unchecked.iter().for_each(|(name, what)| out.dim(&format!("  {name}: {what}")));
+    }
+}
+
+fn help_text(out: &mut TextWriter, subject: help::HelpSubject) {
+    help::text(subject, out.style.width).iter().for_each(|line| out.line(line));
+    if out.base == TimeBase::Wall {
+        help::simulated_only(subject, out.style.width).iter().for_each(|line| out.line(line));
+    }
+}
+
+/// Writes a row for each item, then their number.
+fn list<T>(out: &mut TextWriter, items: &[T], noun: &str, row: impl Fn(&T) -> String) {
+    items.iter().for_each(|item| out.row(&row(item)));
+    out.dim(&counted(items.len() as u64, noun));
+}
+
+fn virtual_time(now: Time) -> String {
+    format!("virtual time {}", clock(now))
+}
+
+/// Returns `text` with `prefix` in front, unless it is there already.
 pub(crate) fn with_prefix(prefix: &str, text: &str) -> String {
     if text.starts_with(prefix) { text.to_owned() } else { format!("{prefix}{text}") }
 }
 
-fn len<T>(items: &[T]) -> u64 {
-    u64::try_from(items.len()).unwrap_or(u64::MAX)
-}
-
-/// The width of a list in words: an ordinary terminal's.
+/// The most undone commands that `back` lists.
+const MAX_UNDONE: usize = 10;
+/// The width of an ordinary terminal, in columns.
 const TEXT_WIDTH: usize = 80;

@@ -1,26 +1,29 @@
-//! Text on its way out. Everything put on a page passes the escaper; only the page itself adds colour.
+//! [`TextWriter`], which collects the lines of a response, and functions that break text into lines.
 
 use anstyle::{AnsiColor, Style};
+use console::{Alignment, pad_str};
 
-use super::TextStyle;
+use super::text::with_prefix;
+use super::{TextStyle, TimeBase, widest};
 use crate::command::escape;
 
-/// Lines of text, escaped, with restrained colour if it is wanted. On a terminal sentences are broken between words
-/// where they would run over its edge.
-#[derive(Debug, Default)]
+/// A buffer for text output. It escapes all text, and only it adds colour.
+///
+/// On a terminal, lines are folded between words at the edge of the window. Rows are never folded.
+#[derive(Debug)]
 pub struct TextWriter {
     bytes: Vec<u8>,
-    color: bool,
-    width: Option<usize>,
+    pub(super) style: TextStyle,
+    pub(super) base: TimeBase,
 }
 
 impl TextWriter {
-    /// An empty page.
-    pub fn new(look: TextStyle) -> TextWriter {
-        TextWriter { bytes: Vec::new(), color: look.color, width: Some(look.width).filter(|_| look.terminal) }
+    /// Returns an empty writer.
+    pub fn new(style: TextStyle) -> TextWriter {
+        TextWriter { bytes: Vec::new(), style, base: TimeBase::Virtual }
     }
 
-    /// A line that stays one: a row of a table, or what came from outside.
+    /// Adds a line that is never folded: a row of a table, or user data.
     pub fn row(&mut self, text: &str) {
         self.styled(Style::new(), escape::escaped(text.as_bytes()));
     }
@@ -28,84 +31,119 @@ impl TextWriter {
     /// Adds a row whose parts have their own styles.
     pub(super) fn spans(&mut self, spans: impl IntoIterator<Item = (Style, String)>) {
         for (style, text) in spans {
-            let style = if self.color { style } else { Style::new() };
+            let style = if self.style.color { style } else { Style::new() };
             self.bytes.extend(format!("{style}{}{style:#}", escape::escaped(text.as_bytes())).bytes());
         }
         self.bytes.push(b'\n');
     }
 
-    /// A line.
+    /// Adds a line of plain text.
     pub fn line(&mut self, text: &str) {
         self.sentence(Style::new(), text);
     }
 
-    /// A line that may be overlooked.
+    /// Adds a dim line, for details.
     pub fn dim(&mut self, text: &str) {
         self.sentence(Style::new().dimmed(), text);
     }
 
-    /// A line that says what the command did.
+    /// Adds a bold line, for the outcome of a command.
     pub fn lead(&mut self, text: &str) {
         self.sentence(Style::new().bold(), text);
     }
 
-    /// A line that says what went wrong.
+    /// Adds a red line.
     pub fn error(&mut self, text: &str) {
         self.sentence(AnsiColor::Red.on_default(), text);
     }
 
-    /// An error, and on a line of its own what to do about it.
+    /// Adds an error message, with its hint on a line of its own.
     pub fn failure(&mut self, error: &str) {
         let (what, hint) = split_hint(error);
         self.error(what);
         hint.into_iter().for_each(|hint| self.line(&format!("hint: {hint}")));
     }
 
-    /// A value with a line end, byte for byte. Never for a terminal.
+    /// Adds a value and a line end without escaping. Never use this for a terminal.
     pub fn raw(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
         self.bytes.push(b'\n');
     }
 
-    /// Clears a terminal's screen, and what has scrolled out of it.
+    /// Clears a terminal's screen and its scrollback.
     pub fn clear_screen(&mut self) {
         self.bytes.extend_from_slice(b"\x1b[H\x1b[2J\x1b[3J");
     }
 
-    /// The page.
+    /// Returns the text.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
+    /// Adds a dim line for each note.
+    pub(super) fn notes(&mut self, notes: &[String]) {
+        notes.iter().for_each(|note| self.dim(&with_prefix("note: ", note)));
+    }
+
+    /// Adds a table without borders. The first `labels` columns are aligned left, the others right.
+    ///
+    /// A narrow terminal loses columns from the right, and a line below the table names them.
+    pub(super) fn table<const N: usize>(
+        &mut self,
+        header: [&str; N],
+        labels: usize,
+        rows: impl IntoIterator<Item = [String; N]>,
+    ) {
+        let rows: Vec<[String; N]> = std::iter::once(header.map(str::to_owned)).chain(rows).collect();
+        let mut widths: Vec<usize> = (0..N).map(|column| widest(rows.iter().map(|row| &row[column]))).collect();
+        let total = |widths: &[usize]| widths.iter().sum::<usize>() + 2 * (widths.len() - 1);
+        while self.style.terminal && widths.len() > MIN_COLUMNS && total(&widths) > self.style.width {
+            widths.pop();
+        }
+        for row in &rows {
+            let cells = row.iter().zip(&widths).enumerate().map(|(column, (cell, width))| {
+                pad_str(cell, *width, if column < labels { Alignment::Left } else { Alignment::Right }, None)
+            });
+            self.row(Vec::from_iter(cells).join("  ").trim_end());
+        }
+        if widths.len() < N {
+            self.dim(&format!("a wider window shows {}", header[widths.len()..].join(", ")));
+        }
+    }
+
     fn sentence(&mut self, style: Style, text: &str) {
         let text = escape::escaped(text.as_bytes());
-        match self.width {
-            Some(width) => fold(&text, width, 0).into_iter().for_each(|line| self.styled(style, line)),
-            None => self.styled(style, text),
+        if self.style.terminal {
+            fold(&text, self.style.width, 0).into_iter().for_each(|line| self.styled(style, line));
+        } else {
+            self.styled(style, text);
         }
     }
 
     fn styled(&mut self, style: Style, text: String) {
-        let line = if self.color { format!("{style}{text}{style:#}\n") } else { text + "\n" };
+        let line = if self.style.color { format!("{style}{text}{style:#}\n") } else { text + "\n" };
         self.bytes.extend_from_slice(line.as_bytes());
     }
 }
 
-/// What happened, and what to do about it: the part of an error behind its last semicolon.
+/// The number of columns that a table keeps in the narrowest window.
+const MIN_COLUMNS: usize = 4;
+
+/// Splits an error message at its last semicolon, into what happened and what to do.
 pub fn split_hint(error: &str) -> (&str, Option<&str>) {
     error.rsplit_once("; ").map_or((error, None), |(what, hint)| (what, Some(hint)))
 }
 
-/// Breaks a line between words where it is longer than `width` characters; the lines after the first are indented. Runs of
-/// spaces within a line stay, a word that is too long by itself, and a figure with its `%`.
+/// Breaks `text` between words into lines of at most `width` characters. Indents the lines after the first.
+///
+/// Keeps runs of spaces within a line. Never breaks a word, or a number from its `%`.
 pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let mut rest = text.to_owned();
     while let Some((end, c)) = rest.char_indices().nth(width) {
         let start = rest.get(..end + c.len_utf8()).unwrap_or_default();
-        let is_place = |at: usize| !rest.get(at + 1..).is_some_and(|tail| tail.starts_with('%'));
-        let places = start.rmatch_indices(' ').map(|(at, _)| at);
-        let Some(at) = places.into_iter().find(|at| is_place(*at)).filter(|at| *at > indent) else { break };
+        let mut spaces = start.rmatch_indices(' ').map(|(at, _)| at);
+        let Some(at) = spaces.find(|at| !rest[at + 1..].starts_with('%')).filter(|at| *at > indent) else { break };
         let tail = rest.split_off(at);
         lines.push(std::mem::replace(&mut rest, " ".repeat(indent) + tail.trim_start()));
     }
@@ -113,25 +151,20 @@ pub fn fold(text: &str, width: usize, indent: usize) -> Vec<String> {
     lines
 }
 
-/// Puts `items` behind `prefix` with `separator` between them, on lines of at most `width` bytes where the items allow
-/// it; the lines after the first are indented by the prefix.
-pub fn flow(prefix: &str, items: &[String], separator: &str, width: usize) -> Vec<String> {
-    let mut lines = vec![prefix.to_owned()];
-    let mut fresh = true;
-    for item in items {
-        let end = separator.trim_end();
-        let full = lines.last().is_some_and(|line| line.len() + separator.len() + item.len() + end.len() > width);
-        if full && !fresh {
-            lines.last_mut().into_iter().for_each(|line| line.push_str(end));
-            lines.push(" ".repeat(prefix.len()));
-            fresh = true;
+/// Joins `items` with `separator` after `prefix`, on lines of at most `width` bytes where the items allow it.
+///
+/// The lines after the first are indented by the length of the prefix.
+pub fn flow(prefix: &str, items: impl IntoIterator<Item: AsRef<str>>, separator: &str, width: usize) -> Vec<String> {
+    let (mut lines, mut line, end) = (Vec::new(), prefix.to_owned(), separator.trim_end());
+    for (nth, item) in items.into_iter().enumerate() {
+        if nth > 0 && line.len() + separator.len() + item.as_ref().len() + end.len() > width {
+            lines.push(std::mem::replace(&mut line, " ".repeat(prefix.len())) + end);
+        } else if nth > 0 {
+            line += separator;
         }
-        if let Some(line) = lines.last_mut() {
-            line.push_str(if fresh { "" } else { separator });
-            line.push_str(item);
-        }
-        fresh = false;
+        line += item.as_ref();
     }
+    lines.push(line);
     lines
 }
 

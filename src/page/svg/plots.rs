@@ -19,10 +19,9 @@ pub fn findings(findings: &Findings) -> String {
 
 /// Draws one plot for the page.
 pub fn plot(plot: &Plot) -> PlotImage {
-    let (Plot::Lines { title, .. } | Plot::Bars { title, .. }) = plot;
     let mut sheet = Sheet::new();
     sheet.plot(plot);
-    PlotImage { title: escape::escaped(title.as_bytes()), svg: sheet.finish(title).into() }
+    PlotImage { title: escape::escaped(plot.title().as_bytes()), svg: sheet.finish(plot.title()).into() }
 }
 
 /// A picture that grows downwards.
@@ -45,8 +44,7 @@ impl Sheet {
     }
 
     fn plot(&mut self, plot: &Plot) {
-        let (Plot::Lines { title, .. } | Plot::Bars { title, .. }) = plot;
-        self.paragraph("bold", title, 78, ROW);
+        self.paragraph("bold", plot.title(), 78, ROW);
         self.y += 6.0;
         match plot {
             Plot::Lines { x_label, scales, curves, marks, .. } => {

@@ -1,11 +1,12 @@
 use super::*;
 use crate::command::findings::{Plot, Scale};
+use crate::command::render::TextStyle;
 
-fn shown(tables: Vec<FigureTable>, plots: Vec<Plot>, look: TextStyle) -> String {
+fn shown(tables: Vec<FigureTable>, plots: Vec<Plot>, style: TextStyle) -> String {
     let (headline, remarks) = ("The answer.".to_owned(), vec!["A remark.".to_owned()]);
-    let mut page = TextWriter::new(look);
-    text(&mut page, &Findings { headline, tables, plots, remarks, ..Findings::default() }, look);
-    String::from_utf8(page.into_bytes()).unwrap()
+    let mut out = TextWriter::new(style);
+    text(&mut out, &Findings { headline, tables, plots, remarks, ..Findings::default() });
+    String::from_utf8(out.into_bytes()).unwrap()
 }
 
 fn terminal(width: usize) -> TextStyle {

@@ -37,8 +37,8 @@ fn shares_add_up() {
 
 #[test]
 fn ratios_of_nothing() {
-    assert_eq!(percent(ratio(0, 0)), "0.0 %");
-    assert_eq!(percent(ratio(2_154, 9_000)), "23.9 %");
+    assert_eq!(share(0, 0), "0.0 %");
+    assert_eq!(share(2_154, 9_000), "23.9 %");
     assert_eq!(percent(f64::NAN), "0.0 %");
 }
 

@@ -1,0 +1,105 @@
+//! `addnode`, `removenode`, `plan` and `repair`: the data that moved, compared with the minimum and with `hash mod N`.
+
+use super::numbers::share;
+use super::{TextWriter, TimeBase, bytes, counted, grouped, percent};
+use crate::cluster::{NewPrimaries, PairReport, RepairReport, RingChangeReport, RingPlan};
+use crate::protocol::ring_change::RepairStats;
+use crate::types::Time;
+
+pub(super) fn added(out: &mut TextWriter, report: &RingChangeReport) {
+    out.lead(&format!("Node added: {} ({})", report.nodes.join(", "), counted(report.tokens.into(), "token")));
+    movement(out, report, ["moved", "got"]);
+    if out.style.terminal && report.new_primaries.is_none() {
+        out.dim("help hashing shows a join with many keys, against hash mod N");
+    }
+}
+
+pub(super) fn removed(out: &mut TextWriter, report: &RingChangeReport) {
+    out.lead(&format!("{} ({})", nodes_removed(&report.nodes), counted(report.tokens.into(), "token")));
+    movement(out, report, ["moved", "got"]);
+}
+
+/// Shows the removal of live nodes whose keys could not be counted.
+pub(super) fn handed_over(out: &mut TextWriter, nodes: &[String], pairs: &[PairReport], took: Time) {
+    out.lead(&nodes_removed(nodes));
+    transfers(out, pairs, "key");
+    out.dim(&TimeBase::Wall.timespan(took));
+}
+
+fn nodes_removed(nodes: &[String]) -> String {
+    format!("{} removed: {}", if nodes.len() == 1 { "Node" } else { "Nodes" }, nodes.join(", "))
+}
+
+/// Shows the members as Riak's `cluster plan` does, then the data that would move.
+pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
+    let rows = plan.members.iter().map(|member| {
+        let pending = if member.status == "leaving" { 0.0 } else { member.pending };
+        [member.status.to_owned(), percent(member.ring), percent(pending), member.id.clone()]
+    });
+    out.table(["status", "ring", "pending", "node"], 4, rows);
+    let count = |status: &str| plan.members.iter().filter(|member| member.status == status).count();
+    let [valid, leaving, joining, down] = ["valid", "leaving", "joining", "down"].map(count);
+    out.dim(&format!("Valid:{valid} / Leaving:{leaving} / Joining:{joining} / Down:{down}"));
+    movement(out, &plan.change, ["would move", "would get"]);
+    if plan.change.copies > 0 {
+        out.line(&format!("at least {} to move", grouped(plan.change.minimum)));
+        if let (Some(sender), Some(receiver)) = (plan.busiest_sender(), plan.busiest_receiver()) {
+            out.line(&format!("{} in all", bytes(plan.bytes())));
+            for (role, node) in [("sender", sender), ("receiver", receiver)] {
+                out.line(&format!("busiest {role} {}: {}, {}", node.id, counted(node.keys, "key"), bytes(node.bytes)));
+            }
+        }
+        let (before, after) = (plan.balance_before, plan.balance_after);
+        out.line(&format!("balance: coefficient of variation {:.3}, then {:.3}", before.0, after.0));
+        out.line(&format!("fullest {:.3} of the mean, then {:.3}", before.1, after.1));
+    }
+    let change = if plan.joins { "addnode" } else { "removenode" };
+    let force = if plan.is_forced { " --force" } else { "" };
+    out.dim(&format!("this is only a plan; {change} {}{force} does it", plan.change.nodes.join(" ")));
+}
+
+pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
+    let RepairStats { groups, digests, tombstones, dropped } = report.compared;
+    match report.pairs.iter().map(|pair| pair.keys).sum() {
+        0 if dropped > 0 => out.lead("the replicas are equal again"),
+        0 if report.left_out.is_empty() => out.lead("nothing to repair: the replicas are equal"),
+        0 => out.lead("nothing to repair among those that were compared"),
+        repaired => out.lead(&format!("repaired {}", counted(repaired, "version"))),
+    }
+    transfers(out, &report.pairs, "version");
+    if !report.left_out.is_empty() {
+        out.line(&format!("without {}: did not answer, or cannot write", report.left_out.join(" ")));
+    }
+    if dropped > 0 {
+        out.line(&format!("{} dropped that other replicas know to be deleted", counted(dropped, "value")));
+    }
+    // Live nodes report no groups.
+    let ranges = if groups == 0 { String::new() } else { format!(" {} of ranges", counted(groups, "group")) };
+    let purged = if tombstones == 0 { String::new() } else { format!("; {} may go", counted(tombstones, "tombstone")) };
+    out.dim(&format!("compared{ranges} by {}{purged}; {}", counted(digests, "digest"), out.base.timespan(report.took)));
+}
+
+/// Shows the data that a change moves. The verbs are in the past tense, or in the conditional for a plan.
+fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str; 2]) {
+    if report.copies == 0 && report.copied == 0 {
+        return out.line("nothing to move: there are no keys");
+    }
+    let [copied, copies] = [report.copied, report.copies].map(grouped);
+    let (actual, fair) = (share(report.copied, report.copies), percent(report.fair_share));
+    out.line(&format!("{moved} {copied} of {copies} copies ({actual}; fair share {fair})"));
+    if let Some(NewPrimaries { keys, on_ring, by_modulo }) = report.new_primaries {
+        let ring = format!("{} of {} {got} a new primary", grouped(on_ring), counted(keys, "key"));
+        let modulo = format!("with hash mod N, {}", grouped(by_modulo));
+        out.line(&format!("{ring} ({}); {modulo} ({})", share(on_ring, keys), share(by_modulo, keys)));
+    }
+    transfers(out, &report.pairs, "key");
+    if !report.is_remote {
+        out.line(&format!("{} between the other nodes", counted(report.between_others, "key")));
+    }
+}
+
+fn transfers(out: &mut TextWriter, pairs: &[PairReport], noun: &str) {
+    for pair in pairs {
+        out.line(&format!("{} -> {}: {}, {}", pair.from, pair.to, counted(pair.keys, noun), bytes(pair.bytes)));
+    }
+}
