@@ -1,347 +1,438 @@
-//! What an operator has begun and waits for: the ring changed, the replicas made equal, all data deleted, a node started.
+//! Admin commands: add or remove nodes, restart a node, repair the replicas, delete all data.
 //!
-//! An [`AdminJob`] is polled between events, by whoever plays them. A command of the prompt plays on until it is over;
-//! `kvsim serve` looks at it again and again while the requests of other clients go on.
+//! Every command runs as one [`AdminJob`]. [`Cluster::start_admin`] validates it, and then the job passes through the
+//! states of [`AdminState`]: it waits for an idle leader, submits a change to it, and waits for the change to end.
+//!
+//! A job is polled between events. The blocking methods play events until it is done; `kvsim serve` polls it while the
+//! requests of other clients go on.
 
-use super::change::{ChangeKind, ChangeTimeout, LEADER_TIMEOUT};
+use std::collections::BTreeSet;
+use std::task::{Poll, ready};
+
+use super::change::ChangeKind;
 use super::report::{RepairReport, RestartReport, RingChangeReport};
 use super::{Cluster, NodeId};
-use crate::error::Error;
-use crate::node::{Node, Now};
-use crate::protocol::ring_change::{Change, ChangeOutcome};
-use crate::sim::trace::TraceEvent;
-use crate::types::Time;
+use crate::error::{Error, outcome};
+use crate::node::{self, MemberHealth, Now};
+use crate::protocol::election::ELECTION_BOUND;
+use crate::protocol::ring_change::{Change, ChangeOutcome, TransferStats};
+use crate::ring::Member;
+use crate::types::{MAX_VNODES, Time, check_label};
 
-/// What an operator wants done.
+/// The longest wait for a change: enough virtual time to copy any amount of data that fits into memory.
+const CHANGE_TIMEOUT: Time = Time(600_000_000);
+/// The longest wait for a leader: twice the time that a connected majority needs to elect one.
+pub(super) const LEADER_TIMEOUT: Time = Time(2 * ELECTION_BOUND.0);
+
+/// A command of the operator.
 #[derive(Clone, Debug)]
 pub enum AdminCommand {
-    /// A node joins.
+    /// Adds a node to the ring.
     AddNode {
-        /// Its name.
+        /// The name of the new node.
         label: String,
-        /// Its tokens are `vnodes` times that.
+        /// The node gets `weight` times `vnodes` tokens.
         weight: f64,
-        /// Through whom, if not the first that serves.
+        /// The node to join through; `None` for the first one that serves.
         via: Option<String>,
     },
-    /// Nodes leave in one change.
+    /// Removes nodes from the ring in one change.
     RemoveNodes {
-        /// One, or several that are down.
+        /// One node, or several that are all down.
         labels: Vec<String>,
-        /// They are down: the survivors have what is copied.
+        /// Allows removing nodes that are down. Their ranges are copied from the surviving replicas.
         force: bool,
     },
-    /// A node that is down, or whose log has failed, starts again.
+    /// Restarts a node that is down or whose log has failed.
     Restart {
-        /// Its name.
+        /// The name of the node.
         label: String,
     },
-    /// The replicas are made equal.
+    /// Runs anti-entropy repair on all ranges.
     Repair,
-    /// All keys are deleted.
+    /// Deletes all keys.
     ClearData,
 }
 
-/// What came of it.
+/// The result of an [`AdminCommand`].
 #[derive(Debug)]
 pub enum AdminResult {
     /// A node has joined.
     Added(RingChangeReport),
     /// Nodes have left.
     Removed(RingChangeReport),
-    /// A node has started.
+    /// A node has restarted.
     Restarted(RestartReport),
     /// The replicas are equal.
     Repaired(RepairReport),
-    /// So many keys were there.
+    /// This many keys were deleted.
     Cleared(u64),
 }
 
-/// An order that is being carried out.
+/// An [`AdminCommand`] in progress.
 #[derive(Debug)]
 pub struct AdminJob {
     work: AdminWork,
-    phase: AdminState,
+    state: AdminState,
+    /// Starts anew with each state.
+    timer: WaitTimer,
     started: Time,
 }
 
+/// A validated command.
 #[derive(Debug)]
 enum AdminWork {
     Add { label: String, weight: f64, contact: Option<NodeId> },
-    Remove { change: Change, nodes: Vec<NodeId>, are_dead: bool },
-    Restart { id: NodeId, report: RestartReport, give_up: Time },
+    Remove { nodes: BTreeSet<NodeId>, change: Change },
+    Restart { id: NodeId, report: RestartReport },
     Repair,
     Clear { keys: u64 },
 }
 
-#[derive(Debug)]
+/// The states of a job, in order. A job may skip the first ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum AdminState {
-    /// Voters were appointed, and one of them has to be elected by then.
-    Leader { by: Time },
-    /// A leader has to have nothing else in hand by then.
-    Turn(LeaderWait),
-    /// It goes on by itself.
-    UnderWay(ChangeTimeout),
+    /// The operator has appointed new voters, and they are electing a leader.
+    Electing,
+    /// The job waits for a leader that runs no other change.
+    Queued,
+    /// The cluster carries on by itself, and the job waits for the end.
+    Running,
 }
 
-/// Patience with leaders.
+/// The times from which the timeouts of a wait count.
 #[derive(Debug)]
-pub(super) struct LeaderWait {
-    by: Time,
-    leader_by: Option<Time>,
+pub(super) struct WaitTimer {
+    pub(super) since: Time,
+    /// The last time at which a leader was running a change.
+    last_led: Time,
+    /// The start of the current wait for a leader, while a job is queued.
+    leaderless_since: Option<Time>,
 }
 
-impl LeaderWait {
-    pub(super) fn at(now: Time) -> LeaderWait {
-        LeaderWait { by: now.plus(LEADER_TIMEOUT), leader_by: None }
-    }
-}
-
-impl AdminJob {
-    /// Whether nothing has begun yet that goes on by itself.
-    fn is_waiting(&self) -> bool {
-        !matches!(self.phase, AdminState::UnderWay(_))
+impl WaitTimer {
+    pub(super) fn new(now: Time) -> WaitTimer {
+        WaitTimer { since: now, last_led: now, leaderless_since: None }
     }
 }
 
 impl Cluster {
-    /// Begins what an order asks for, as far as it does at once. An error: nothing was changed, or it says what.
-    pub(crate) fn start_admin(&mut self, order: AdminCommand) -> Result<AdminJob, Error> {
-        if !matches!(order, AdminCommand::Restart { .. }) {
+    /// Adds a node with `weight` times `vnodes` tokens, and waits until the ring has changed.
+    pub fn add_node(&mut self, label: &str, weight: f64) -> Result<RingChangeReport, Error> {
+        let result = self.run_admin(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })?;
+        if let AdminResult::Added(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Removes a node and waits until the ring has changed. A node that is down needs `force`.
+    pub fn remove_node(&mut self, label: &str, force: bool) -> Result<RingChangeReport, Error> {
+        self.remove_nodes(&[label], force)
+    }
+
+    /// Removes nodes in one change and waits for it.
+    ///
+    /// Several nodes can leave together only by `force`, when all of them are down. Removing them one by one may be
+    /// impossible, because each removal could need the others.
+    pub fn remove_nodes(&mut self, labels: &[impl AsRef<str>], force: bool) -> Result<RingChangeReport, Error> {
+        let labels = labels.iter().map(|label| label.as_ref().to_owned()).collect();
+        let result = self.run_admin(AdminCommand::RemoveNodes { labels, force })?;
+        if let AdminResult::Removed(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Restarts a node that is down or whose log has failed. It recovers from its log, and hands over the ranges that
+    /// it lost meanwhile.
+    ///
+    /// # Errors
+    /// E136 if the node is up. E101, E102 and others if its log is damaged or missing; then it stays down.
+    pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
+        let result = self.run_admin(AdminCommand::Restart { label: label.to_owned() })?;
+        if let AdminResult::Restarted(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Runs anti-entropy repair: the replicas of every range compare digests and exchange the versions that differ.
+    ///
+    /// Nodes that do not answer are left out and named in the report. Afterwards, tombstones that all replicas of a
+    /// range hold may be dropped.
+    ///
+    /// # Errors
+    /// E135 without nodes, E136 if no node answers, E301 while the ring changes.
+    pub fn repair(&mut self) -> Result<RepairReport, Error> {
+        let result = self.run_admin(AdminCommand::Repair)?;
+        if let AdminResult::Repaired(report) = result { Ok(report) } else { unreachable!("{result:?}") }
+    }
+
+    /// Deletes all keys on all nodes with one topology entry. Returns the number of keys that were visible.
+    pub fn clear_data(&mut self) -> Result<u64, Error> {
+        let result = self.run_admin(AdminCommand::ClearData)?;
+        if let AdminResult::Cleared(keys) = result { Ok(keys) } else { unreachable!("{result:?}") }
+    }
+
+    /// Like [`Cluster::add_node`], but returns as soon as the leader has begun the change.
+    pub fn start_add_node(&mut self, label: &str, weight: f64) -> Result<(), Error> {
+        self.launch(AdminCommand::AddNode { label: label.to_owned(), weight, via: None })
+    }
+
+    /// Like [`Cluster::remove_node`], but returns as soon as the leader has begun the change.
+    pub fn start_remove_node(&mut self, label: &str, force: bool) -> Result<(), Error> {
+        self.launch(AdminCommand::RemoveNodes { labels: vec![label.to_owned()], force })
+    }
+
+    /// Like [`Cluster::clear_data`], but returns as soon as the leader has begun the change.
+    pub fn start_clear_data(&mut self) -> Result<(), Error> {
+        self.launch(AdminCommand::ClearData)
+    }
+
+    fn run_admin(&mut self, command: AdminCommand) -> Result<AdminResult, Error> {
+        let mut job = self.start_admin(command)?;
+        self.run_until(|cluster| cluster.poll_job(&mut job))
+    }
+
+    fn launch(&mut self, command: AdminCommand) -> Result<(), Error> {
+        let mut job = self.start_admin(command)?;
+        self.run_until(|cluster| cluster.poll_running(&mut job))
+    }
+
+    /// Validates a command and does the part of it that takes no time.
+    pub(crate) fn start_admin(&mut self, command: AdminCommand) -> Result<AdminJob, Error> {
+        if !matches!(command, AdminCommand::Restart { .. }) {
             self.check_room()?;
         }
-        let started = self.simulation.now;
-        let turn = AdminState::Turn(LeaderWait::at(self.simulation.now));
-        let (work, phase) = match order {
-            AdminCommand::AddNode { label, weight, via } => self.begin_joining(label, weight, via.as_deref())?,
-            AdminCommand::RemoveNodes { labels, force } => self.begin_leaving(&labels, force)?,
-            AdminCommand::Restart { label } => self.begin_restart(label)?,
-            AdminCommand::Repair => {
-                self.check_repair()?;
-                (AdminWork::Repair, turn)
+        let mut state = AdminState::Queued;
+        let work = match command {
+            AdminCommand::AddNode { label, weight, via } => {
+                let contact = via.map(|via| self.find_coordinator(&via)).transpose()?;
+                let member = self.joiner(&label, weight)?;
+                if self.topology.nodes().is_empty() {
+                    self.add_first_node(member)?;
+                    state = AdminState::Running;
+                }
+                AdminWork::Add { label, weight, contact }
             }
+            AdminCommand::RemoveNodes { labels, force } => {
+                let (nodes, change) = self.removal(&labels, force)?;
+                if matches!(change, Change::ForceRemove(_)) && !self.missing_voters().is_empty() {
+                    self.check_survivors(&nodes)?;
+                    self.appoint_voters()?;
+                    state = AdminState::Electing;
+                }
+                AdminWork::Remove { nodes, change }
+            }
+            AdminCommand::Restart { label } => {
+                let (id, report) = self.restart_process(&label)?;
+                let is_current = self.topology_at(id).is_some_and(|own| own.epoch() >= self.topology.epoch());
+                if self.nodes.len() == 1 && !(is_current && self.topology.record().voters.contains(&id)) {
+                    // No other node is left to tell it the topology or to make it a voter.
+                    self.appoint_voters()?;
+                    state = AdminState::Electing;
+                }
+                AdminWork::Restart { id, report }
+            }
+            AdminCommand::Repair if self.nodes.is_empty() => return self.check_no_change().and(Err(Error::NoNodes)),
+            AdminCommand::Repair => self.check_ready().map(|()| AdminWork::Repair)?,
             AdminCommand::ClearData => {
-                let keys = self.check_clear()?;
-                let is_empty = self.simulation.nodes.is_empty();
-                (
-                    AdminWork::Clear { keys },
-                    if is_empty { AdminState::UnderWay(ChangeTimeout::from(self.simulation.now)) } else { turn },
-                )
+                self.check_ready()?;
+                if self.nodes.is_empty() {
+                    state = AdminState::Running;
+                }
+                AdminWork::Clear { keys: self.count() }
             }
         };
-        Ok(AdminJob { work, phase, started })
+        Ok(AdminJob { work, state, timer: WaitTimer::new(self.now), started: self.now })
     }
 
-    /// Whether an undertaking is over: what came of it.
-    pub(crate) fn poll_admin(&mut self, undertaking: &mut AdminJob) -> Option<Result<AdminResult, Error>> {
-        if let Some(Err(error)) = self.poll_beginning(undertaking) {
-            return Some(Err(error));
+    /// Advances a job, and returns its result once it is done.
+    pub(crate) fn poll_admin(&mut self, job: &mut AdminJob) -> Option<Result<AdminResult, Error>> {
+        if let Poll::Ready(result) = self.poll_job(job) { Some(result) } else { None }
+    }
+
+    fn poll_job(&mut self, job: &mut AdminJob) -> Poll<Result<AdminResult, Error>> {
+        ready!(self.poll_running(job))?;
+        if !matches!(job.work, AdminWork::Restart { .. }) {
+            ready!(self.poll_change(&mut job.timer, self.has_no_change()))?;
         }
-        self.poll_end(undertaking)
-    }
-
-    /// Carries an order out, playing events until it is over.
-    pub(super) fn carry_out(&mut self, order: AdminCommand) -> Result<AdminResult, Error> {
-        let mut undertaking = self.start_admin(order)?;
-        loop {
-            if let Some(done) = self.poll_admin(&mut undertaking) {
-                return done;
+        let missing = || unreachable!("a change that is over has an outcome");
+        Poll::Ready(match &mut job.work {
+            AdminWork::Add { .. } => self.take_ring_change().unwrap_or_else(missing).map(AdminResult::Added),
+            AdminWork::Remove { .. } => self.take_ring_change().unwrap_or_else(missing).map(AdminResult::Removed),
+            AdminWork::Restart { id, report } => {
+                report.notes.extend(ready!(self.poll_settled(&[*id], &mut job.timer))?);
+                Ok(AdminResult::Restarted(report.clone()))
             }
-            assert!(self.step(), "who waits for a leader or a change has a timer or a message in the queue");
-        }
-    }
-
-    /// Plays events until an order is under way.
-    pub(super) fn set_out(&mut self, order: AdminCommand) -> Result<(), Error> {
-        let mut undertaking = self.start_admin(order)?;
-        while undertaking.is_waiting() {
-            match self.poll_beginning(&mut undertaking) {
-                Some(begun) => begun?,
-                None => assert!(self.step(), "who waits for a leader has a timer or a message in the queue"),
-            }
-        }
-        Ok(())
-    }
-
-    /// Goes on until it is under way, or has to wait.
-    fn poll_beginning(&mut self, undertaking: &mut AdminJob) -> Option<Result<(), Error>> {
-        if let AdminState::Leader { by } = undertaking.phase {
-            match self.look_for_leader(by)? {
-                Err(error) => return Some(Err(error)),
-                Ok(_) => {
-                    undertaking.phase = match undertaking.work {
-                        AdminWork::Restart { .. } => self.begin_settling(&mut undertaking.work),
-                        _ => AdminState::Turn(LeaderWait::at(self.simulation.now)),
-                    };
-                }
-            }
-        }
-        if let AdminState::Turn(turn) = &mut undertaking.phase {
-            let begun = self.look_for_turn(turn)?.and_then(|()| self.begin_work(&undertaking.work));
-            if let Err(error) = begun {
-                return Some(Err(error));
-            }
-            undertaking.phase = AdminState::UnderWay(ChangeTimeout::from(self.simulation.now));
-        }
-        Some(Ok(()))
-    }
-
-    /// Whether there is a leader that can propose; an error if none has come `by` then.
-    pub(super) fn look_for_leader(&self, by: Time) -> Option<Result<NodeId, Error>> {
-        if let Some(leader) = self.ready_leader() {
-            return Some(Ok(leader));
-        }
-        // Without a majority nobody can be elected, however long one waits.
-        let is_hopeless = !self.missing_voters().is_empty();
-        let is_over =
-            is_hopeless || self.simulation.now > by || self.is_interrupted() || self.queue.next_at().is_none();
-        is_over.then(|| Err(self.no_leader()))
-    }
-
-    /// Whether a leader can take an operator's change: a new one sees first to what waited for it. E204 if none comes, E301
-    /// if what is under way does not end.
-    pub(super) fn look_for_turn(&self, turn: &mut LeaderWait) -> Option<Result<(), Error>> {
-        let leader_by = *turn.leader_by.get_or_insert(self.simulation.now.plus(LEADER_TIMEOUT));
-        let leader = match self.look_for_leader(leader_by)? {
-            Ok(leader) => leader,
-            Err(error) => return Some(Err(error)),
-        };
-        turn.leader_by = None;
-        if self.ring_change().is_none() && self.agent(leader).is_some_and(|agent| agent.change().is_none()) {
-            return Some(Ok(()));
-        }
-        let is_over = self.simulation.now > turn.by
-            || self.is_interrupted()
-            || self.blocked().is_some()
-            || self.queue.next_at().is_none();
-        is_over.then(|| Err(self.in_the_way()))
-    }
-
-    fn begin_work(&mut self, work: &AdminWork) -> Result<(), Error> {
-        match work {
-            AdminWork::Add { label, weight, contact } => {
-                let member = self.joiner(label, *weight)?;
-                self.create_node(&member, *contact)?;
-                let number = u64::from(member.vnodes);
-                self.note(TraceEvent { node: Some(member.id), number, ..self.event("add") });
-                self.begin_change(ChangeKind::Add(member.id), Change::Add(member));
-            }
-            AdminWork::Remove { change, nodes, are_dead } => {
-                for node in nodes {
-                    self.note(TraceEvent { node: Some(*node), ..self.event("remove") });
-                }
-                self.begin_change(ChangeKind::Remove { are_dead: *are_dead }, change.clone());
-            }
-            AdminWork::Repair => self.begin_change(ChangeKind::Repair, Change::Repair),
-            AdminWork::Clear { .. } => {
-                // Above every version given so far.
-                let newest = self.simulation.newest;
-                let version = |node: &mut Node, now: &Now| node.version(&Now { newest, ..*now });
-                let before = self.ready_leader().and_then(|leader| self.with_node(leader, version));
-                if let Some(before) = before {
-                    self.begin_change(ChangeKind::Clear(before), Change::Clear(before));
-                }
-            }
-            AdminWork::Restart { .. } => {}
-        }
-        Ok(())
-    }
-
-    fn poll_end(&mut self, undertaking: &mut AdminJob) -> Option<Result<AdminResult, Error>> {
-        let AdminJob { work, phase: AdminState::UnderWay(wait), started } = undertaking else { return None };
-        if let AdminWork::Restart { id, report, give_up } = work {
-            let (id, give_up) = (*id, *give_up);
-            let settled = self.look_whether(wait, |cluster| !cluster.has_to_settle(&[id], give_up))?;
-            let settled = self.settled(&[id], settled, &mut report.notes);
-            return Some(settled.map(|()| AdminResult::Restarted(report.clone())));
-        }
-        if let Err(error) = self.look_whether(wait, Cluster::has_no_change)? {
-            return Some(Err(error));
-        }
-        Some(match work {
-            AdminWork::Add { .. } | AdminWork::Remove { .. } => match self.take_ring_change() {
-                Some(ended) => ended.map(if matches!(work, AdminWork::Add { .. }) {
-                    AdminResult::Added
-                } else {
-                    AdminResult::Removed
-                }),
-                None => unreachable!("a change of the ring ends with a report or an error"),
-            },
             AdminWork::Repair => match self.changes.last.take() {
                 Some(ChangeOutcome::Aborted { silent }) => Err(Error::NodeDown { label: self.label(silent) }),
-                Some(ChangeOutcome::Complete(moved)) => Ok(AdminResult::Repaired(RepairReport::of(
-                    &moved,
-                    |node| self.label(node),
-                    self.now.since(*started),
-                ))),
-                None => unreachable!("a repair that is over has ended somehow"),
+                Some(ChangeOutcome::Complete(moved)) => {
+                    let report = RepairReport::of(&moved, |node| self.label(node), self.now.since(job.started));
+                    Ok(AdminResult::Repaired(report))
+                }
+                None => unreachable!("a repair that is over has an outcome"),
             },
             AdminWork::Clear { keys } => match self.changes.last.take() {
                 Some(ChangeOutcome::Aborted { silent }) => Err(Error::ChangeAborted { label: self.label(silent) }),
                 _ => Ok(AdminResult::Cleared(*keys)),
             },
-            AdminWork::Restart { .. } => return None,
         })
     }
 
-    fn begin_joining(
-        &mut self,
-        label: String,
-        weight: f64,
-        via: Option<&str>,
-    ) -> Result<(AdminWork, AdminState), Error> {
-        let contact = via.map(|via| self.named_coordinator(via)).transpose()?;
-        self.joiner(&label, weight)?;
-        let phase = if self.simulation.topology.nodes().is_empty() {
-            self.start_first_node(&label, weight)?;
-            AdminState::UnderWay(ChangeTimeout::from(self.simulation.now))
-        } else {
-            AdminState::Turn(LeaderWait::at(self.simulation.now))
-        };
-        Ok((AdminWork::Add { label, weight, contact }, phase))
-    }
-
-    fn begin_leaving(&mut self, labels: &[String], force: bool) -> Result<(AdminWork, AdminState), Error> {
-        let change = self.removal(labels, force)?;
-        let (nodes, are_dead) = match &change {
-            Change::ForceRemove(nodes) => (nodes.iter().copied().collect(), true),
-            Change::Remove(node) => (vec![*node], false),
-            _ => (Vec::new(), false),
-        };
-        let phase = if are_dead && !self.missing_voters().is_empty() {
-            self.check_survivors(&nodes)?;
-            self.replace_dead_voters()?;
-            AdminState::Leader { by: self.simulation.now.plus(LEADER_TIMEOUT) }
-        } else {
-            AdminState::Turn(LeaderWait::at(self.simulation.now))
-        };
-        Ok((AdminWork::Remove { change, nodes, are_dead }, phase))
-    }
-
-    fn begin_restart(&mut self, label: String) -> Result<(AdminWork, AdminState), Error> {
-        let (id, records, notes) = self.start_again_from_log(&label)?;
-        let knows_it =
-            self.topology_at(id).is_some_and(|topology| topology.epoch() >= self.simulation.topology.epoch());
-        let is_voter = self.simulation.topology.record().voters.contains(&id) && knows_it;
-        let mut work = AdminWork::Restart {
-            id,
-            report: RestartReport { node: label, records, notes },
-            give_up: self.simulation.now,
-        };
-        let phase = if self.simulation.nodes.len() == 1 && !is_voter {
-            // Who could tell it what was agreed on, or have it vote, is gone for good.
-            self.replace_dead_voters()?;
-            AdminState::Leader { by: self.simulation.now.plus(LEADER_TIMEOUT) }
-        } else {
-            self.begin_settling(&mut work)
-        };
-        Ok((work, phase))
-    }
-
-    fn begin_settling(&mut self, work: &mut AdminWork) -> AdminState {
-        if let AdminWork::Restart { give_up, .. } = work {
-            *give_up = self.begin_to_settle();
+    /// Advances a job until it is [running](AdminState::Running).
+    fn poll_running(&mut self, job: &mut AdminJob) -> Poll<Result<(), Error>> {
+        if job.state == AdminState::Electing {
+            ready!(self.poll_leader(job.timer.since))?;
+            (job.state, job.timer) = (AdminState::Queued, WaitTimer::new(self.now));
         }
-        AdminState::UnderWay(ChangeTimeout::from(self.simulation.now))
+        if job.state == AdminState::Queued {
+            ready!(self.poll_submit(&job.work, &mut job.timer))?;
+            (job.state, job.timer) = (AdminState::Running, WaitTimer::new(self.now));
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Waits for an idle leader and gives it the change.
+    fn poll_submit(&mut self, work: &AdminWork, timer: &mut WaitTimer) -> Poll<Result<(), Error>> {
+        if let AdminWork::Restart { .. } = work {
+            // The leader helps a restarted node without being asked.
+            self.changes.tasks.clear();
+            return Poll::Ready(Ok(()));
+        }
+        let leader = ready!(self.poll_idle_leader(timer))?;
+        match work {
+            AdminWork::Add { label, weight, contact } => {
+                let member = self.joiner(label, *weight)?;
+                let contact = contact.or_else(|| self.ids_where(|_, host| host.is_serving()).first().copied());
+                self.create_node(&member, self.empty_topology(), contact)?;
+                self.begin_change(leader, ChangeKind::Add, Change::Add(member));
+            }
+            AdminWork::Remove { nodes, change } => {
+                nodes.iter().for_each(|node| self.note(self.event_at(*node, "remove")));
+                let is_forced = matches!(change, Change::ForceRemove(_));
+                self.begin_change(leader, ChangeKind::Remove { is_forced }, change.clone());
+            }
+            AdminWork::Clear { .. } => {
+                // The version of the clearing must be above every version issued so far.
+                let newest = self.newest;
+                if let Some(before) = self.with_node(leader, |node, now| node.version(&Now { newest, ..*now })) {
+                    self.begin_change(leader, ChangeKind::Clear(before), Change::Clear(before));
+                }
+            }
+            AdminWork::Repair => self.begin_change(leader, ChangeKind::Repair, Change::Repair),
+            AdminWork::Restart { .. } => {}
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Waits for a leader that can propose. Returns E204 if none can be elected, or none is in time.
+    pub(super) fn poll_leader(&self, since: Time) -> Poll<Result<NodeId, Error>> {
+        match self.ready_leader() {
+            Some(leader) => Poll::Ready(Ok(leader)),
+            None if self.missing_voters().is_empty() && self.may_wait(since) => Poll::Pending,
+            None => Poll::Ready(Err(self.no_leader())),
+        }
+    }
+
+    /// Waits for a leader that runs no change. Returns E301 if the running change does not end in time.
+    fn poll_idle_leader(&self, timer: &mut WaitTimer) -> Poll<Result<NodeId, Error>> {
+        let leader = ready!(self.poll_leader(*timer.leaderless_since.get_or_insert(self.now)))?;
+        timer.leaderless_since = None;
+        if self.ring_change().is_none() && self.is_idle(leader) {
+            return Poll::Ready(Ok(leader));
+        }
+        if self.may_wait(timer.since) && self.blocked().is_none() {
+            Poll::Pending
+        } else {
+            Poll::Ready(Err(self.busy()))
+        }
+    }
+
+    fn may_wait(&self, since: Time) -> bool {
+        self.now.since(since) <= LEADER_TIMEOUT && !self.is_interrupted() && self.queue.next_at().is_some()
+    }
+
+    /// Waits until the leader's work `is_over`, or returns the reason why it will not be.
+    ///
+    /// After an error the change stays in progress. An interrupt does not end the wait for a clearing, which is short.
+    pub(super) fn poll_change(&self, timer: &mut WaitTimer, is_over: bool) -> Poll<Result<(), Error>> {
+        if is_over {
+            return Poll::Ready(Ok(()));
+        }
+        self.blocked().map_or(Ok(()), Err)?;
+        if self.ready_leader().is_some() && self.ring_change().is_some() {
+            timer.last_led = self.now;
+        } else if self.now.since(timer.last_led) > LEADER_TIMEOUT || !self.missing_voters().is_empty() {
+            return Poll::Ready(Err(self.no_leader()));
+        }
+        let is_clear = matches!(self.changes.running_kind(), Some(ChangeKind::Clear(_)));
+        if self.now.since(timer.since) > CHANGE_TIMEOUT || (self.is_interrupted() && !is_clear) {
+            return Poll::Ready(Err(Error::ChangeUnfinished { percent: self.change_percent() }));
+        }
+        Poll::Pending
+    }
+
+    /// Founds the cluster anew: without nodes there is no leader who could admit one.
+    fn add_first_node(&mut self, member: Member) -> Result<(), Error> {
+        let tracker = self.track(&Change::Add(member.clone()));
+        self.create_founders(std::slice::from_ref(&member))?;
+        self.checkers.on_committed(&self.simulation, member.id, &self.simulation.topology);
+        self.hurry_election();
+        self.remove_former_members();
+        let report = tracker.map(|tracker| self.move_report(&tracker, &TransferStats::default(), &[], self.now));
+        self.changes.ended = report.map(Ok);
+        Ok(())
+    }
+
+    /// Returns the member that `label` would become, or the reason why it cannot join now.
+    pub(super) fn joiner(&self, label: &str, weight: f64) -> Result<Member, Error> {
+        check_label(label)?;
+        let member = node::admission(&self.topology, label, self.vnodes(weight)?)
+            .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
+        // A node that is joining or has just left is no member, but its directory has that name.
+        match self.nodes.values().find(|host| host.label.eq_ignore_ascii_case(label)) {
+            Some(twin) => Err(Error::NodeExists { label: twin.label.to_string() }),
+            None => self.check_no_change().map(|()| member),
+        }
+    }
+
+    /// Returns the number of tokens for `weight`, or E401 if it is 0 or too large.
+    pub(super) fn vnodes(&self, weight: f64) -> Result<u16, Error> {
+        // The cast saturates, and turns NaN into 0.
+        let given = (weight * f64::from(self.config.vnodes)).round() as usize;
+        let error = Error::Setting { setting: "weight times vnodes", given, least: 1, most: MAX_VNODES.into() };
+        u16::try_from(given).ok().filter(|tokens| (1..=MAX_VNODES).contains(tokens)).ok_or(error)
+    }
+
+    /// Returns the named nodes and the change that removes them, or the reason why they cannot leave now.
+    pub(super) fn removal(&self, labels: &[impl AsRef<str>], force: bool) -> Result<(BTreeSet<NodeId>, Change), Error> {
+        let nodes = labels.iter().map(|label| self.find(label.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
+        self.check_no_change()?;
+        let first = *nodes.first().ok_or(Error::NoNodes)?;
+        // The operator sees the true state of each node, so none is only suspected.
+        let health =
+            |id| MemberHealth { is_up: !self.is_down(id), is_suspect: false, has_lost_vote: self.has_lost_vote(id) };
+        let change = node::removal(&self.topology, &nodes, force, &health, || self.live_keys(first).len() as u64)
+            .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
+        Ok((nodes, change))
+    }
+
+    /// Checks that no change is in progress, and that not all nodes are down: then no log could record the command.
+    fn check_ready(&self) -> Result<(), Error> {
+        self.check_no_change()?;
+        let first = self.nodes.keys().next().filter(|_| self.processes().next().is_none());
+        first.map_or(Ok(()), |first| Err(Error::NodeDown { label: self.label(*first) }))
+    }
+
+    /// Checks that it is safe to appoint the members outside `gone` as voters.
+    ///
+    /// Every dead voter must be removed too, or it could return with an obsolete vote. The survivors must work and
+    /// reach each other, because the removal must not abort.
+    fn check_survivors(&self, gone: &BTreeSet<NodeId>) -> Result<(), Error> {
+        let survivors = || self.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
+        for id in survivors() {
+            let label = self.label(id);
+            if self.is_down(id) {
+                return Err(Error::ReceiverDown { label, leavers: self.labels_of(gone.iter().chain([&id])) });
+            } else if self.faults.is_paused(id) {
+                return Err(Error::NodePaused { label });
+            } else if self.log_error(id).is_some() || survivors().any(|other| self.network.is_cut(other, id)) {
+                return Err(Error::ChangeAborted { label });
+            }
+        }
+        Ok(())
     }
 }

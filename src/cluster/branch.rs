@@ -1,6 +1,6 @@
-//! A replay that continues with other random numbers from some moment on, and notes what goes wrong for clients.
+//! Replays that continue with other random numbers from some moment on, and record the bad outcomes for clients.
 //!
-//! A run is a row of numbered moments: a command begins, an event is played, a message is sent, a commit begins. A
+//! A run is a sequence of numbered moments: a command begins, an event is played, a message is sent, a commit begins. A
 //! [`Fork`] replaces every random generator just before one moment. So two forks at neighbouring moments differ only in
 //! the luck of the moment between them.
 //!
@@ -8,14 +8,13 @@
 
 use std::collections::BTreeMap;
 
-use super::event::SimEvent;
-use super::{Cluster, OpReport, OperationId, Simulation};
+use super::{Cluster, OpReport, OperationId, SimEvent, Simulation};
 use crate::error::Error;
 use crate::protocol::envelope::Envelope;
 use crate::types::rng::RngStreams;
 use crate::types::{Key, NodeId, Time, Version, escape, named_enum};
 
-/// The place where a replay leaves the original run.
+/// The point at which a replay leaves the original run.
 #[derive(Clone, Copy, Debug)]
 pub struct Fork {
     /// The first moment with other random numbers.
@@ -25,7 +24,7 @@ pub struct Fork {
 }
 
 named_enum! {
-    /// A kind of bad ending, the worst first.
+    /// A kind of bad outcome, the worst first.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub enum MishapKind {
         /// An invariant does not hold.
@@ -39,7 +38,7 @@ named_enum! {
     }
 }
 
-/// A bad ending. It is equal in all replays in which the same request ends in the same way.
+/// A bad outcome. It is equal in all replays in which the same request ends in the same way.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Mishap {
     /// Its kind.
@@ -57,23 +56,24 @@ pub struct RequestName {
     pub key: Option<Key>,
 }
 
-/// The account of one replay.
+/// The state and the results of one replay.
 #[derive(Debug, Default)]
 pub struct Branch {
     /// The number of moments so far.
     pub moments: u64,
     /// The first moment of each step.
     pub steps: Vec<u64>,
-    /// Each bad ending, with the first moment after it and its time.
+    /// Each bad outcome, with the first moment after it and its time.
     pub mishaps: BTreeMap<Mishap, (u64, Time)>,
     /// The moments that were asked for, each with its time and what happened.
     pub described: BTreeMap<u64, (Time, String)>,
-    /// The place where it leaves the original run, if it does.
+    /// The point at which it leaves the original run, if it does.
     pub fork: Option<Fork>,
     pub(super) is_client_turn: bool,
-    command: Option<usize>,
+    pub(super) command: Option<usize>,
     last_command: Option<usize>,
-    clients_command: Option<usize>,
+    /// The command that started the simulated clients.
+    pub(super) clients_command: Option<usize>,
     open: BTreeMap<OperationId, RequestName>,
     acknowledged: BTreeMap<Key, BTreeMap<Version, RequestName>>,
 }
@@ -89,13 +89,9 @@ impl Branch {
         Branch { described: moments.map(|moment| (moment, Default::default())).collect(), ..Branch::default() }
     }
 
-    /// Notes a bad ending, unless it is known.
+    /// Records a bad outcome, unless it is already known.
     pub fn note(&mut self, kind: MishapKind, request: RequestName, now: Time) {
         self.mishaps.entry(Mishap { kind, request }).or_insert((self.moments, now));
-    }
-
-    pub(super) fn on_clients_started(&mut self) {
-        self.clients_command = self.command;
     }
 
     pub(super) fn on_request(&mut self, id: OperationId, key: &Key) {
@@ -125,22 +121,22 @@ impl Branch {
 
 impl Cluster {
     /// Makes a cluster that was just opened a replay.
-    pub fn start_branch(&mut self, mut branch: Branch) {
-        for (key, account) in self.checkers.acks.keys() {
+    pub(crate) fn start_branch(&mut self, mut branch: Branch) {
+        for (key, history) in self.checkers.acks.keys() {
             let name = || RequestName { command: None, key: Some(key.clone()) };
-            let writes = account.acked.iter().map(|write| (write.version, name()));
+            let writes = history.acked.iter().map(|write| (write.version, name()));
             branch.acknowledged.insert(key.clone(), writes.collect());
         }
         self.branch = Some(Box::new(branch));
     }
 
-    /// Ends a replay, and returns its account.
-    pub fn into_branch(self) -> Branch {
+    /// Ends a replay, and returns its results.
+    pub(crate) fn into_branch(self) -> Branch {
         *self.branch.unwrap_or_default()
     }
 
     /// Begins a step of a replay. Its requests are named by `command`, and ignored if that is `None`.
-    pub fn begin_step(&mut self, command: Option<usize>, text: impl FnOnce() -> String) {
+    pub(crate) fn begin_step(&mut self, command: Option<usize>, text: impl FnOnce() -> String) {
         self.with_branch(|branch, _| {
             (branch.command, branch.last_command) = (command, command.or(branch.last_command));
             branch.steps.push(branch.moments);
@@ -150,7 +146,7 @@ impl Cluster {
     }
 
     /// Returns true between two steps of a replay if `mishap` has happened or can no longer happen.
-    pub fn has_decided(&self, mishap: &Mishap) -> bool {
+    pub(crate) fn has_decided(&self, mishap: &Mishap) -> bool {
         let (Some(branch), Mishap { kind, request }) = (&self.branch, mishap) else { return false };
         let is_over = |key| {
             branch.last_command >= request.command
@@ -190,22 +186,20 @@ impl Cluster {
     fn reseed(&mut self, streams: RngStreams) {
         self.streams = streams;
         self.simulation.network.reseed(&streams);
-        self.commits.rng = streams.stream("disk");
-        self.crash = streams.stream("crash");
+        self.disk_rng = streams.stream("disk");
+        self.crash_rng = streams.stream("crash");
         if let Some(clients) = &mut self.workload.running {
             clients.rng = streams.stream("clients");
         }
-        for id in self.simulation.nodes.keys().copied().collect::<Vec<_>>() {
-            if let Some(process) = self.simulation.process_mut(id) {
-                process.node.set_rng(streams.stream(&format!("node {}", id.0)));
-            }
+        for node in self.simulation.nodes.running_mut() {
+            node.set_rng(streams.stream(&format!("node {}", node.id().0)));
         }
     }
 
-    /// Notes the bad endings that come with an answer.
+    /// Records the bad outcomes that come with an answer.
     pub(super) fn note_mishaps(&mut self, id: OperationId, key: &Key, answer: &Result<OpReport, Error>) {
         let Some(branch) = &mut self.branch else { return };
-        let (ledger, now) = (&self.checkers.acks, self.simulation.now);
+        let (acks, now) = (&self.checkers.acks, self.simulation.now);
         match answer.as_ref().map(|answer| (answer, branch.open.remove(&id))) {
             Err(error) => branch.on_error(id, error, now),
             Ok((OpReport::Read(read), Some(request))) if read.missed.is_some() => {
@@ -214,31 +208,27 @@ impl Cluster {
             Ok((OpReport::Written(write), Some(request))) => {
                 branch.acknowledged.entry(key.clone()).or_default().insert(write.version, request);
                 // One write causes at most one loss.
-                for loss in [&ledger.lost_to_conflict, &ledger.lost_to_skew].map(|losses| losses.newest.back()) {
-                    loss.into_iter().for_each(|loss| branch.on_lost(&loss.key, loss.lost.version, now));
-                }
+                let losses = acks.lost_to_conflict.newest.back().into_iter().chain(acks.lost_to_skew.newest.back());
+                losses.for_each(|loss| branch.on_lost(&loss.key, loss.lost.version, now));
             }
             Ok(_) => {}
         }
     }
 
-    /// Notes the writes that power losses took from all nodes, and the newest ones of the keys `lost` with `removed` nodes.
+    /// Records the writes that power losses took from all nodes, and the newest writes of the keys that were `lost`
+    /// with `removed` nodes.
     pub(super) fn note_lost_writes(&mut self, removed: &[NodeId], lost: &[Key]) {
         let Some(branch) = &mut self.branch else { return };
-        let (ledger, simulation) = (&self.checkers.acks, &self.simulation);
+        let (acks, sim) = (&self.checkers.acks, &self.simulation);
         for request in lost.iter().filter_map(|key| branch.newest_write(key).cloned()).collect::<Vec<_>>() {
-            branch.note(MishapKind::Lost, request, simulation.now);
+            branch.note(MishapKind::Lost, request, sim.now);
         }
-        let held = simulation.newest_versions(removed);
-        for (key, account) in ledger.keys().filter(|(_, account)| !account.may_be_gone(simulation.now)) {
-            let Some(write) = account.acked.as_ref().filter(|write| ledger.is_destroyed(key, write)) else {
-                continue;
-            };
-            let may_hold = |id: &NodeId| {
-                simulation.is_down(*id) && !removed.contains(id) && simulation.topology.is_replica(*id, key.token())
-            };
-            if held.get(key) < Some(&write.version) && !simulation.nodes.keys().any(may_hold) {
-                branch.on_lost(key, write.version, simulation.now);
+        let held = sim.newest_versions(removed);
+        for (key, history) in acks.keys().filter(|(_, history)| !history.may_be_gone(sim.now)) {
+            let Some(write) = history.acked.as_ref().filter(|write| acks.is_destroyed(key, write)) else { continue };
+            let mut down = sim.nodes.keys().filter(|id| sim.is_down(**id) && !removed.contains(id));
+            if held.get(key) < Some(&write.version) && !down.any(|id| sim.topology.is_replica(*id, key.token())) {
+                branch.on_lost(key, write.version, sim.now);
             }
         }
     }

@@ -1,467 +1,387 @@
-//! Ring changes, as their operator sees them: asked for, followed, and accounted for. The [agent](crate::protocol::agent)
-//! of the elected leader carries them out, while operations go on; when the leader dies, the next one [takes
-//! over](super::succession).
+//! Follows ring changes from outside, for progress, reports and errors.
 //!
-//! One change runs at a time. What a leader [sees to by itself](crate::protocol::agent::LeaderTask) counts as one: an operator
-//! waits until it is over. A node that has left the ring stays up until the operations it coordinates are answered:
-//! leaving fails none of them.
+//! The [agent](crate::protocol::agent) of the elected leader runs one change at a time, while client operations go on.
+//! A [task](LeaderTask) that the leader starts by itself counts as a change too. If the leader dies, the next one
+//! resumes at the stage that the newest committed topology names. If it names none, the change has either completed or
+//! aborted, and the ring is intact in both cases (MOVE-4).
+//!
+//! A node that has left the ring stays up until it has answered its clients, so that leaving fails no operation.
 
 use std::collections::BTreeMap;
+use std::mem;
 
-use super::host::Host;
 use super::movement::MoveTracker;
-use super::repair::versions;
-use super::report::{ChangeUnderWay, RingChangeReport};
-use super::shortfall::DOWN;
-use super::{Cluster, NodeId, Simulation};
+use super::report::{ChangeUnderWay, RepairCounts, RingChangeReport};
+use super::{Cluster, NodeId};
 use crate::error::Error;
 use crate::node::Node;
 use crate::protocol::agent::{Agent, ChangeId, LeaderTask};
-use crate::protocol::election::ELECTION_BOUND;
-use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::sim::trace::TraceEvent;
 use crate::topology::Stage;
-use crate::types::{Time, Version};
+use crate::types::{Key, Time, Version};
 
-/// The change under way, and what came of earlier ones.
+/// The trace's word for a completed repair.
+pub(super) const REPAIRED: &str = "repaired";
+/// The trace's words for a change that passes to a new leader.
+pub(super) const TAKEN_OVER: &str = "taken over";
+
+/// The change in progress, and the outcomes of earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct ChangeLog {
-    pub(super) running: Option<ObservedChange>,
-    /// A change that is done, but for nodes that left and still coordinate operations.
-    pub(super) retiring: Option<ObservedChange>,
-    /// What an operator asked for and waits for, and a leader took with it that is gone: to be begun again.
-    pub(super) again: Option<ChangeKind>,
-    /// Of the operator's last change of the ring.
+    running: Option<ObservedChange>,
+    /// A completed removal whose nodes still have clients, with its report.
+    retiring: Option<(ObservedChange, RingChangeReport)>,
+    /// A repair or clearing that was lost with its leader. The next idle leader starts it again.
+    retry: Option<(ChangeKind, Change)>,
+    /// The result of the operator's last join or removal.
     pub(super) ended: Option<Result<RingChangeReport, Error>>,
-    /// Of the operator's last change without a ring: whether it was completed, and what it says.
+    /// The outcome of the operator's last change that kept the members.
     pub(super) last: Option<ChangeOutcome>,
-    /// Of what the leader has seen to since a node was last started.
-    pub(super) errands: BTreeMap<LeaderTask, ChangeOutcome>,
-    /// The newest term in which a leader was ready.
+    /// The outcomes of the leader's own tasks since a node was last started.
+    pub(super) tasks: BTreeMap<LeaderTask, ChangeOutcome>,
+    pub(super) repairs: RepairCounts,
+    /// The newest term in which a leader was ready to propose.
     pub(super) term: u64,
-    /// The newest term in which anybody was elected.
+    /// The newest term in which a leader was elected.
     pub(super) elected: u64,
 }
 
-/// A change as an observer sees it: what it is for, who carries it out, and what it came to. What it is at, only the
-/// [agent](crate::protocol::agent) of its leader knows.
+/// A change as the simulator sees it. Only the leader's [`RingChange`] knows its progress.
 #[derive(Debug)]
-pub(super) struct ObservedChange {
-    pub(super) change: ChangeId,
-    pub(super) leader: NodeId,
-    pub(super) purpose: ChangeKind,
-    pub(super) account: Option<MoveTracker>,
-    /// What had moved under leaders that are gone, and how far the last of them had come.
-    pub(super) moved_before: TransferStats,
+struct ObservedChange {
+    id: ChangeId,
+    leader: NodeId,
+    kind: ChangeKind,
+    /// Present if nodes join or leave.
+    tracker: Option<MoveTracker>,
+    /// The data that moved under earlier leaders.
+    moved_before: TransferStats,
+    /// The progress under the previous leader.
     percent_before: u8,
-    pub(super) started: Time,
-    /// Once the change is done.
-    pub(super) report: Option<RingChangeReport>,
+    started: Time,
 }
 
-/// What a change is for.
+/// The purpose of a change: an operator's command, a change that was found in the topology, or a leader's own task.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ChangeKind {
-    /// A node joins.
-    Add(NodeId),
-    /// The nodes of its account leave; by force when they are down.
-    Remove { are_dead: bool },
-    /// All data up to this version is deleted.
+    Add,
+    Remove { is_forced: bool },
     Clear(Version),
-    /// The replicas are made equal.
     Repair,
-    /// A change that was under way when everything stopped.
     Resume,
-    /// The leader sees to it by itself.
-    Errand(LeaderTask),
+    Task(LeaderTask),
 }
 
-/// Why a node that a change waits for does not answer.
-enum Obstacle {
-    /// Or its log has failed.
-    Down,
-    Paused,
-    CutOff,
-}
-
-/// Patience with a change that is under way.
-#[derive(Debug)]
-pub(super) struct ChangeTimeout {
-    since: Time,
-    /// When there was a leader at it last.
-    led: Time,
-}
-
-impl ChangeTimeout {
-    pub(super) fn from(now: Time) -> ChangeTimeout {
-        ChangeTimeout { since: now, led: now }
-    }
-}
-
-impl Cluster {
-    /// The report of the ring change that ended since this was last asked.
-    pub fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
-        self.changes.ended.take()
+impl ChangeLog {
+    pub(super) fn running_kind(&self) -> Option<ChangeKind> {
+        self.running.as_ref().map(|running| running.kind)
     }
 
-    /// Stage and percent of the ring change under way.
-    pub fn ring_change(&self) -> Option<(&'static str, u8)> {
-        let running = self.changes.running.as_ref().or(self.changes.retiring.as_ref())?;
-        let (published, percent) = match self.machine(running) {
-            Some(machine) => (machine.stage(), machine.percent()),
-            None => (None, running.percent_before),
-        };
-        let is_begun = self.simulation.topology.stage().is_some() || published != Some(Stage::Fencing);
-        let stage = if is_begun { self.simulation.topology.stage() } else { published };
-        Some((stage_name(stage), percent))
+    /// Returns the tracker of the change `id`, if that change is running and moves data.
+    pub(super) fn tracker_mut(&mut self, id: ChangeId) -> Option<&mut MoveTracker> {
+        self.running.as_mut().filter(|running| running.id == id)?.tracker.as_mut()
     }
 
-    /// The ring change under way, for people.
-    pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
-        let (stage, percent) = self.ring_change()?;
-        let running = self.changes.running.as_ref().or(self.changes.retiring.as_ref())?;
-        let what = match running.purpose {
-            ChangeKind::Add(node) => format!("{} joins", self.label(node)),
-            ChangeKind::Remove { .. } => {
-                let nodes = running.account.as_ref().map(MoveTracker::nodes).unwrap_or_default();
-                let verb = if nodes.len() == 1 { "leaves" } else { "leave" };
-                format!("{} {verb}", self.labels_of(&nodes).join(", "))
-            }
-            ChangeKind::Clear(_) => "all data is deleted".to_owned(),
-            ChangeKind::Repair | ChangeKind::Errand(LeaderTask::Repair) => "the replicas are made equal".to_owned(),
-            ChangeKind::Resume => "what was under way before the start goes on".to_owned(),
-            ChangeKind::Errand(LeaderTask::HandOff(node)) => {
-                format!("{} hands over what is not its own", self.label(node))
-            }
-            ChangeKind::Errand(LeaderTask::Restore(node)) => format!("{} gets back what it lost", self.label(node)),
-            ChangeKind::Errand(LeaderTask::ReplaceVoters) => "voters are seated".to_owned(),
-        };
-        Some(ChangeUnderWay { stage, percent, what })
-    }
-
-    /// E301 while the ring changes. What the leader sees to by itself is soon over, and waited for.
-    pub(super) fn check_no_change(&self) -> Result<(), Error> {
-        let purpose = self.changes.running.as_ref().map(|running| running.purpose);
-        let is_errand = matches!(purpose, Some(ChangeKind::Errand(_))) && self.blocked().is_none();
-        if is_errand || self.ring_change().is_none() { Ok(()) } else { Err(self.in_the_way()) }
-    }
-
-    /// Why nothing else can begin while a change is under way.
-    pub(super) fn in_the_way(&self) -> Error {
-        let percent = self.ring_change().map_or(0, |(_, percent)| percent);
-        self.blocked().unwrap_or(Error::ChangeInProgress { percent })
-    }
-
-    /// The change under way needs a node that only its operator can bring back.
-    pub(super) fn blocked(&self) -> Option<Error> {
-        let running = self.changes.running.as_ref()?;
-        let machine = self.machine(running).filter(|_| !self.simulation.faults.is_paused(running.leader));
-        let silent = machine.map_or_else(|| self.missing_voters(), RingChange::waits_for);
-        let percent = self.ring_change().map_or(0, |(_, percent)| percent);
-        // Others answer by themselves in a while.
-        let held_up = |id: &NodeId| Some((*id, self.held_up_by(running.leader, *id)?));
-        let nodes: Vec<(NodeId, Obstacle)> = silent.iter().map(held_up).collect::<Option<_>>()?;
-        match nodes[..] {
-            [] => return None,
-            [(id, Obstacle::Down)] => return Some(Error::ChangeBlocked { label: self.label(id), percent }),
-            [(id, Obstacle::Paused)] => return Some(Error::ChangePaused { label: self.label(id), percent }),
-            _ => {}
-        }
-        let told = |(id, held_up): &(NodeId, Obstacle)| {
-            let label = self.label(*id);
-            let (why, remedy) = match held_up {
-                Obstacle::Down if self.is_down(*id) => (DOWN.into(), format!("restart {label}")),
-                Obstacle::Down => (self.log_failure(*id).into(), format!("kill {label}; restart {label}")),
-                Obstacle::Paused => ("paused".into(), format!("resume {label}")),
-                Obstacle::CutOff => {
-                    (format!("partitioned from {}", self.label(running.leader)).into(), "heal network".to_owned())
-                }
-            };
-            ((label, why), remedy)
-        };
-        let (nodes, mut remedies): (Vec<_>, Vec<String>) = nodes.iter().map(told).unzip();
-        remedies.dedup();
-        Some(Error::ChangeNeeds { nodes, percent, remedy: remedies.join(", ") })
-    }
-
-    /// Plays events until no change is under way. A change that needs a node to come back is left under way: nobody could
-    /// bring the node back meanwhile. An interrupted one is too, but for `clear`, which is short and has to be accounted
-    /// for here.
-    pub(super) fn finish_changes(&mut self) -> Result<(), Error> {
-        self.play_until(Cluster::has_no_change)
-    }
-
-    /// Whether no change is under way, nor to be begun again.
-    pub(super) fn has_no_change(&self) -> bool {
-        self.ring_change().is_none() && self.changes.again.is_none()
-    }
-
-    /// Plays events until `is_over`, which leaders bring about; an error tells why they do not.
-    pub(super) fn play_until(&mut self, is_over: impl Fn(&Cluster) -> bool) -> Result<(), Error> {
-        let mut wait = ChangeTimeout::from(self.simulation.now);
-        loop {
-            if let Some(ended) = self.look_whether(&mut wait, &is_over) {
-                return ended;
-            }
-            assert!(self.step(), "a change under way has a timer or a message in the queue");
-        }
-    }
-
-    /// Whether it `is_over`, or an error tells why leaders do not bring that about.
-    pub(super) fn look_whether(
-        &self,
-        wait: &mut ChangeTimeout,
-        is_over: impl Fn(&Cluster) -> bool,
-    ) -> Option<Result<(), Error>> {
-        if is_over(self) {
-            return Some(Ok(()));
-        }
-        if let Some(blocked) = self.blocked() {
-            return Some(Err(blocked));
-        }
-        let percent = self.ring_change().map(|(_, percent)| percent);
-        // A leader sees to what there is as soon as it hears of it.
-        if self.ready_leader().is_some() && percent.is_some() {
-            wait.led = self.simulation.now;
-        } else if self.simulation.now.since(wait.led) > LEADER_TIMEOUT || !self.missing_voters().is_empty() {
-            return Some(Err(self.no_leader()));
-        }
-        let purpose = self.changes.running.as_ref().map(|running| running.purpose);
-        let is_clear = matches!(purpose, Some(ChangeKind::Clear(_)));
-        let is_long = self.simulation.now.since(wait.since) > CHANGE_TIMEOUT || (self.is_interrupted() && !is_clear);
-        is_long.then(|| Err(Error::ChangeUnfinished { percent: percent.unwrap_or(0) }))
-    }
-
-    /// Begins again what was lost with a leader, as soon as there is another with nothing in hand.
-    pub(super) fn start_again(&mut self) {
-        let is_free = self.changes.running.is_none() && self.simulation.topology.stage().is_none();
-        let leader =
-            self.ready_leader().filter(|leader| self.agent(*leader).is_some_and(|agent| agent.change().is_none()));
-        if !is_free || leader.is_none() {
-            return;
-        }
-        match self.changes.again.take() {
-            Some(ChangeKind::Clear(before)) => self.begin_change(ChangeKind::Clear(before), Change::Clear(before)),
-            Some(ChangeKind::Repair) => self.begin_change(ChangeKind::Repair, Change::Repair),
-            _ => {}
-        }
-    }
-
-    /// Begins what the operator wants, at the leader, whose turn has come.
-    pub(super) fn begin_change(&mut self, purpose: ChangeKind, change: Change) {
-        let account = self.account(&change);
-        let Some(leader) = self.ready_leader() else { return };
-        let Some(id) = self.agent(leader).map(Agent::next_change) else { return };
-        self.changes.running = Some(self.running(leader, id, purpose, account));
-        let begun = self.with_node(leader, |node, now| node.change_ring(now, change));
-        debug_assert_eq!(begun, Some(Ok(id)), "it is ready, and has nothing in hand");
-    }
-
-    /// A leader has begun to see to something by itself.
-    pub(super) fn on_change_begun(&mut self, leader: NodeId, change: ChangeId, errand: LeaderTask) {
-        // An old one may not know yet that it leads no longer.
-        if change.term == self.changes.term {
-            self.changes.running = Some(self.running(leader, change, ChangeKind::Errand(errand), None));
-        }
-    }
-
-    /// The leader asks a replica something: it counts, if the operator is to be told what the change cost.
-    pub(super) fn count_request(&mut self, change: ChangeId, to: NodeId, request: &Request) {
-        let running = self.changes.running.as_mut().filter(|running| running.change == change);
-        if let Some(account) = running.and_then(|running| running.account.as_mut()) {
-            account.on_request(to, request, self.simulation.now);
-        }
-    }
-
-    /// The leader has left the change, or is about to die with it: what had moved counts.
-    pub(super) fn on_change_left(&mut self, change: ChangeId, moved: TransferStats, percent: u8) {
-        if let Some(running) = self.changes.running.as_mut().filter(|running| running.change == change) {
+    /// Keeps the progress of a change whose leader gives it up or dies.
+    pub(super) fn on_abandoned(&mut self, id: ChangeId, moved: TransferStats, percent: u8) {
+        if let Some(running) = self.running.as_mut().filter(|running| running.id == id) {
             running.moved_before.add_earlier(moved);
             running.percent_before = percent;
         }
     }
 
-    /// The process of `node` ends, and with it what it carries out.
-    pub(super) fn lose_change_of(&mut self, node: NodeId) {
-        let Some((change, machine)) = self.agent(node).and_then(Agent::change) else { return };
-        let (moved, percent) = (machine.moved().clone(), machine.percent());
-        self.on_change_left(change, moved, percent);
+    fn current(&self) -> Option<&ObservedChange> {
+        self.running.as_ref().or(self.retiring.as_ref().map(|(change, _)| change))
+    }
+}
+
+impl ObservedChange {
+    fn new(id: ChangeId, leader: NodeId, kind: ChangeKind, started: Time) -> ObservedChange {
+        let moved_before = TransferStats::default();
+        ObservedChange { id, leader, kind, tracker: None, moved_before, percent_before: 0, started }
     }
 
-    pub(super) fn on_change_ended(&mut self, change: ChangeId, ended: ChangeOutcome) {
-        if self.changes.running.as_ref().is_some_and(|running| running.change == change) {
-            self.on_change_done(ended);
-        }
+    /// Returns the nodes that join or leave.
+    fn nodes(&self) -> Vec<NodeId> {
+        self.tracker.iter().flat_map(|tracker| &tracker.members).map(|member| member.id).collect()
+    }
+}
+
+impl Cluster {
+    /// Takes the result of the last join or removal, if one has ended since the previous call.
+    pub fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
+        self.changes.ended.take()
     }
 
-    pub(super) fn on_change_done(&mut self, mut ended: ChangeOutcome) {
-        let Some(mut running) = self.changes.running.take() else { return };
-        if let ChangeOutcome::Complete(moved) = &mut ended {
-            moved.add_earlier(std::mem::take(&mut running.moved_before));
-        }
-        let number = match &ended {
-            ChangeOutcome::Complete(moved)
-                if matches!(running.purpose, ChangeKind::Repair | ChangeKind::Errand(LeaderTask::Repair)) =>
-            {
-                self.repairs.count(moved);
-                let is_whole = moved.left_out.is_empty();
-                self.checkers.equal_since = is_whole.then_some((running.started, self.simulation.topology.epoch()));
-                versions(moved)
-            }
-            _ => self.simulation.topology.epoch().0,
+    /// Returns the stage and the percent done of the change in progress.
+    pub fn ring_change(&self) -> Option<(&'static str, u8)> {
+        let change = self.changes.current()?;
+        let machine = self.machine(change);
+        // Fencing is shown as soon as it is proposed, the other stages when they are committed.
+        let proposed = machine.and_then(RingChange::stage).filter(|stage| *stage == Stage::Fencing);
+        let percent = machine.map_or(change.percent_before, RingChange::percent);
+        Some((stage_name(self.topology.stage().or(proposed)), percent))
+    }
+
+    /// Returns the progress and the purpose of the change in progress.
+    pub fn change_under_way(&self) -> Option<ChangeUnderWay> {
+        let ((stage, percent), change) = self.ring_change().zip(self.changes.current())?;
+        let nodes = self.labels_of(&change.nodes());
+        let what = match change.kind {
+            ChangeKind::Add => format!("{} joins", nodes.join(", ")),
+            ChangeKind::Remove { .. } if nodes.len() == 1 => format!("{} leaves", nodes.join(", ")),
+            ChangeKind::Remove { .. } => format!("{} leave", nodes.join(", ")),
+            ChangeKind::Clear(_) => "all data is deleted".to_owned(),
+            ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair) => "the replicas are made equal".to_owned(),
+            ChangeKind::Resume => "what was under way before the start goes on".to_owned(),
+            ChangeKind::Task(LeaderTask::HandOff(id)) => format!("{} hands over what is not its own", self.label(id)),
+            ChangeKind::Task(LeaderTask::Restore(id)) => format!("{} gets back what it lost", self.label(id)),
+            ChangeKind::Task(LeaderTask::ReplaceVoters) => "voters are seated".to_owned(),
         };
-        let (what, node) = (outcome(running.purpose, &ended), Some(running.leader));
-        let peer = match running.purpose {
-            ChangeKind::Errand(LeaderTask::HandOff(node) | LeaderTask::Restore(node)) => Some(node),
-            _ => None,
+        Some(ChangeUnderWay { stage, percent, what })
+    }
+
+    pub(super) fn change_percent(&self) -> u8 {
+        self.ring_change().map_or(0, |(_, percent)| percent)
+    }
+
+    /// Returns true if no change is in progress or waiting to be retried.
+    pub(super) fn has_no_change(&self) -> bool {
+        self.changes.current().is_none() && self.changes.retry.is_none()
+    }
+
+    /// Returns E301 while a change is in progress. A leader's own task is no error: it ends soon, and commands wait.
+    pub(super) fn check_no_change(&self) -> Result<(), Error> {
+        let is_task = matches!(self.changes.running_kind(), Some(ChangeKind::Task(_))) && self.blocked().is_none();
+        if is_task || self.changes.current().is_none() { Ok(()) } else { Err(self.busy()) }
+    }
+
+    /// Returns the error for a command that finds a change in progress.
+    pub(super) fn busy(&self) -> Error {
+        self.blocked().unwrap_or(Error::ChangeInProgress { percent: self.change_percent() })
+    }
+
+    /// Returns an error if the running change waits only for nodes that the operator has to bring back.
+    pub(super) fn blocked(&self) -> Option<Error> {
+        let running @ &ObservedChange { leader, .. } = self.changes.running.as_ref()?;
+        let machine = self.machine(running).filter(|_| !self.faults.is_paused(leader));
+        let awaited = machine.map_or_else(|| self.missing_voters(), RingChange::waits_for);
+        let has_failed = |id| self.is_down(id) || self.log_error(id).is_some();
+        let is_stuck = |&id: &NodeId| has_failed(id) || self.faults.is_paused(id) || self.are_partitioned(leader, id);
+        if awaited.is_empty() || !awaited.iter().all(is_stuck) {
+            return None;
+        }
+        let diagnose = |&id: &NodeId| match self.label(id) {
+            label if self.is_down(id) => (format!("restart {label}"), (label, "down".into())),
+            label if has_failed(id) => (format!("kill {label}; restart {label}"), (label, self.log_state(id).into())),
+            label if self.faults.is_paused(id) => (format!("resume {label}"), (label, "paused".into())),
+            label => ("heal network".to_owned(), (label, format!("partitioned from {}", self.label(leader)).into())),
         };
-        self.note(TraceEvent { node, what, peer, number, ..self.event("change") });
-        match (running.purpose, &ended) {
-            (ChangeKind::Add(_), ChangeOutcome::Complete(moved)) => {
-                let took = self.simulation.now.since(running.started);
-                let report = running.account.as_ref().map(|account| self.report(account, moved, Vec::new(), took));
-                self.changes.ended = report.map(Ok);
+        let percent = self.change_percent();
+        Some(match &Vec::from_iter(awaited)[..] {
+            &[id] if has_failed(id) => Error::ChangeBlocked { label: self.label(id), percent },
+            &[id] if self.faults.is_paused(id) => Error::ChangePaused { label: self.label(id), percent },
+            awaited => {
+                let (mut remedies, nodes): (Vec<String>, _) = awaited.iter().map(diagnose).unzip();
+                remedies.dedup();
+                Error::ChangeNeeds { nodes, percent, remedy: remedies.join(", ") }
             }
-            (ChangeKind::Remove { are_dead }, ChangeOutcome::Complete(moved)) => {
-                running.report = self.removed(&running, moved, are_dead);
-                self.changes.retiring = Some(running);
-                return self.finish_retirement();
-            }
-            (ChangeKind::Add(_) | ChangeKind::Remove { .. }, ChangeOutcome::Aborted { silent }) => {
-                self.changes.ended = Some(Err(self.called_off(&running, *silent)));
-            }
-            (ChangeKind::Errand(errand), _) => drop(self.changes.errands.insert(errand, ended.clone())),
-            (ChangeKind::Clear(_) | ChangeKind::Repair | ChangeKind::Resume, _) => self.changes.last = Some(ended),
-        }
-        self.drop_strangers();
-        self.start_again();
+        })
     }
 
-    /// Nodes are out of the ring. What the dead alone had is lost.
-    fn removed(&mut self, running: &ObservedChange, moved: &TransferStats, are_dead: bool) -> Option<RingChangeReport> {
-        let account = running.account.as_ref()?;
-        let nodes = account.nodes();
-        let lost = if are_dead { self.write_off(&nodes) } else { Vec::new() };
-        for id in nodes {
-            if let Some(node) = self.simulation.nodes.get_mut(&id) {
-                node.is_retiring = true;
-            }
-            self.with_node(id, Node::leave);
-        }
-        let mut report = self.report(account, moved, lost, self.simulation.now.since(running.started));
-        let recovering = self.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring);
-        report
-            .notes
-            .extend(recovering.map(|host| format!("{} answers no reads until the leader has restored it", host.label)));
-        Some(report)
+    /// Gives an operator's change to an idle leader.
+    pub(super) fn begin_change(&mut self, leader: NodeId, kind: ChangeKind, change: Change) {
+        let Some(id) = self.agent(leader).map(Agent::next_change) else { return };
+        let tracker = self.track(&change);
+        self.changes.running = Some(ObservedChange { tracker, ..ObservedChange::new(id, leader, kind, self.now) });
+        let begun = self.with_node(leader, |node, now| node.change_ring(now, change));
+        debug_assert_eq!(begun, Some(Ok(id)), "the leader is ready and idle");
     }
 
-    /// Nodes that have left the ring stop once no client waits for them, and the change is over.
-    pub(super) fn finish_retirement(&mut self) {
-        let Some(account) = self.changes.retiring.as_ref().and_then(|running| running.account.as_ref()) else { return };
-        if account.nodes().into_iter().any(|node| self.clients.has_coordinator(node)) {
+    fn retry_change(&mut self) {
+        let is_free = self.changes.running.is_none() && self.topology.stage().is_none();
+        if let Some(leader) = self.ready_leader().filter(|leader| is_free && self.is_idle(*leader))
+            && let Some((kind, change)) = self.changes.retry.take()
+        {
+            self.begin_change(leader, kind, change);
+        }
+    }
+
+    pub(super) fn on_task_begun(&mut self, leader: NodeId, id: ChangeId, task: LeaderTask) {
+        // A deposed leader may not know yet that it is deposed.
+        if id.term == self.changes.term {
+            self.changes.running = Some(ObservedChange::new(id, leader, ChangeKind::Task(task), self.now));
+        }
+    }
+
+    /// Handles a leader that has become ready to propose. `resumed` is the change that it found in the topology.
+    pub(super) fn on_leads(&mut self, leader: NodeId, term: u64, resumed: Option<ChangeId>) {
+        // A deposed leader may learn late that a majority accepted its proposal.
+        if term < self.changes.term {
             return;
         }
-        let notes = self.drop_strangers();
-        if let Some(mut running) = self.changes.retiring.take() {
-            let took = self.simulation.now.since(running.started);
-            self.changes.ended = running.report.take().map(|mut report| {
-                report.notes.extend(notes);
-                Ok(RingChangeReport { took, ..report })
-            });
+        self.changes.term = term;
+        let found = resumed.map(|id| ObservedChange::new(id, leader, ChangeKind::Resume, self.now));
+        let orphan = mem::replace(&mut self.changes.running, found);
+        // The new leader finds out by itself which tasks are still needed.
+        if let Some(orphan) = orphan.filter(|orphan| !matches!(orphan.kind, ChangeKind::Task(_))) {
+            self.take_over(orphan, leader, resumed);
         }
-        self.start_again();
-    }
-}
-
-impl Simulation {
-    /// What the leader of the change is at; none where it is gone, or has left it, and no other has taken it over.
-    pub(super) fn machine(&self, running: &ObservedChange) -> Option<&RingChange> {
-        let (change, machine) = self.agent(running.leader)?.change()?;
-        (change == running.change).then_some(machine)
+        if self.changes.current().is_none() {
+            // The old leader's last proposal may have ended a change.
+            self.remove_former_members();
+        }
+        self.retry_change();
     }
 
-    /// Why a node does not answer the leader of a change, if only an operator can bring it back.
-    fn held_up_by(&self, leader: NodeId, id: NodeId) -> Option<Obstacle> {
-        let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
-        if process.is_none_or(|process| process.replica().store().failure().is_some()) {
-            Some(Obstacle::Down)
-        } else if self.faults.is_paused(id) {
-            Some(Obstacle::Paused)
-        } else if self.network.is_cut(leader, id) || self.network.is_cut(id, leader) {
-            Some(Obstacle::CutOff)
+    /// Passes a change to a new leader, which resumes it, retries it, or finds that it has ended.
+    fn take_over(&mut self, mut change: ObservedChange, leader: NodeId, resumed: Option<ChangeId>) {
+        let (peer, number) = (Some(change.leader), self.topology.epoch().0);
+        self.note(TraceEvent { what: TAKEN_OVER, peer, number, ..self.event_at(leader, "change") });
+        // An old leader that is paused or partitioned has not abandoned the change yet.
+        let moved = self.machine(&change).map(|machine| machine.moved().clone());
+        change.moved_before.add_earlier(moved.unwrap_or_default());
+        let silent = mem::replace(&mut change.leader, leader);
+        let joins = change.kind == ChangeKind::Add;
+        let is_done = |node: &NodeId| self.ring_members().iter().any(|member| member.id == *node) == joins;
+        match (change.kind, resumed) {
+            (ChangeKind::Clear(before), _) => self.changes.retry = Some((change.kind, Change::Clear(before))),
+            (ChangeKind::Repair, _) => self.changes.retry = Some((change.kind, Change::Repair)),
+            (_, Some(id)) => self.changes.running = Some(ObservedChange { id, ..change }),
+            _ if change.nodes().iter().all(is_done) => {
+                self.end_change(change, ChangeOutcome::Complete(TransferStats::default()))
+            }
+            _ => self.end_change(change, ChangeOutcome::Aborted { silent }),
+        }
+    }
+
+    pub(super) fn on_change_ended(&mut self, id: ChangeId, outcome: ChangeOutcome) {
+        if let Some(change) = self.changes.running.take_if(|running| running.id == id) {
+            self.end_change(change, outcome);
+        }
+    }
+
+    fn end_change(&mut self, mut change: ObservedChange, mut outcome: ChangeOutcome) {
+        let ((complete, mut what), peer) = trace_words(change.kind);
+        let mut number = self.topology.epoch().0;
+        if let ChangeOutcome::Complete(moved) = &mut outcome {
+            what = complete;
+            moved.add_earlier(mem::take(&mut change.moved_before));
+            if matches!(change.kind, ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair)) {
+                number = self.count_repair(moved, change.started);
+            }
+        }
+        self.note(TraceEvent { what, peer, number, ..self.event_at(change.leader, "change") });
+        match (change.kind, outcome, &change.tracker) {
+            (ChangeKind::Task(task), outcome, _) => drop(self.changes.tasks.insert(task, outcome)),
+            (_, outcome, None) => self.changes.last = Some(outcome),
+            (_, ChangeOutcome::Aborted { silent }, _) => self.changes.ended = Some(Err(self.aborted(&change, silent))),
+            (ChangeKind::Remove { is_forced }, ChangeOutcome::Complete(moved), Some(tracker)) => {
+                let lost = self.retire(&change.nodes(), is_forced);
+                let mut report = self.move_report(tracker, &moved, &lost, change.started);
+                for host in self.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
+                    report.notes.push(format!("{} answers no reads until the leader has restored it", host.label));
+                }
+                self.changes.retiring = Some((change, report));
+                return self.finish_retirement();
+            }
+            (_, ChangeOutcome::Complete(moved), Some(tracker)) => {
+                self.changes.ended = Some(Ok(self.move_report(tracker, &moved, &[], change.started)));
+            }
+        }
+        self.remove_former_members();
+        self.retry_change();
+    }
+
+    /// Adds a completed repair to the totals. Returns the number of versions that it streamed.
+    fn count_repair(&mut self, moved: &TransferStats, started: Time) -> u64 {
+        self.checkers.equal_since = moved.left_out.is_empty().then_some((started, self.topology.epoch()));
+        let (totals, versions) = (&mut self.changes.repairs, moved.pairs.values().map(|pair| pair.keys).sum());
+        totals.passes += 1;
+        totals.digests += moved.compared.digests;
+        totals.versions_streamed += versions;
+        totals.bytes_streamed += moved.pairs.values().map(|pair| pair.bytes).sum::<u64>();
+        totals.tombstones_collectable += moved.compared.tombstones;
+        totals.values_dropped += moved.compared.dropped;
+        versions
+    }
+
+    /// Tells nodes that they have left the ring. Returns the keys whose newest version a forced removal lost, sorted.
+    fn retire(&mut self, nodes: &[NodeId], is_forced: bool) -> Vec<Key> {
+        let mut lost = Vec::new();
+        if is_forced {
+            let (remaining, now) = (self.newest_versions(nodes), self.now);
+            self.checkers.on_forced_removal(&self.simulation, nodes, &remaining);
+            lost.extend(nodes.iter().flat_map(|node| self.checkers.acks.destroyed(*node, &remaining, now)));
+            lost.sort_unstable();
+            self.note_lost_writes(nodes, &lost);
+        }
+        for id in nodes {
+            if let Some(host) = self.simulation.nodes.get_mut(id) {
+                host.is_retiring = true;
+            }
+            self.with_node(*id, Node::leave);
+        }
+        lost
+    }
+
+    /// Stops the nodes that have left the ring, once no client waits for them. That ends their removal.
+    pub(super) fn finish_retirement(&mut self) {
+        let Some((change, _)) = &self.changes.retiring else { return };
+        if change.nodes().into_iter().any(|node| self.clients.of(node).next().is_some()) {
+            return;
+        }
+        let notes = self.remove_former_members();
+        if let Some((change, mut report)) = self.changes.retiring.take() {
+            report.notes.extend(notes);
+            self.changes.ended = Some(Ok(RingChangeReport { took: self.now.since(change.started), ..report }));
+        }
+        self.retry_change();
+    }
+
+    /// Returns the leader's state machine for a change; `None` if the leader is down or has abandoned it.
+    fn machine(&self, change: &ObservedChange) -> Option<&RingChange> {
+        let (id, machine) = self.agent(change.leader)?.change()?;
+        (id == change.id).then_some(machine)
+    }
+
+    /// Returns the error for a change that aborted because the node `silent` did not answer.
+    fn aborted(&self, change: &ObservedChange, silent: NodeId) -> Error {
+        let (label, keys, members) = (self.label(silent), self.live_keys(silent).len() as u64, self.ring_members());
+        let mut leavers = [change.nodes(), vec![silent]].concat();
+        leavers.sort_unstable();
+        let is_forced = change.kind == ChangeKind::Remove { is_forced: true };
+        let awaited = self.leader_agent().map(|leader| leader.awaited_by(silent)).unwrap_or_default();
+        if keys > 0 && matches!(members, [member] if member.id == silent) {
+            Error::LastCopy { label, keys }
+        } else if is_forced && self.is_down(silent) && leavers.len() < members.len() {
+            Error::ReceiverDown { label, leavers: self.labels_of(&leavers) }
+        } else if self.is_recovering(silent) && !awaited.is_empty() {
+            Error::ReceiverRecovering { label, awaited: self.labels_of(&awaited) }
         } else {
-            None
+            Error::ChangeAborted { label }
         }
-    }
-
-    pub(super) fn running(
-        &self,
-        leader: NodeId,
-        change: ChangeId,
-        purpose: ChangeKind,
-        account: Option<MoveTracker>,
-    ) -> ObservedChange {
-        let (moved_before, started) = (TransferStats::default(), self.now);
-        ObservedChange { change, leader, purpose, account, moved_before, percent_before: 0, started, report: None }
-    }
-
-    /// Why a change ended with the old ring.
-    fn called_off(&self, running: &ObservedChange, silent: NodeId) -> Error {
-        let label = self.label(silent);
-        let keys = self.live_keys(silent).len() as u64;
-        let members = &self.topology.record().members;
-        if keys > 0 && matches!(&members[..], [member] if member.id == silent) {
-            return Error::LastCopy { label, keys };
-        }
-        let mut nodes = running.account.as_ref().map(MoveTracker::nodes).unwrap_or_default();
-        nodes.push(silent);
-        nodes.sort_unstable();
-        let is_forced = running.purpose == ChangeKind::Remove { are_dead: true };
-        if is_forced && self.is_down(silent) && nodes.len() < members.len() {
-            let leavers = nodes.into_iter().map(|node| self.label(node)).collect();
-            return Error::ReceiverDown { label, leavers };
-        }
-        let leader = self.ready_leader().and_then(|leader| self.agent(leader));
-        let awaited = leader.map(|leader| self.labels_of(&leader.awaited_by(silent))).unwrap_or_default();
-        let is_recovering = self.nodes.get(&silent).is_some_and(Host::is_recovering);
-        if is_recovering && !awaited.is_empty() {
-            return Error::ReceiverRecovering { label, awaited };
-        }
-        Error::ChangeAborted { label }
     }
 }
 
-/// What came of a change, for the trace.
-fn outcome(purpose: ChangeKind, ended: &ChangeOutcome) -> &'static str {
-    let is_complete = matches!(ended, ChangeOutcome::Complete(_));
-    let (complete, called_off) = match purpose {
-        ChangeKind::Add(_) => ("joining complete", "joining called off"),
+/// Returns the trace's words for a completed and for an aborted change, and the node that they are about.
+fn trace_words(kind: ChangeKind) -> ((&'static str, &'static str), Option<NodeId>) {
+    use LeaderTask::{HandOff, Repair, ReplaceVoters, Restore};
+    let words = match kind {
+        ChangeKind::Add => ("joining complete", "joining called off"),
         ChangeKind::Remove { .. } => ("leaving complete", "leaving called off"),
         ChangeKind::Clear(_) => ("clearing complete", "clearing called off"),
-        ChangeKind::Errand(LeaderTask::HandOff(_)) => ("has handed over", "could not hand over"),
-        ChangeKind::Errand(LeaderTask::Restore(_)) => ("has got back what it lost", "could not get back what it lost"),
-        ChangeKind::Errand(LeaderTask::ReplaceVoters) => ("voters seated", "voters not seated"),
-        ChangeKind::Repair | ChangeKind::Errand(LeaderTask::Repair) => (REPAIRED, "repair called off"),
+        ChangeKind::Task(HandOff(_)) => ("has handed over", "could not hand over"),
+        ChangeKind::Task(Restore(_)) => ("has got back what it lost", "could not get back what it lost"),
+        ChangeKind::Task(ReplaceVoters) => ("voters seated", "voters not seated"),
+        ChangeKind::Repair | ChangeKind::Task(Repair) => (REPAIRED, "repair called off"),
         ChangeKind::Resume => ("resumed change complete", "resumed change called off"),
     };
-    if is_complete { complete } else { called_off }
+    (words, if let ChangeKind::Task(HandOff(node) | Restore(node)) = kind { Some(node) } else { None })
 }
 
-/// What a repair has done that is complete, for the trace.
-pub(super) const REPAIRED: &str = "repaired";
-
-/// What the next leader does with a change, for the trace.
-pub(super) const TAKEN_OVER: &str = "taken over";
-
-/// A stage, as the operator sees it.
+/// Returns the name of a stage, or `settled` if the ring is not changing.
 pub fn stage_name(stage: Option<Stage>) -> &'static str {
     stage.map_or("settled", Stage::name)
 }
-
-/// How long a command waits for a change that makes no end, in virtual time: long enough to copy any amount of data
-/// that fits into memory.
-const CHANGE_TIMEOUT: Time = Time(600_000_000);
-/// How long a command waits for a leader, in virtual time: twice what a connected majority needs to have one.
-pub(super) const LEADER_TIMEOUT: Time = Time(2 * ELECTION_BOUND.0);

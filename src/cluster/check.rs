@@ -181,7 +181,7 @@ impl Simulation {
     /// FILE-1: the data directory is still the one that was opened.
     fn check_directory(&self, findings: &mut CheckResults) {
         let violation = |error| format!("FILE-1 the next start would refuse the data directory: {error}");
-        findings.add("FILE-1", 1, self.dir.verify().err().map(violation).into_iter().collect());
+        findings.add("FILE-1", 1, self.dir.directory.verify().err().map(violation).into_iter().collect());
     }
 
     /// WAL-3 and CACHE-1: each store reads its whole log again and compares.

@@ -1,89 +1,166 @@
-//! What observers learn from the control planes of the nodes, and who leads.
+//! Observes the control plane: gossip events, elections and committed topologies.
 //!
-//! A control plane's chatter (gossip, heartbeats and the answers to them) counts in the hash of the run, but is not kept for
-//! people: three idle nodes exchange a hundred such messages a second.
+//! It also holds the operator's override, which appoints voters when no majority is left.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::task::Poll;
 
-use super::probes::Probe;
-use super::{Cluster, NodeId, Simulation};
+use super::host::Host;
+use super::{Cluster, NodeId, OPERATOR, Probe, Simulation, stage_name};
+use crate::error::Error;
 use crate::node::Node;
-use crate::protocol::agent;
-use crate::protocol::hints::HintCounts;
+use crate::protocol::agent::{Agent, AgentEvent};
 use crate::protocol::membership::MembershipEvent;
+use crate::ring::{Member, RangeMove};
 use crate::sim::trace::TraceEvent;
-use crate::topology::Topology;
+use crate::topology::{Stage, Topology, founding_voters};
+use crate::types::Key;
 
 impl Cluster {
-    pub(super) fn on_agent_event(&mut self, node: NodeId, event: agent::AgentEvent) {
-        let told = |kind, number| TraceEvent { node: Some(node), number, ..self.event(kind) };
+    pub(super) fn on_agent_event(&mut self, node: NodeId, event: AgentEvent) {
         match event {
-            agent::AgentEvent::Membership(event) => {
+            AgentEvent::Membership(event) => {
                 let (kind, peer, number) = membership_event(&event);
-                self.note(TraceEvent { peer, ..told(kind, number) });
+                self.note(TraceEvent { peer, number, ..self.event_at(node, kind) });
                 self.checkers.hit(Probe::SuspicionRefuted, u64::from(matches!(event, MembershipEvent::Refuted { .. })));
             }
-            agent::AgentEvent::Elected { term } => {
-                self.note(told("elect", term));
+            AgentEvent::Elected { term } => {
+                self.note(TraceEvent { number: term, ..self.event_at(node, "elect") });
                 self.changes.elected = term.max(self.changes.elected);
                 self.checkers.on_elected(&self.simulation, node, term);
             }
-            agent::AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
-            agent::AgentEvent::Deposed { term } => self.note(told("depose", term)),
-            agent::AgentEvent::Committed(topology) => self.on_agreed(node, &topology),
-            agent::AgentEvent::ChangeBegun { change, task: errand } => self.on_change_begun(node, change, errand),
-            agent::AgentEvent::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
-            agent::AgentEvent::ChangeAbandoned { change, moved, percent } => {
-                self.on_change_left(change, moved, percent)
-            }
+            AgentEvent::Leads { term, resumed } => self.on_leads(node, term, resumed),
+            AgentEvent::Deposed { term } => self.note(TraceEvent { number: term, ..self.event_at(node, "depose") }),
+            AgentEvent::Committed(topology) => self.on_agreed(node, &topology),
+            AgentEvent::ChangeBegun { change, task } => self.on_task_begun(node, change, task),
+            AgentEvent::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
+            AgentEvent::ChangeAbandoned { change, moved, percent } => self.changes.on_abandoned(change, moved, percent),
         }
     }
 
-    /// Of nodes that all start now the first voter campaigns at once: there is no leader to wait for.
+    /// Handles a topology that `node` has learned is committed.
+    pub(super) fn on_agreed(&mut self, node: NodeId, topology: &Arc<Topology>) {
+        self.checkers.on_committed(&self.simulation, node, topology);
+        if topology.epoch() <= self.topology.epoch() {
+            return;
+        }
+        let stage = topology.stage();
+        self.note(TraceEvent { what: stage_name(stage), number: topology.epoch().0, ..self.event_at(node, "stage") });
+        let before = std::mem::replace(&mut self.simulation.topology, Arc::clone(topology));
+        if before.record().voters != topology.record().voters {
+            // A voter that went may have been the leader.
+            self.simulation.faults.last_disruption = self.now;
+        }
+        if before.stage() != stage {
+            self.trigger_scheduled_kills(stage);
+        }
+        // A clearing takes effect even if the operator was told that it failed.
+        let acks = &mut self.checkers.acks;
+        acks.on_cleared(topology.record().cleared_before);
+        match before.stage().filter(|_| stage.is_none()) {
+            Some(Stage::Retiring) => acks.on_moved(|key| move_of(&before, key).map(|to| to.old.without(&to.new))),
+            Some(_) => acks.on_aborted(|key| move_of(&before, key).map(|to| to.new.without(&to.old))),
+            None => {}
+        }
+    }
+
+    /// Makes the first running voter campaign at once. Nodes that start together have no leader to wait for.
     pub(super) fn hurry_election(&mut self) {
-        let voters = self.simulation.topology.record().voters.clone();
-        if let Some(first) = voters.into_iter().find(|voter| !self.is_down(*voter)) {
+        if let Some(&first) = self.topology.record().voters.iter().find(|voter| !self.is_down(**voter)) {
             self.with_node(first, Node::hurry);
         }
     }
 
-    /// The accounts of hints of all nodes, those that are gone too.
-    pub(super) fn hint_counts(&self) -> HintCounts {
-        let mut counts = self.clients.hints_of_gone.clone();
-        let processes = self.simulation.nodes.values().filter_map(|host| host.process.as_ref());
-        processes.for_each(|process| counts.add(&process.node.hints().counts()));
-        counts
+    /// Plays events until a leader can propose. Returns E204 if none comes, and E120 as soon as a disk is full.
+    pub(super) fn await_leader(&mut self) -> Result<NodeId, Error> {
+        let since = self.now;
+        self.run_until(|cluster| match cluster.nodes.values().find_map(Host::full_disk) {
+            Some(full) => Poll::Ready(Err(full.into())),
+            None => cluster.poll_leader(since),
+        })
+    }
+
+    /// Appoints the responsive members as voters, except those that have lost their vote.
+    ///
+    /// This is the operator's override for a majority that is gone for good. It is safe only because the dead voters
+    /// never return.
+    pub(super) fn appoint_voters(&mut self) -> Result<(), Error> {
+        let mut record = self.topology.record().clone();
+        let responsive = || record.members.iter().filter(|member| self.is_responsive(member.id));
+        let survivors: BTreeSet<NodeId> = responsive().map(|member| member.id).collect();
+        let candidates: Vec<Member> = responsive().filter(|member| !self.has_lost_vote(member.id)).cloned().collect();
+        if candidates.is_empty() && !survivors.is_empty() {
+            return Err(self.no_leader());
+        }
+        (record.epoch, record.voters) = (record.epoch.next(), founding_voters(&candidates));
+        let topology = Arc::new(Topology::new(record));
+        for id in survivors {
+            self.with_node(id, |node, now| node.adopt(now, &topology));
+        }
+        self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
+        self.simulation.topology = topology;
+        self.simulation.faults.last_disruption = self.now;
+        self.checkers.on_committed(&self.simulation, OPERATOR, &self.simulation.topology);
+        self.hurry_election();
+        Ok(())
     }
 }
 
 impl Simulation {
-    /// Whether the agent of `observer` takes `node` for alive.
+    /// Returns true if the failure detector of `observer` considers `node` alive.
     pub(super) fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
         self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
     }
 
-    /// The topology that `node` has adopted.
+    /// Returns the topology that `node` has adopted.
     pub(super) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
-        Some(self.nodes.get(&node)?.process.as_ref()?.replica().topology())
+        Some(self.process(node)?.replica().topology())
     }
 
     pub(super) fn is_ready_to_lead(&self, node: NodeId) -> bool {
         self.agent(node).is_some_and(|agent| agent.election().is_ready_to_propose())
     }
 
-    /// The node that leads the newest term, if its first topology is committed.
+    /// Returns true if a node is up and runs no change.
+    pub(super) fn is_idle(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.change().is_none())
+    }
+
+    /// Returns the leader with the newest term among those that can propose and are not paused.
     pub(super) fn ready_leader(&self) -> Option<NodeId> {
         let ready = self.nodes.keys().copied().filter(|node| self.is_ready_to_lead(*node));
         ready.filter(|node| !self.faults.is_paused(*node)).max_by_key(|node| self.term_of(*node))
     }
 
-    /// The term that the node has entered: the one it leads, if it leads.
+    pub(super) fn leader_agent(&self) -> Option<&Agent> {
+        self.agent(self.ready_leader()?)
+    }
+
+    /// Returns the current term of a node, or 0 if it is down.
     pub(super) fn term_of(&self, node: NodeId) -> u64 {
         self.agent(node).map_or(0, |agent| agent.election().hard_state().term)
     }
+
+    /// Returns the voters that cannot vote, if the others are no majority. Otherwise the set is empty.
+    pub(super) fn missing_voters(&self) -> BTreeSet<NodeId> {
+        self.missing_of(&self.topology.record().voters)
+    }
+
+    /// Like [`Simulation::missing_voters`], for any set of voters.
+    pub(super) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
+        let is_missing = |voter: &NodeId| !self.is_responsive(*voter) || self.has_lost_vote(*voter);
+        let missing: BTreeSet<NodeId> = voters.iter().copied().filter(is_missing).collect();
+        if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
+    }
+
+    /// Returns true if a node is up but no longer votes, because its vote was lost with a damaged log.
+    pub(super) fn has_lost_vote(&self, node: NodeId) -> bool {
+        self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
+    }
 }
 
-/// The kind of the event, whom it is about, and its number.
+/// Returns the trace's kind, peer and number for a gossip event.
 fn membership_event(event: &MembershipEvent) -> (&'static str, Option<NodeId>, u64) {
     match *event {
         MembershipEvent::Joined { node } => ("meet", Some(node), 0),
@@ -95,4 +172,11 @@ fn membership_event(event: &MembershipEvent) -> (&'static str, Option<NodeId>, u
         MembershipEvent::Removed { node } => ("removed", Some(node), 0),
         MembershipEvent::Raised { incarnation } => ("raise", None, incarnation),
     }
+}
+
+/// Returns the moving range that contains `key`.
+fn move_of<'a>(topology: &'a Topology, key: &Key) -> Option<&'a RangeMove> {
+    let moves = topology.moves();
+    let index = moves.partition_point(|moved| moved.range.last < key.token());
+    moves.get(index).filter(|moved| moved.range.contains(key.token()))
 }

@@ -1,19 +1,19 @@
-//! Where the nodes' files are, and how a cluster is found there again.
+//! The nodes' files: creating a cluster, and recovering one from its logs.
 //!
-//! A new cluster gets its first nodes in one step: its directory counts as founded once all their logs hold the first
-//! topology, and a start that is cut off before that begins anew (see [`Directory`]).
+//! A new cluster gets its first nodes in one step. Its directory counts as created once all their logs hold the first
+//! topology; a start that is cut off earlier begins anew (see [`Directory`]).
 //!
-//! What a disk holds is told by its logs alone. Each log has the last topology its node adopted; the newest of all is
-//! in force, every node is brought to it, and a change that it says is under way is gone on with. A directory that
-//! the newest topology does not name is what is left of a removal, or of a join that was never published: it goes.
+//! Recovery reads only the logs. Each holds the last topology that its node adopted, and the newest of these wins.
+//! Every node is brought to that topology, and a change that it names is resumed. A node directory that it does not
+//! name is left over from a removal or a failed join, and is deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::report::OpenReport;
-use super::{Backing, Cluster, ClusterConfig, NodeId, Simulation};
+use super::admin::WaitTimer;
+use super::{Backing, Cluster, ClusterConfig, NodeId, OpenReport};
 use crate::error::Error;
-use crate::node::Durability;
+use crate::node::{Durability, NodeConfig};
 use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
@@ -25,51 +25,45 @@ use crate::storage::record::Body;
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
 use crate::topology::{Stage, Topology, TopologyCache, founding_voters};
 use crate::types::rng::RngStreams;
-use crate::types::{Epoch, MAX_NODES, Time};
+use crate::types::{MAX_NODES, Time};
 
 /// The files of a cluster.
 #[derive(Debug)]
 pub(super) struct ClusterDir {
-    directory: Directory,
-    /// Each node's own disk: the directory's, with an account of what the node has synced in virtual time.
+    pub(super) directory: Directory,
+    /// Each node's wrapper around the directory's disk. It injects faults and knows what the node has synced.
     disks: BTreeMap<String, Arc<FaultyDisk>>,
-    /// How often the power of each node has failed.
+    /// The number of power losses of each node.
     power_losses: BTreeMap<String, u64>,
 }
 
-/// What the logs of a disk say.
+/// The result of reading all logs once.
 #[derive(Debug, Default)]
 struct ClusterScan {
-    /// The newest topology in any of them.
+    /// The newest topology in any log.
     newest: Option<Arc<Topology>>,
-    /// The newest term in any of them.
+    /// The newest term in any log.
     term: u64,
-    /// The newest time in any of them.
+    /// The newest time in any log.
     time: Time,
-    /// All of them.
-    decoded: TopologyCache,
-    /// How the recovery of each went.
-    recovered: BTreeMap<String, LogRecovery>,
-    /// Directories that the newest topology does not name.
-    strays: Vec<String>,
+    cache: TopologyCache,
+    logs: BTreeMap<String, LogRecovery>,
+    /// Node directories that the newest topology does not name.
+    leftovers: Vec<String>,
 }
 
-/// What the log of one node says.
-struct LogSummary {
-    /// Encoded.
-    topology: Option<Vec<u8>>,
-    term: u64,
-    time: Time,
-    recovered: LogRecovery,
+impl ClusterConfig {
+    pub(super) fn store_options(&self) -> StoreOptions {
+        let log =
+            LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix };
+        StoreOptions { log, cache_entries: self.cache_entries, shards: self.table_shards }
+    }
 }
 
 impl ClusterDir {
-    /// Opens what `backing` names. Gives the configuration in force and the names of the node directories there.
-    pub(super) fn open(
-        config: ClusterConfig,
-        backing: Backing,
-    ) -> Result<(ClusterDir, ClusterConfig, Vec<String>), StorageError> {
-        // Virtual time has no moment of its own: two clusters of one seed are the same cluster.
+    /// Opens `backing`, and returns the names of its node directories. Its `copies` and `vnodes` override `config`.
+    pub(super) fn open(config: &mut ClusterConfig, backing: Backing) -> Result<(ClusterDir, Vec<String>), Error> {
+        // The id depends on the seed alone, so that two runs with one seed write the same bytes.
         let cluster_uid = RngStreams::new(config.seed).number("cluster");
         let fresh = Manifest { clock: ClockKind::Virtual, copies: config.copies, vnodes: config.vnodes, cluster_uid };
         let (directory, labels) = match backing {
@@ -81,350 +75,271 @@ impl ClusterDir {
                 (directory, labels)
             }
         };
-        let Manifest { copies, vnodes, .. } = directory.format;
-        let noted = directory.read_note(Note::Boots)?;
-        let power_losses = noted.lines().filter_map(|line| line.split_once(' '));
-        let power_losses =
-            power_losses.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
-        let home = ClusterDir { directory, disks: BTreeMap::new(), power_losses };
-        Ok((home, ClusterConfig { copies, vnodes, ..config }, labels))
+        (config.copies, config.vnodes) = (directory.format.copies, directory.format.vnodes);
+        let boots = directory.read_note(Note::Boots)?;
+        let lines = boots.lines().filter_map(|line| line.split_once(' '));
+        let power_losses = lines.filter_map(|(label, count)| Some((label.to_owned(), count.parse().ok()?))).collect();
+        Ok((ClusterDir { directory, disks: BTreeMap::new(), power_losses }, labels))
     }
 
-    /// Whether the files are real ones.
-    pub(super) fn is_on_disk(&self) -> bool {
-        self.directory.is_locked()
-    }
-
-    /// Whether nothing was there.
-    pub(super) fn is_new(&self) -> bool {
-        self.directory.is_new
-    }
-
+    /// Returns the disk that all nodes share.
     pub(super) fn disk(&self) -> Arc<dyn Disk> {
         Arc::clone(&self.directory.disk)
     }
 
-    /// The disk of the node called `label`.
+    /// Returns a node's own disk wrapper.
     pub(super) fn disk_of(&mut self, label: &str) -> Arc<FaultyDisk> {
-        let below = self.disk();
-        let disk = self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(below)));
-        Arc::clone(disk)
+        let shared = self.disk();
+        Arc::clone(self.disks.entry(label.to_owned()).or_insert_with(|| Arc::new(FaultyDisk::new(shared))))
     }
 
-    /// The boot in which the machine of a node is: another after each power loss.
-    pub(super) fn boot_of(&self, label: &str) -> u128 {
+    /// Returns the boot id of a node's machine. It changes with each power loss.
+    pub(super) fn boot_id(&self, label: &str) -> u128 {
         1 + u128::from(self.power_losses.get(label).copied().unwrap_or_default())
     }
 
-    /// The machine of a node boots anew, also if that is in another session.
-    pub(super) fn note_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
+    /// Gives a node's machine a new boot id, durably, because the node may restart in another session.
+    pub(super) fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
         *self.power_losses.entry(label.to_owned()).or_default() += 1;
         let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
         self.directory.write_note(Note::Boots, &lines.collect::<String>())
     }
 
-    /// The number in every header of a node's log. A directory belongs to one node at a time, so its label tells it:
-    /// the node's own number is known only once its log was read.
+    /// Returns the identifier in the headers of a node's log. It depends on the label only, because the node's id is
+    /// not known until the log has been read.
     pub(super) fn uid(&self, label: &str) -> u64 {
         node_uid(self.directory.format.cluster_uid, label, NodeId(0))
     }
 
-    pub(super) fn store_options(config: &ClusterConfig) -> StoreOptions {
-        StoreOptions {
-            log: LogOptions {
-                sync: config.sync,
-                segment_bytes: config.segment_bytes,
-                recover_prefix: config.recover_prefix,
-            },
-            cache_entries: config.cache_entries,
-            shards: config.table_shards,
-        }
-    }
-
-    /// See [`Directory::set_has_nodes`].
-    pub(super) fn note_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
-        self.directory.set_has_nodes(has_nodes)
-    }
-
-    /// FILE-1: the next start finds the directory that this one has.
-    pub(super) fn verify(&self) -> Result<(), StorageError> {
-        self.directory.verify()
-    }
-
-    /// Removes a node's directory. Its files must be closed.
+    /// Deletes a node's directory. Its files must be closed.
     pub(super) fn remove(&mut self, label: &str) -> Result<(), StorageError> {
         self.disks.remove(label);
         Log::remove(&*self.disk(), label)
+    }
+
+    /// Returns the number of bytes of a node's file that would survive a power loss.
+    pub(super) fn synced(&self, label: &str, file: &str) -> Option<u64> {
+        self.disks.get(label)?.synced(file).ok()
+    }
+
+    /// Returns the store that a node would recover if it lost power now, or `None` if it would refuse to start.
+    pub(super) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
+        let image = self.disks.get(label)?.durable_image(label).ok()?;
+        // The store is read once, so more shards would be wasted.
+        Store::open(Arc::new(image), self.identity(label), StoreOptions { shards: 1, ..config.store_options() }).ok()
     }
 
     fn identity(&self, label: &str) -> LogIdentity {
         LogIdentity { directory: label.to_owned(), uid: self.uid(label) }
     }
 
-    /// The last topology and the last ballot in the log of `label`, and how recovery went.
-    fn peek(&self, label: &str, config: &ClusterConfig) -> Result<LogSummary, StorageError> {
-        let (mut topology, mut ballot, mut time) = (None, None, Time(0));
-        let options = ClusterDir::store_options(config).log;
-        let (_, recovered) =
+    /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
+    fn scan(&self, labels: &[String], options: &LogOptions) -> Result<ClusterScan, StorageError> {
+        use StorageError::{BadMerge, Damaged, MissingSegment};
+        let (mut scan, mut incomplete, mut empty) = (ClusterScan::default(), Vec::new(), Vec::new());
+        for label in labels {
+            // Opening a missing log would create a new one, which looks intact.
+            if !Log::exists(&*self.disk(), label)? {
+                empty.push(label);
+                continue;
+            }
+            match self.scan_log(label, options.clone(), &mut scan) {
+                Err(error @ (Damaged { .. } | MissingSegment { .. } | BadMerge { .. })) => {
+                    incomplete.push((label, error))
+                }
+                other => other?,
+            }
+        }
+        let members = scan.newest.as_ref().map(|newest| newest.nodes()).unwrap_or_default();
+        let is_member = |label: &str| members.iter().any(|member| *member.label == *label);
+        // Without a topology, no directory is known to be a leftover.
+        if let Some((_, error)) = incomplete.into_iter().find(|(label, _)| is_member(label) || members.is_empty()) {
+            return Err(error);
+        }
+        if scan.newest.is_none() {
+            self.directory.expect_no_nodes()?;
+            // Nodes come and go one at a time, so a crash leaves at most one directory without a log.
+            if let [first, _, ..] = empty[..] {
+                return Err(missing_log(first));
+            }
+        }
+        scan.leftovers = labels.iter().filter(|label| !is_member(label)).cloned().collect();
+        Ok(scan)
+    }
+
+    /// Adds one log to `scan`, unless reading it fails.
+    fn scan_log(&self, label: &str, options: LogOptions, scan: &mut ClusterScan) -> Result<(), StorageError> {
+        let (mut topology, mut vote, mut time) = (None, None, scan.time);
+        let (_, recovery) =
             Log::open(self.disk(), self.identity(label), options, &mut |_, record| match record.body {
                 Body::Topology { encoded } => topology = Some(encoded),
-                Body::Ballot { encoded } => ballot = HardState::decode(&encoded),
+                Body::Ballot { encoded } => vote = HardState::decode(&encoded),
                 Body::Version { entry, .. } => time = time.max(entry.version.time),
-                Body::Clock { time: noted } => time = time.max(noted),
+                Body::Clock { time: logged } => time = time.max(logged),
                 _ => {}
             })?;
-        Ok(LogSummary { topology, term: ballot.map_or(0, |ballot| ballot.term), time, recovered })
-    }
-
-    /// How many bytes of a file the disk of `label` would have after a power loss.
-    pub(super) fn synced(&self, label: &str, file: &str) -> Option<u64> {
-        self.disks.get(label)?.synced(file).ok()
-    }
-
-    /// What a start would find of the log of `label` if the power failed now; `None` where it would refuse.
-    pub(super) fn after_power_loss(&self, label: &str, config: &ClusterConfig) -> Option<(Store, RecoveredState)> {
-        let image = self.disks.get(label)?.durable_image(label).ok()?;
-        // It is looked at once: tables of many shards would be made for nothing.
-        let options = StoreOptions { shards: 1, ..ClusterDir::store_options(config) };
-        Store::open(Arc::new(image), self.identity(label), options).ok()
-    }
-
-    /// A node whose log is gone: it begins empty, and knows that it has lost what it had.
-    fn make_recovering(&self, label: &str, config: &ClusterConfig) -> Result<(), Error> {
-        let (store, _) = Store::open(self.disk(), self.identity(label), ClusterDir::store_options(config))?;
-        if store.set_recovering(true).and_then(|_| store.log_ballot(LOST_VOTE)).is_err() {
-            return Err(store.failure().map_or(Error::NoNodes, Error::Storage));
+        (scan.time, scan.term) = (time, scan.term.max(vote.map_or(0, |vote| vote.term)));
+        let topology = topology.and_then(|encoded| scan.cache.decode(&encoded));
+        if scan.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
+            scan.newest = topology;
         }
-        Ok(store.sync()?)
+        scan.logs.insert(label.to_owned(), recovery);
+        Ok(())
     }
 }
 
 impl Cluster {
-    /// Makes the first nodes of a new cluster, in one step: a topology that names them all is in each of their logs,
-    /// synced, before anybody plans with it. There is nothing to move, and no time passes.
-    pub(super) fn found(&mut self) -> Result<(), Error> {
-        let members = self.founders()?;
-        let mut record = self.simulation.topology.record().clone();
-        if let Some(last) = members.last() {
-            record.epoch = Epoch(1);
-            record.next_node = NodeId(last.id.0 + 1);
-            record.members.clone_from(&members);
-            record.voters = founding_voters(&members);
-            self.simulation.topology = Arc::new(Topology::new(record));
-        }
-        for member in &members {
-            self.create_founder(member)?;
-        }
-        self.hurry_election();
-        self.simulation.dir.directory.finish_creation()?;
-        Ok(self.simulation.dir.note_nodes(!members.is_empty())?)
-    }
-
-    /// Finds the nodes in `labels` again and goes on where their logs end.
-    pub(super) fn recover(&mut self, labels: &[String], opened: &mut OpenReport) -> Result<(), Error> {
-        let mut survey = self.survey(labels)?;
-        if let Some(newest) = &survey.newest {
-            // After all that was: no version is given twice.
-            self.simulation.now = self.simulation.now.max(survey.time.plus(Time(1)));
-            self.start_found(newest, &survey.recovered, survey.term, &mut survey.decoded, opened)?;
-            self.begin_ledger()?;
-            for member in newest.nodes() {
-                match self.fence(member.id, newest) {
-                    // It answers nothing of that topology: the others may.
-                    Err(Error::Storage(StorageError::DiskFull { .. })) => {}
-                    fenced => fenced?,
-                }
-            }
-        }
-        // Only now: the one log with the newest topology may be that of a node which has left.
-        let has_nodes = survey.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
-        // The files of the last node stay while FORMAT says that there is one.
-        if self.simulation.dir.note_nodes(has_nodes).is_ok() || has_nodes {
-            let remains = |label: &String| Some(files_remain(label, &self.simulation.dir.remove(label).err()?));
-            opened.notes.extend(survey.strays.iter().filter_map(remains));
-        }
-        let Some(newest) = survey.newest else { return Ok(()) };
-        if newest.record().voters.is_empty() {
-            self.replace_dead_voters()?;
-            self.await_leader()?;
-        }
-        self.hurry_election();
-        // A clearing that only some logs had taken in is complete with the fence.
-        self.checkers.acks.on_cleared(newest.record().cleared_before);
-        self.changes.last = None;
-        if has_nodes {
-            // It goes on with the change that the newest topology names, if it names one. Where it finds agreed on that the
-            // last node has left, there is nobody to lead.
-            match self.await_leader() {
-                Err(Error::Storage(StorageError::DiskFull { file })) => {
-                    opened.notes.push(self.only_read(&file));
-                    return Ok(());
-                }
-                Err(error) if !self.simulation.nodes.is_empty() => return Err(error),
-                _ => {}
-            }
-        }
-        self.finish_changes()?;
-        let survivors: Vec<NodeId> = self.simulation.nodes.keys().copied().collect();
-        self.settle(&survivors, &mut opened.notes)
-    }
-
-    /// Starts every node that `newest` names.
-    fn start_found(
-        &mut self,
-        newest: &Arc<Topology>,
-        recovered: &BTreeMap<String, LogRecovery>,
-        term: u64,
-        decoded: &mut TopologyCache,
-        opened: &mut OpenReport,
-    ) -> Result<(), Error> {
-        (self.simulation.config.copies, self.simulation.config.vnodes) =
-            (newest.record().copies, newest.record().vnodes);
-        self.simulation.topology = Arc::clone(newest);
-        for member in newest.nodes() {
-            let label = member.label.to_string();
-            // Who is a member has at least a topology in its log: an empty one is not the one that was left.
-            let was_member = newest.record().members.contains(&member);
-            match recovered.get(&label).filter(|recovered| recovered.records > 0 || !was_member) {
-                // A second reading finds the log as the first has left it.
-                Some(recovered) => {
-                    opened.notes.extend(recovered.note(&label));
-                    opened.recovered.push((label, recovered.records));
-                }
-                // The old owners hold all that it may have acknowledged, and it is copied again.
-                None if !was_member && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {}
-                None => opened.notes.push(self.miss(&member.label)?),
-            }
-            self.start_one_found(&member, term, decoded)?;
-        }
-        Ok(())
-    }
-
-    fn start_one_found(&mut self, member: &Member, term: u64, decoded: &mut TopologyCache) -> Result<(), Error> {
-        self.simulation.insert_node(member);
-        // With the topology of an empty cluster it adopts the log's own; the newest comes when all are up.
-        let restored = self.open_node(member.id, self.nothing(), None, (term, true), decoded)?;
-        self.note(TraceEvent { node: Some(member.id), number: restored.log.records, ..self.event("open") });
-        Ok(())
-    }
-
-    /// Brings a node to `topology`, durably, before anything else happens.
-    fn fence(&mut self, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
-        self.with_node(id, |node, now| node.adopt(now, topology));
-        let Some(process) = self.simulation.nodes.get(&id).and_then(|node| node.process.as_ref()) else {
-            return Ok(());
-        };
-        process.replica().commit(Durability::Synced).map_err(|_| {
-            let failure = process.replica().store().failure();
-            failure.map_or_else(|| Error::NodeDown { label: self.label(id) }, Error::Storage)
-        })
-    }
-
-    /// What was found counts as written, its newest versions as acknowledged.
-    fn begin_ledger(&mut self) -> Result<(), Error> {
-        let mut ledger = std::mem::take(&mut self.checkers.acks);
-        for id in self.simulation.nodes.keys() {
-            self.each_version(*id, &mut |key, entry| {
-                let wanted = self.simulation.topology.replicas(key.token()).as_slice();
-                let process = |id: &NodeId| self.simulation.nodes.get(id).and_then(|node| node.process.as_ref());
-                let mut replicas = wanted.iter().filter_map(process);
-                let is_deleted = replicas.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
-                ledger.on_recovered(&key, &entry, *id, wanted, is_deleted);
-            })?;
-        }
-        self.checkers.acks = ledger;
-        Ok(())
-    }
-}
-
-impl Simulation {
-    /// `node1` and so on, numbered as they are named.
-    fn founders(&self) -> Result<Vec<Member>, Error> {
+    /// Creates the first nodes of a new cluster, named `node1`, `node2` and so on.
+    pub(super) fn create(&mut self) -> Result<(), Error> {
         let given = self.config.nodes;
         if given > MAX_NODES {
             return Err(Error::Setting { setting: "the number of nodes", given, least: 0, most: MAX_NODES });
         }
-        let member =
-            |id| Ok(Member { id: NodeId(id), label: Arc::from(format!("node{id}")), vnodes: self.vnodes(1.0)? });
-        (1..).take(given).map(member).collect()
+        let member = |id| Ok(Member { id: NodeId(id), label: format!("node{id}").into(), vnodes: self.vnodes(1.0)? });
+        self.create_founders(&(1..).take(given).map(member).collect::<Result<Vec<_>, Error>>()?)?;
+        self.hurry_election();
+        self.simulation.dir.directory.finish_creation()?;
+        Ok(self.dir.directory.set_has_nodes(given > 0)?)
     }
 
-    /// The disk had no room for `file`. All nodes share it, so all logs stop here, also those whose last page has some bytes left:
-    /// no write is then taken by some replicas only. Reads need no leader. What is told of it.
-    fn only_read(&self, file: &str) -> String {
-        for process in self.nodes.values().filter_map(|host| host.process.as_ref()) {
+    /// Creates nodes in an empty ring. Each starts with a topology that names them all, so no data has to move.
+    pub(super) fn create_founders(&mut self, members: &[Member]) -> Result<(), Error> {
+        let Some(last) = members.last() else { return Ok(()) };
+        let mut record = self.topology.record().clone();
+        (record.epoch, record.next_node) = (record.epoch.next(), NodeId(last.id.0 + 1));
+        (record.voters, record.members) = (founding_voters(members), members.to_vec());
+        let empty = std::mem::replace(&mut self.simulation.topology, Arc::new(Topology::new(record)));
+        let created = members.iter().try_for_each(|member| self.create_node(member, Arc::clone(&self.topology), None));
+        created.inspect_err(|_| self.simulation.topology = empty)
+    }
+
+    /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
+    pub(super) fn recover(&mut self, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
+        let mut scan = self.dir.scan(labels, &self.config.store_options().log)?;
+        self.start_recovered(&mut scan, report)?;
+        // Leftovers go only now: the one log with the newest topology may belong to a node that has left.
+        let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
+        // The files of the last node stay as long as FORMAT says that there is one.
+        if self.dir.directory.set_has_nodes(has_nodes).is_ok() || has_nodes {
+            let remove = |label: &String| Some(files_remain(label, &self.simulation.dir.remove(label).err()?));
+            report.notes.extend(scan.leftovers.iter().filter_map(remove));
+        }
+        let Some(newest) = scan.newest else { return Ok(()) };
+        if newest.record().voters.is_empty() {
+            self.appoint_voters()?;
+            self.await_leader()?;
+        }
+        self.hurry_election();
+        // All nodes have the newest topology now, which completes a clearing that only some logs had.
+        self.checkers.acks.on_cleared(newest.record().cleared_before);
+        self.changes.last = None;
+        // The leader resumes the change that the topology names. If that removes the last node, no leader remains.
+        match has_nodes.then(|| self.await_leader()) {
+            Some(Err(Error::Storage(StorageError::DiskFull { file }))) => {
+                report.notes.push(self.become_read_only(&file).to_owned());
+                return Ok(());
+            }
+            Some(Err(error)) if !self.nodes.is_empty() => return Err(error),
+            _ => {}
+        }
+        let mut timer = WaitTimer::new(self.now);
+        self.run_until(|cluster| cluster.poll_change(&mut timer, cluster.has_no_change()))?;
+        self.changes.tasks.clear();
+        let (nodes, mut timer) = (self.ids_where(|_, _| true), WaitTimer::new(self.now));
+        report.notes.extend(self.run_until(|cluster| cluster.poll_settled(&nodes, &mut timer))?);
+        Ok(())
+    }
+
+    /// Starts every node that the newest topology names, and brings it to that topology.
+    fn start_recovered(&mut self, scan: &mut ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
+        let Some(newest) = &scan.newest else { return Ok(()) };
+        // Time resumes after the newest record, so that no version is issued twice.
+        self.simulation.now = self.now.max(scan.time.plus(Time(1)));
+        self.simulation.config.copies = newest.record().copies;
+        self.simulation.config.vnodes = newest.record().vnodes;
+        self.simulation.topology = Arc::clone(newest);
+        for member in newest.nodes() {
+            let (label, is_joiner) = (&*member.label, !newest.record().members.contains(&member));
+            // A member's log holds at least a topology, so an empty log is not the one that it left.
+            match scan.logs.get(label).filter(|log| log.records > 0 || is_joiner) {
+                Some(log) => {
+                    report.notes.extend(log.note(label));
+                    report.recovered.push((label.to_owned(), log.records));
+                }
+                // The old owners still hold all that a joiner may have acknowledged, and it is copied again.
+                None if is_joiner && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {}
+                None => report.notes.push(self.replace_log(label)?),
+            }
+            self.insert_host(&member);
+            let config = NodeConfig { newest_term: (scan.term, true), ..self.node_config(member.id, label) };
+            let number = self.start_process(config, &mut scan.cache)?.log.records;
+            self.note(TraceEvent { number, ..self.event_at(member.id, "open") });
+        }
+        self.recover_ack_history()?;
+        newest.nodes().iter().try_for_each(|member| self.fence(member.id, newest))
+    }
+
+    /// Makes a node adopt `topology` durably. A full disk is no error, because the other nodes may still serve.
+    fn fence(&mut self, id: NodeId, topology: &Arc<Topology>) -> Result<(), Error> {
+        self.with_node(id, |node, now| node.adopt(now, topology));
+        let is_durable = self.process(id).is_none_or(|process| process.replica().commit(Durability::Synced).is_ok());
+        match self.log_error(id) {
+            _ if is_durable => Ok(()),
+            Some(StorageError::DiskFull { .. }) => Ok(()),
+            failure => Err(failure.map_or_else(|| Error::NodeDown { label: self.label(id) }, Error::Storage)),
+        }
+    }
+
+    /// Enters the recovered entries in the ack history. The newest version of each key counts as acknowledged.
+    fn recover_ack_history(&mut self) -> Result<(), Error> {
+        let Cluster { simulation, checkers, .. } = self;
+        for &id in simulation.nodes.keys() {
+            simulation.each_version(id, &mut |key, entry| {
+                let replicas = simulation.topology.replicas(key.token()).as_slice();
+                let mut running = replicas.iter().filter_map(|id| simulation.process(*id));
+                let is_deleted = running.any(|process| process.replica().knows_deleted(&key, entry.version).is_some());
+                checkers.acks.on_recovered(&key, &entry, id, replicas, is_deleted);
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Stops all logs after the shared disk had no room for `file`, and returns a note for the operator.
+    ///
+    /// Logs with a few bytes left stop too, so that no write reaches only some replicas. Reads need no leader.
+    fn become_read_only(&self, file: &str) -> &'static str {
+        for (_, process) in self.processes() {
             process.replica().store().stop(file, &std::io::ErrorKind::StorageFull.into());
         }
         "the disk is full: keys can be read, and nothing is written; free some space, then open the directory again"
-            .to_owned()
     }
 
-    /// Reads every log once, changing nothing. A log that is incomplete is an error, unless it is what is left of a
-    /// directory that was being removed.
-    fn survey(&self, labels: &[String]) -> Result<ClusterScan, StorageError> {
-        use StorageError::{BadMerge, Damaged, MissingSegment};
-        let mut survey = ClusterScan::default();
-        let mut incomplete = Vec::new();
-        let mut empty = Vec::new();
-        for label in labels {
-            // To open it would begin a new log, as sound as one that never had anything.
-            if !Log::exists(&*self.dir.disk(), label)? {
-                empty.push(label);
-                continue;
-            }
-            match self.dir.peek(label, &self.config) {
-                Ok(LogSummary { topology, term, time, recovered }) => {
-                    survey.term = survey.term.max(term);
-                    survey.time = survey.time.max(time);
-                    let topology = topology.and_then(|encoded| survey.decoded.decode(&encoded));
-                    let epoch = |topology: &Option<Arc<Topology>>| topology.as_ref().map(|topology| topology.epoch());
-                    if epoch(&survey.newest) < epoch(&topology) {
-                        survey.newest = topology;
-                    }
-                    survey.recovered.insert(label.clone(), recovered);
-                }
-                Err(error @ (Damaged { .. } | MissingSegment { .. } | BadMerge { .. })) => {
-                    incomplete.push((label, error));
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let members = survey.newest.as_ref().map(|newest| newest.nodes()).unwrap_or_default();
-        let is_named = |label: &str| members.iter().any(|member| *member.label == *label);
-        for (label, error) in incomplete {
-            // With no topology at all nothing is known to have been removed.
-            if is_named(label) || members.is_empty() {
-                return Err(error);
-            }
-        }
-        if survey.newest.is_none() {
-            self.dir.directory.expect_no_nodes()?;
-        }
-        // Nodes come and go one at a time: a crash leaves one directory without a log, not two.
-        if let (None, [first, _, ..]) = (&survey.newest, &empty[..]) {
-            return Err(StorageError::MissingSegment { directory: (*first).clone(), after: 0, next: 1 });
-        }
-        survey.strays = labels.iter().filter(|label| !is_named(label)).cloned().collect();
-        Ok(survey)
-    }
-
-    /// A member's log is not there: refused as a missing segment is, unless the user wants what is left; then what to tell of it.
-    fn miss(&self, label: &str) -> Result<String, Error> {
+    /// Replaces a member's missing log by an empty one, marked as recovering, and returns a note for the operator.
+    ///
+    /// Without `recover_prefix` a missing log is an error, like a missing segment.
+    fn replace_log(&self, label: &str) -> Result<String, Error> {
         if !self.config.recover_prefix {
-            return Err(StorageError::MissingSegment { directory: label.to_owned(), after: 0, next: 1 }.into());
+            return Err(missing_log(label).into());
         }
-        self.dir.make_recovering(label, &self.config)?;
+        let (store, _) = Store::open(self.dir.disk(), self.dir.identity(label), self.config.store_options())?;
+        if store.set_recovering(true).and_then(|_| store.log_ballot(LOST_VOTE)).is_err() {
+            return Err(store.failure().map_or(Error::NoNodes, Error::Storage));
+        }
+        store.sync()?;
         Ok(format!("note: {label}: its log is gone. The node recovers from the others."))
     }
 
-    /// Before a member is started again: a log that is gone is [missed](Simulation::miss).
-    pub(super) fn miss_if_gone(&self, label: &str) -> Result<Option<String>, Error> {
-        let is_there = Log::exists(&*self.dir.disk(), label)?;
-        if is_there { Ok(None) } else { self.miss(label).map(Some) }
+    /// Calls [`Cluster::replace_log`] if a node has no log.
+    pub(super) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
+        if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
 }
 
-/// What is told of a node that has left where its files cannot be removed. It holds nothing any more.
+fn missing_log(label: &str) -> StorageError {
+    StorageError::MissingSegment { directory: label.to_owned(), after: 0, next: 1 }
+}
+
+/// Returns the note for a node that has left, but whose files could not be deleted.
 pub(super) fn files_remain(label: &str, why: &StorageError) -> String {
     format!("the files of {label}, which has left, remain until a start can remove them: {why}")
 }

@@ -1,74 +1,65 @@
-//! What happens in a cluster: messages that arrive, commits that end, timers that ring. And how the trace tells it.
+//! The events of the simulation, and the names and digests under which messages appear in the trace.
+//!
+//! The event hash of a run covers these names and digests, so changing one changes the hash of every seed.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::protocol::agent;
-use crate::protocol::election;
+use crate::protocol::agent::AgentMessage;
+use crate::protocol::election::ElectionMessage;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
-use crate::types::{Entry, Key, NodeId, RangeDigest, RangeFloor, Time, TokenRange, Version};
+use crate::sim::trace::TraceEvent;
+use crate::types::{Entry, Key, NodeId, RangeFloor, Time, TokenRange, Version};
 
-/// Marks the number of a message that belongs to no client's operation.
+/// Marks the number of a message that belongs to no client operation.
 pub(super) const NO_OPERATION: u64 = 1 << 63;
 
-/// Something that falls due.
+/// An entry of the event queue.
 #[derive(Debug)]
 pub(super) enum SimEvent {
-    /// A message is at its end.
-    Arrive {
-        envelope: Envelope,
-        /// Whether it was damaged on the way. Its receiver is not told.
-        is_damaged: bool,
-        /// Its number in the recording.
-        number: u32,
-    },
-    /// The disk has done what it was told. Means nothing to a process that was started since.
-    Committed { node: NodeId, life: u64 },
-    /// A node wants to know that time has passed.
-    Timer { node: NodeId, life: u64 },
-    /// A node dies: a ring change has reached the stage at which it was to.
+    /// A message reaches its receiver, which is not told if it `is_damaged`. `number` identifies it in the recording.
+    Arrive { envelope: Envelope, is_damaged: bool, number: u32 },
+    /// The disk has finished a commit. A process of a later generation ignores it.
+    Committed { node: NodeId, generation: u64 },
+    /// A node's wake-up time has come.
+    Timer { node: NodeId, generation: u64 },
+    /// A ring change has reached the stage at which this node is to die.
     ScheduledKill { node: NodeId },
     /// A trap kills a node.
     Crash { node: NodeId, power_loss: bool, down_for: Time },
-    /// A node that a trap has killed starts again.
+    /// A node that a trap has killed restarts.
     Reboot { node: NodeId },
-    /// The client of a coordinator that died, or stands still, gives up.
+    /// The client of a dead or paused coordinator gives up.
     ClientTimeout(OperationId),
-    /// What a client asked has come to its coordinator, which stood still.
+    /// A client's request reaches a coordinator that was paused.
     ClientRequest { node: NodeId, operation: OperationId },
-    /// A simulated client asks for the next thing.
+    /// A simulated client sends its next request.
     ClientTurn,
 }
 
 impl SimEvent {
-    /// The node whose process it concerns. The leader of ring changes and clients have none.
+    /// Returns the node whose process handles the event. The simulator handles kills and clients itself.
     pub(super) fn node(&self) -> Option<NodeId> {
-        match self {
-            SimEvent::Arrive { envelope, .. } => Some(envelope.to),
-            SimEvent::Committed { node, .. } | SimEvent::Timer { node, .. } | SimEvent::ClientRequest { node, .. } => {
-                Some(*node)
-            }
-            SimEvent::ScheduledKill { .. }
-            | SimEvent::Crash { .. }
-            | SimEvent::Reboot { .. }
-            | SimEvent::ClientTimeout(_)
-            | SimEvent::ClientTurn => None,
+        match *self {
+            Self::Arrive { envelope: Envelope { to, .. }, .. } => Some(to),
+            Self::Committed { node, .. } | Self::Timer { node, .. } | Self::ClientRequest { node, .. } => Some(node),
+            _ => None,
         }
     }
 
-    /// Whether it is a message that is on its way through the network.
+    /// Returns true for a message that is on its way through the network.
     pub(super) fn is_in_flight(&self) -> bool {
         matches!(self, SimEvent::Arrive { envelope, .. } if envelope.travels())
     }
 }
 
 impl Envelope {
-    /// Whether it goes through the network: a node's word to itself does not.
+    /// Returns true if the message goes through the network. A node's message to itself does not.
     pub(super) fn travels(&self) -> bool {
         self.from != self.to
     }
 
-    /// The number people see in the trace.
+    /// Returns the number that the trace shows for the message.
     pub(super) fn number(&self) -> u64 {
         match self.request_id {
             RequestId::Task { operation, .. } => operation.0,
@@ -77,68 +68,74 @@ impl Envelope {
         }
     }
 
-    /// What the message is, in a word or two.
+    /// Returns the type of the message in a few words.
     pub(super) fn name(&self) -> &'static str {
         match &self.body {
-            Body::Agent(message) => agent_name(message),
+            Body::Agent(AgentMessage::Gossip { .. }) => "gossip",
+            Body::Agent(AgentMessage::Fetch) => "fetch topology",
+            Body::Agent(AgentMessage::Topology(_)) => "topology",
+            Body::Agent(AgentMessage::Election(message)) => election_name(message),
             Body::Request(request) => request_name(request),
             Body::Answer(Ok(reply)) => reply_name(reply),
             Body::Answer(Err(refusal)) => refusal_name(refusal),
         }
     }
 
-    /// The key the message is about.
+    /// Returns the key of a request for one key.
     pub(super) fn key(&self) -> Option<&Key> {
         match &self.body {
-            Body::Request(Request::Put { key, .. } | Request::Get { key, .. } | Request::Version { key, .. }) => {
-                Some(key)
-            }
+            Body::Request(Request::Put { key, .. } | Request::Get { key, .. }) => Some(key),
+            Body::Request(Request::Version { key, .. }) => Some(key),
             _ => None,
         }
     }
 
-    /// A hash of the contents.
+    /// Returns a hash of the contents.
     pub(super) fn digest(&self) -> u64 {
-        match &self.body {
-            Body::Agent(message) => agent_digest(message),
+        let Digest(hash) = match &self.body {
+            Body::Agent(AgentMessage::Gossip { bytes, leader }) => {
+                let (term, leader) = leader.unwrap_or((0, NodeId(0)));
+                Digest(0).bytes(bytes).numbers([term, leader.0.into()])
+            }
+            Body::Agent(AgentMessage::Fetch) => Digest(0),
+            Body::Agent(AgentMessage::Topology(topology)) => Digest(topology.epoch().0),
+            Body::Agent(AgentMessage::Election(message)) => election_digest(message),
             Body::Request(request) => request_digest(request),
             Body::Answer(Ok(reply)) => reply_digest(reply),
-            Body::Answer(Err(refusal)) => refusal_digest(refusal),
-        }
+            Body::Answer(Err(Refusal::Stale { topology })) => Digest(topology.epoch().0),
+            Body::Answer(Err(Refusal::Behind { epoch })) => Digest(epoch.0),
+            Body::Answer(Err(Refusal::FutureVersion { ahead_us })) => Digest(*ahead_us),
+            Body::Answer(Err(Refusal::BelowFloor { floor })) => Digest(0).version(floor),
+            Body::Answer(Err(_)) => Digest(0),
+        };
+        hash
     }
 
-    /// Whether it is one of the many that say only that all is as it was. Such a message counts in the hash of the run,
-    /// and is not kept for people.
+    /// Returns true for routine gossip and heartbeats. They count in the event hash, but the trace does not keep them.
     pub(super) fn is_chatter(&self) -> bool {
-        match &self.body {
-            Body::Agent(agent::AgentMessage::Gossip { .. } | agent::AgentMessage::Fetch) => true,
-            Body::Agent(agent::AgentMessage::Election(message)) => {
-                matches!(
-                    message,
-                    election::ElectionMessage::Heartbeat { .. } | election::ElectionMessage::Progress { .. }
-                )
-            }
-            _ => false,
-        }
+        use AgentMessage::{Election, Fetch, Gossip};
+        use ElectionMessage::{Heartbeat, Progress};
+        matches!(self.body, Body::Agent(Gossip { .. } | Fetch | Election(Heartbeat { .. } | Progress { .. })))
+    }
+
+    /// Adds the description of this message to a trace event. `peer` is the node at the other end.
+    pub(super) fn describe(&self, event: TraceEvent, peer: NodeId) -> TraceEvent {
+        let (key, version) = (self.key().cloned(), self.body.version());
+        TraceEvent { what: self.name(), peer: Some(peer), key, number: self.number(), version, ..event }
     }
 }
 
-fn agent_name(message: &agent::AgentMessage) -> &'static str {
+fn election_name(message: &ElectionMessage) -> &'static str {
     match message {
-        agent::AgentMessage::Gossip { .. } => "gossip",
-        agent::AgentMessage::Fetch => "fetch topology",
-        agent::AgentMessage::Topology(_) => "topology",
-        agent::AgentMessage::Election(message) => match message {
-            election::ElectionMessage::PreVoteRequest { .. } => "ask for pre-vote",
-            election::ElectionMessage::PreVoteAnswer { granted: true, .. } => "pre-vote",
-            election::ElectionMessage::PreVoteAnswer { granted: false, .. } => "no pre-vote",
-            election::ElectionMessage::VoteRequest { .. } => "ask for vote",
-            election::ElectionMessage::VoteAnswer { granted: true, .. } => "vote",
-            election::ElectionMessage::VoteAnswer { granted: false, .. } => "no vote",
-            election::ElectionMessage::Heartbeat { .. } => "heartbeat",
-            election::ElectionMessage::Propose { .. } => "propose",
-            election::ElectionMessage::Progress { .. } => "progress",
-        },
+        ElectionMessage::PreVoteRequest { .. } => "ask for pre-vote",
+        ElectionMessage::PreVoteAnswer { granted: true, .. } => "pre-vote",
+        ElectionMessage::PreVoteAnswer { granted: false, .. } => "no pre-vote",
+        ElectionMessage::VoteRequest { .. } => "ask for vote",
+        ElectionMessage::VoteAnswer { granted: true, .. } => "vote",
+        ElectionMessage::VoteAnswer { granted: false, .. } => "no vote",
+        ElectionMessage::Heartbeat { .. } => "heartbeat",
+        ElectionMessage::Propose { .. } => "propose",
+        ElectionMessage::Progress { .. } => "progress",
     }
 }
 
@@ -194,137 +191,104 @@ fn refusal_name(refusal: &Refusal) -> &'static str {
     }
 }
 
-fn agent_digest(message: &agent::AgentMessage) -> u64 {
-    match message {
-        agent::AgentMessage::Gossip { bytes, leader } => {
-            let (term, leader) = leader.map_or((0, 0), |(term, leader)| (term, leader.0));
-            Digest(0).bytes(bytes).number(term).number(u64::from(leader)).0
-        }
-        agent::AgentMessage::Fetch => 0,
-        agent::AgentMessage::Topology(topology) => topology.epoch().0,
-        agent::AgentMessage::Election(message) => election_digest(message),
-    }
-}
-
-fn election_digest(message: &election::ElectionMessage) -> u64 {
+fn election_digest(message: &ElectionMessage) -> Digest {
+    use ElectionMessage::{Heartbeat, PreVoteAnswer, PreVoteRequest, Progress, Propose, VoteAnswer, VoteRequest};
     let digest = Digest(message.term());
     match message {
-        election::ElectionMessage::PreVoteRequest { prospective, newest, .. } => {
-            digest.number(*prospective).number(newest.term).number(newest.epoch.0).0
-        }
-        election::ElectionMessage::PreVoteAnswer { prospective, granted, .. } => {
-            digest.number(*prospective).number(u64::from(*granted)).0
-        }
-        election::ElectionMessage::VoteRequest { newest, .. } | election::ElectionMessage::Progress { newest, .. } => {
-            digest.number(newest.term).number(newest.epoch.0).0
-        }
-        election::ElectionMessage::VoteAnswer { granted, .. } => digest.number(u64::from(*granted)).0,
-        election::ElectionMessage::Heartbeat { committed, .. } => digest.number(committed.map_or(0, |epoch| epoch.0)).0,
-        election::ElectionMessage::Propose { topology, .. } => digest.number(topology.epoch().0).0,
+        PreVoteRequest { prospective, newest, .. } => digest.numbers([*prospective, newest.term, newest.epoch.0]),
+        PreVoteAnswer { prospective, granted, .. } => digest.numbers([*prospective, u64::from(*granted)]),
+        VoteRequest { newest, .. } | Progress { newest, .. } => digest.numbers([newest.term, newest.epoch.0]),
+        VoteAnswer { granted, .. } => digest.numbers([u64::from(*granted)]),
+        Heartbeat { committed, .. } => digest.numbers([committed.map_or(0, |epoch| epoch.0)]),
+        Propose { topology, .. } => digest.numbers([topology.epoch().0]),
     }
 }
 
-fn request_digest(request: &Request) -> u64 {
+fn request_digest(request: &Request) -> Digest {
     match request {
-        Request::Put { epoch, entry, origin, .. } => Digest(epoch.0).entry(entry).number(*origin as u64).0,
-        Request::Get { epoch, .. } | Request::Version { epoch, .. } => epoch.0,
-        Request::Restored { epoch } => epoch.0,
-        Request::Sync { epoch, floors } => digest_floors(epoch.0, floors),
-        Request::Digest { epoch, groups } => groups.iter().fold(Digest(epoch.0), |digest, of| digest.ranges(of)).0,
+        Request::Put { epoch, entry, origin, .. } => Digest(epoch.0).entry(entry).numbers([*origin as u64]),
+        Request::Get { epoch, .. } | Request::Version { epoch, .. } | Request::Restored { epoch } => Digest(epoch.0),
+        Request::Sync { epoch, floors } => Digest(epoch.0).floors(floors),
+        Request::Digest { epoch, groups } => groups.iter().fold(Digest(epoch.0), |digest, group| digest.ranges(group)),
         Request::Promise { epoch, ranges, version } | Request::RaiseFloor { epoch, ranges, version } => {
-            Digest(epoch.0).ranges(ranges).version(version).0
+            Digest(epoch.0).ranges(ranges).version(version)
         }
-        Request::Fence { topology } => topology.epoch().0,
+        Request::Fence { topology } => Digest(topology.epoch().0),
         Request::Page { epoch, ranges, after, values } => {
-            let start = Digest(epoch.0).number(u64::from(*values)).number(ranges.len() as u64);
-            after.iter().fold(start, Digest::key).0
+            Digest(epoch.0).numbers([u64::from(*values), ranges.len() as u64]).keys(after.as_slice())
         }
-        Request::Entries { epoch, keys } => keys.iter().fold(Digest(epoch.0), Digest::key).0,
-        Request::Absorb { epoch, floors, entries } => digest_entries(digest_floors(epoch.0, floors), entries),
-        Request::Confirm { epoch, versions } | Request::Drop { epoch, deleted: versions } => {
-            digest_versions(epoch.0, versions)
-        }
-        Request::Discard { epoch, ranges } => Digest(epoch.0).ranges(ranges).0,
+        Request::Entries { epoch, keys } => Digest(epoch.0).keys(keys),
+        Request::Absorb { epoch, floors, entries } => Digest(epoch.0).floors(floors).entries(entries),
+        Request::Confirm { epoch, versions } => Digest(epoch.0).versions(versions),
+        Request::Drop { epoch, deleted } => Digest(epoch.0).versions(deleted),
+        Request::Discard { epoch, ranges } => Digest(epoch.0).ranges(ranges),
     }
 }
 
-fn reply_digest(reply: &Reply) -> u64 {
+fn reply_digest(reply: &Reply) -> Digest {
     match reply {
-        Reply::Stored { newer: version, .. } => version.iter().fold(Digest(0), Digest::version).0,
-        Reply::Version { version, floor, .. } => version.iter().fold(Digest(0).version(floor), Digest::version).0,
-        Reply::Value { entry, floor, .. } => entry.iter().fold(Digest(0).version(floor), Digest::entry).0,
-        Reply::Fenced { epoch, .. } => epoch.0,
-        Reply::Page { entries, more, floors } => digest_entries(digest_floors(u64::from(*more), floors), entries),
-        Reply::Versions { versions, more } => digest_versions(u64::from(*more), versions),
+        Reply::Stored { newer, .. } => newer.iter().fold(Digest(0), Digest::version),
+        Reply::Version { version, floor, .. } => version.iter().fold(Digest(0).version(floor), Digest::version),
+        Reply::Value { entry, floor, .. } => entry.iter().fold(Digest(0).version(floor), Digest::entry),
+        Reply::Fenced { epoch, .. } => Digest(epoch.0),
+        Reply::Page { entries, more, floors } => Digest(u64::from(*more)).floors(floors).entries(entries),
+        Reply::Versions { versions, more } => Digest(u64::from(*more)).versions(versions),
         Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied } => {
-            Digest(*arrived).number(*fresh).number(*bytes).number(*fresh_bytes).number(*applied).0
+            Digest(*arrived).numbers([*fresh, *bytes, *fresh_bytes, *applied])
         }
-        Reply::Missing { keys, deleted } => digest_versions(keys.iter().fold(Digest(0), Digest::key).0, deleted),
-        Reply::Dropped { dropped } => *dropped,
-        Reply::Digests { digests, now } => {
-            let each = |digest: Digest, of: &RangeDigest| {
-                let floors = Digest(0).bytes(&of.floors.to_le_bytes()).0;
-                digest.number(of.versions).number(of.tombstones).number(of.sum).number(floors)
-            };
-            digests.iter().fold(Digest(now.0), each).0
-        }
-        Reply::Done => 0,
+        Reply::Missing { keys, deleted } => Digest(0).keys(keys).versions(deleted),
+        Reply::Dropped { dropped } => Digest(*dropped),
+        Reply::Digests { digests, now } => digests.iter().fold(Digest(now.0), |digest, range| {
+            digest.numbers([
+                range.versions,
+                range.tombstones,
+                range.sum,
+                Digest(0).bytes(&range.floors.to_le_bytes()).0,
+            ])
+        }),
+        Reply::Done => Digest(0),
     }
 }
 
-fn refusal_digest(refusal: &Refusal) -> u64 {
-    match refusal {
-        Refusal::Stale { topology } => topology.epoch().0,
-        Refusal::Behind { epoch } => epoch.0,
-        Refusal::FutureVersion { ahead_us } => *ahead_us,
-        Refusal::BelowFloor { floor } => Digest(0).version(floor).0,
-        Refusal::NotReplica | Refusal::Recovering | Refusal::ReadOnly | Refusal::Stopped => 0,
-    }
-}
-
-fn digest_entries(start: u64, entries: &[(Key, Entry)]) -> u64 {
-    entries.iter().fold(Digest(start), |digest, (key, entry)| digest.key(key).entry(entry)).0
-}
-
-fn digest_floors(start: u64, floors: &[RangeFloor]) -> u64 {
-    let each = |digest: Digest, of: &RangeFloor| digest.ranges(&[of.range]).version(&of.floor).version(&of.promised);
-    floors.iter().fold(Digest(start), each).0
-}
-
-fn digest_versions(start: u64, versions: &[(Key, Version)]) -> u64 {
-    versions.iter().fold(Digest(start), |digest, (key, version)| digest.key(key).version(version)).0
-}
-
-/// A hash that grows.
+/// A running hash. Each method hashes more data, with the hash so far as the seed.
 #[derive(Clone, Copy)]
 struct Digest(u64);
 
 impl Digest {
-    fn number(self, number: u64) -> Digest {
-        self.bytes(&number.to_le_bytes())
-    }
-
     fn bytes(self, bytes: &[u8]) -> Digest {
         Digest(xxh3_64_with_seed(bytes, self.0))
     }
 
-    fn ranges(self, ranges: &[TokenRange]) -> Digest {
-        ranges.iter().fold(self, |digest, range| digest.number(range.first.0))
-    }
-
-    fn key(self, key: &Key) -> Digest {
-        self.bytes(key.bytes())
+    fn numbers(self, numbers: impl IntoIterator<Item = u64>) -> Digest {
+        numbers.into_iter().fold(self, |digest, number| digest.bytes(&number.to_le_bytes()))
     }
 
     fn version(self, version: &Version) -> Digest {
-        self.number(version.time.0).number(u64::from(version.coordinator.0) << 32 | u64::from(version.counter))
+        self.numbers([version.time.0, u64::from(version.coordinator.0) << 32 | u64::from(version.counter)])
     }
 
     fn entry(self, entry: &Entry) -> Digest {
-        let stamped = self.version(&entry.version).number(entry.expires.map_or(u64::MAX, |at| at.0));
-        match &entry.value {
-            Some(value) => stamped.bytes(value),
-            None => stamped.number(0),
-        }
+        let digest = self.version(&entry.version).numbers([entry.expires.map_or(u64::MAX, |at| at.0)]);
+        entry.value.as_ref().map_or_else(|| digest.numbers([0]), |value| digest.bytes(value))
+    }
+
+    fn ranges(self, ranges: &[TokenRange]) -> Digest {
+        self.numbers(ranges.iter().map(|range| range.first.0))
+    }
+
+    fn keys(self, keys: &[Key]) -> Digest {
+        keys.iter().fold(self, |digest, key| digest.bytes(key.bytes()))
+    }
+
+    fn entries(self, entries: &[(Key, Entry)]) -> Digest {
+        entries.iter().fold(self, |digest, (key, entry)| digest.bytes(key.bytes()).entry(entry))
+    }
+
+    fn versions(self, versions: &[(Key, Version)]) -> Digest {
+        versions.iter().fold(self, |digest, (key, version)| digest.bytes(key.bytes()).version(version))
+    }
+
+    fn floors(self, floors: &[RangeFloor]) -> Digest {
+        floors.iter().fold(self, |digest, of| digest.ranges(&[of.range]).version(&of.floor).version(&of.promised))
     }
 }

@@ -1,13 +1,97 @@
-//! The story of one operation, told from the trace: who sent what to whom, and when it arrived.
+//! Reads the trace for people: the `events`, `step` and `explain` commands.
+//!
+//! An event is shown as a sentence. It begins with the node, goes on with the kind, which is one word, and ends with
+//! the details: `node3  suspect  node1 phi 8.1`.
 
-use super::report::{Explanation, MessageEnd, OpReport, TracedMessage};
-use super::{Cluster, NodeId, OperationId, Simulation};
+use super::change::{REPAIRED, TAKEN_OVER};
+use super::event::NO_OPERATION;
+use super::report::{EventReport, Explanation, MessageEnd, OpReport, TracedMessage};
+use super::{Cluster, NodeId, OperationId};
 use crate::error::Error;
 use crate::sim::trace::TraceEvent;
 use crate::types::Time;
 
+/// The longest virtual time that one `step` takes. Idle nodes only gossip, and the trace does not keep that.
+const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);
+
+/// Every kind of event with its meaning, those of the control plane first.
+pub const EVENT_KINDS: [(&str, &str); 32] = [
+    ("meet", "hears of a member for the first time"),
+    ("suspect", "takes a member for dead unless it refutes: its silence has reached phi 8, or another says so"),
+    ("refuted", "hears from a suspect, which is up after all"),
+    ("dead", "gives a member up: it was suspected and stayed silent"),
+    ("return", "hears again from a member it had given up"),
+    ("raise", "has heard that it is doubted, and takes a higher incarnation to refute that"),
+    ("left", "hears from a member that it goes"),
+    ("removed", "hears that a node is out for good"),
+    ("elect", "is elected: it leads a term"),
+    ("depose", "leads no longer: another does, or no majority answers it"),
+    ("stage", "is the first to learn that a stage of a ring change is agreed on"),
+    ("change", "ends a ring change, or what it saw to by itself; takes one over; is appointed to vote"),
+    ("open", "recovers from its log as the cluster is opened"),
+    ("add", "is made, with so many tokens"),
+    ("remove", "is to leave the ring"),
+    ("stop", "has left the ring and stops"),
+    ("kill", "is killed, or loses power"),
+    ("restart", "starts again, and has read so many records"),
+    ("fault", "has a fault turned on, or all do"),
+    ("heal", "has a fault ended, or all do"),
+    ("start", "coordinates an operation"),
+    ("answer", "answers the client"),
+    ("replan", "plans an operation anew, by a newer topology"),
+    ("hint", "keeps a version for a replica that did not get it, or says what became of that"),
+    ("send", "sends a message"),
+    ("deliver", "gets a message"),
+    ("local", "asks itself"),
+    ("drop", "loses a message that was for it"),
+    ("cut", "loses a message that was for it to a partition"),
+    ("duplicate", "sends a message that arrives twice"),
+    ("commit", "has written what it was told to, or synced it, and replies"),
+    ("upkeep", "syncs, expires and merges a little"),
+];
+
 impl Cluster {
-    /// How an operation that was `started` then went.
+    /// Returns the latest `limit` events, oldest first, optionally only those of one node or kind.
+    pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
+        let node = node.map(|label| self.find(label)).transpose()?;
+        Ok(self.trace.latest(limit, node, kind).into_iter().map(|event| self.event_report(event)).collect())
+    }
+
+    /// Runs until the trace has `count` new events, and returns them.
+    ///
+    /// It returns more if one step adds several, and fewer after [`STEP_TIMEOUT`] or an interrupt.
+    pub(crate) fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
+        let (before, until) = (self.trace.total(), self.now.plus(STEP_TIMEOUT));
+        while self.trace.total() - before < count && self.has_event_by(until) && !self.is_interrupted() {
+            self.step();
+        }
+        self.events((self.trace.total() - before) as usize, None, None).unwrap_or_default()
+    }
+
+    fn event_report(&self, event: &TraceEvent) -> EventReport {
+        let peer = event.peer.map(|peer| self.label(peer));
+        // A leader's task is about the peer, which then is the subject of the sentence.
+        let is_task = event.kind == "change" && event.what != TAKEN_OVER;
+        let (subject, peer) = if is_task { (peer, None) } else { (None, peer) };
+        let what = (!event.what.is_empty()).then(|| event.what.to_owned());
+        let key = event.key.as_ref().map(|key| key.bytes().escape_ascii().to_string());
+        let peer = peer.map(|peer| match event.kind {
+            "send" | "duplicate" => format!("to {peer}"),
+            "deliver" | "local" | "drop" | "cut" | "change" => format!("from {peer}"),
+            "dead" => format!("{peer} was suspected and stayed silent"),
+            "refuted" => format!("{peer} is up after all,"),
+            "return" => format!("{peer} is up again,"),
+            "left" => format!("{peer} says that it goes"),
+            "removed" => format!("{peer} is out for good"),
+            "hint" => format!("for {peer}"),
+            _ => peer,
+        });
+        let words: Vec<String> = [subject, what, key, peer, describe_number(event)].into_iter().flatten().collect();
+        let node = event.node.map(|node| self.label(node));
+        EventReport { at: event.at, node, kind: event.kind, detail: words.join(" ") }
+    }
+
+    /// Reconstructs the course of a finished operation from the trace.
     pub(crate) fn explain(
         &mut self,
         id: OperationId,
@@ -18,69 +102,55 @@ impl Cluster {
         self.record(|recorder, _| recorder.on_explained(id));
         let placement = self.locate(key)?;
         let (coordinator, messages) = self.messages_of(id);
-        let is_asked = |label: &String| messages.iter().any(|message| message.to == *label);
-        let is_dead = |label: &String| match (coordinator, self.find(label)) {
-            (Some(coordinator), Ok(node)) => !self.is_believed_alive(coordinator, node),
-            _ => false,
+        let was_skipped = |label: &&String| {
+            let is_dead = |(coordinator, node)| !self.is_believed_alive(coordinator, node);
+            messages.iter().all(|message| message.to != **label)
+                && coordinator.zip(self.find(label).ok()).is_some_and(is_dead)
         };
-        let replicas = placement.replicas.iter().filter(|label| !is_asked(label) && is_dead(label));
+        let hints = self.trace.latest(usize::MAX, None, Some("hint")).into_iter().filter(|event| event.number == id.0);
         Ok(Explanation {
-            taken_for_dead: replicas.cloned().collect(),
-            hinted: self.hinted_by(id),
+            taken_for_dead: placement.replicas.iter().filter(was_skipped).cloned().collect(),
+            hinted: self.labels_of(hints.flat_map(|event| &event.peer)),
             placement,
             levels: self.config.levels,
             coordinator: coordinator.map_or_else(String::new, |node| self.label(node)),
             started,
-            took: self.simulation.now.since(started),
+            took: self.now.since(started),
             messages,
             answer,
         })
     }
 
-    /// For whom the coordinator of an operation keeps what they did not get.
-    fn hinted_by(&self, id: OperationId) -> Vec<String> {
-        let hints = self.trace.latest(usize::MAX, None, Some("hint"));
-        hints
-            .into_iter()
-            .filter(|event| event.number == id.0)
-            .filter_map(|event| event.peer)
-            .map(|peer| self.label(peer))
-            .collect()
-    }
-
-    /// The messages about a key, of all operations that are still in the trace, in the order in which they were sent.
-    pub fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
-        let events = self.trace.latest(usize::MAX, None, Some("start"));
-        let is_about = |event: &&TraceEvent| event.key.as_ref().is_some_and(|of| of.bytes() == key);
-        let operations: Vec<u64> = events.into_iter().filter(is_about).map(|event| event.number).collect();
-        let mut messages: Vec<TracedMessage> =
-            operations.into_iter().flat_map(|number| self.messages_of(OperationId(number)).1).collect();
+    /// Returns the messages of all operations on `key` that are still in the trace, in the order of sending.
+    pub(crate) fn messages_about(&self, key: &[u8]) -> Vec<TracedMessage> {
+        let starts = self.trace.latest(usize::MAX, None, Some("start")).into_iter();
+        let starts = starts.filter(|event| event.key.as_ref().is_some_and(|of| of.bytes() == key));
+        let mut messages: Vec<_> = starts.flat_map(|event| self.messages_of(OperationId(event.number)).1).collect();
         messages.sort_by_key(|message| message.sent);
         messages
     }
 
-    /// The coordinator of an operation and its messages, in the order in which they were sent.
+    /// Returns the coordinator of an operation, and its messages in the order of sending.
     fn messages_of(&self, id: OperationId) -> (Option<NodeId>, Vec<TracedMessage>) {
-        let mut coordinator = None;
-        let mut messages: Vec<TracedMessage> = Vec::new();
+        let (mut coordinator, mut messages) = (None, Vec::new());
         for event in self.trace.latest(usize::MAX, None, None).into_iter().filter(|event| event.number == id.0) {
-            let (Some(node), peer) = (event.node, event.peer) else { continue };
-            match (event.kind, peer) {
+            let &TraceEvent { at, node: Some(node), kind, what, version, .. } = event else { continue };
+            let message = |from, to, end| TracedMessage {
+                sent: at,
+                end,
+                from: self.label(from),
+                to: self.label(to),
+                what,
+                version,
+            };
+            match (kind, event.peer) {
                 ("start", _) => coordinator = Some(node),
-                ("send" | "duplicate", Some(peer)) => messages.push(self.message(event, node, peer)),
-                ("local", Some(_)) => {
-                    let end = MessageEnd::Arrived(event.at);
-                    messages.push(TracedMessage { end, ..self.message(event, node, node) });
-                }
+                ("send" | "duplicate", Some(peer)) => messages.push(message(node, peer, MessageEnd::InFlight)),
+                ("local", Some(_)) => messages.push(message(node, node, MessageEnd::Arrived(at))),
                 ("deliver" | "drop" | "cut", Some(peer)) => {
-                    let (from, to) = (self.label(peer), self.label(node));
-                    let is_it = |message: &&mut TracedMessage| {
-                        message.end == MessageEnd::InFlight
-                            && (&message.from, &message.to, message.what) == (&from, &to, event.what)
-                    };
-                    if let Some(message) = messages.iter_mut().find(is_it) {
-                        let lost = event.kind != "deliver";
-                        message.end = if lost { MessageEnd::Lost(event.at) } else { MessageEnd::Arrived(event.at) };
+                    let sent = (&self.label(peer), &self.label(node), what, MessageEnd::InFlight);
+                    if let Some(message) = messages.iter_mut().find(|it| (&it.from, &it.to, it.what, it.end) == sent) {
+                        message.end = if kind == "deliver" { MessageEnd::Arrived(at) } else { MessageEnd::Lost(at) };
                     }
                 }
                 _ => {}
@@ -90,33 +160,42 @@ impl Cluster {
     }
 }
 
-impl Simulation {
-    fn message(&self, event: &TraceEvent, from: NodeId, to: NodeId) -> TracedMessage {
-        TracedMessage {
-            sent: event.at,
-            end: MessageEnd::InFlight,
-            from: self.label(from),
-            to: self.label(to),
-            what: event.what,
-            version: event.version,
-        }
+impl TracedMessage {
+    /// Sorts messages by the time of their arrival or loss. A message in flight counts at the time of sending.
+    pub fn in_order(messages: &[TracedMessage]) -> Vec<(Time, &TracedMessage)> {
+        let time = |message: &TracedMessage| match message.end {
+            MessageEnd::InFlight => message.sent,
+            MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
+        };
+        let mut timed: Vec<_> = messages.iter().map(|message| (time(message), message)).collect();
+        timed.sort_by_key(|(at, _)| *at);
+        timed
     }
 }
 
-impl TracedMessage {
-    /// The moments of `messages` in order, with the message of each: when it was sent if it never came to its end, when it
-    /// ended otherwise.
-    pub fn in_order(messages: &[TracedMessage]) -> Vec<(Time, &TracedMessage)> {
-        let mut each: Vec<(Time, &TracedMessage)> =
-            messages.iter().map(|message| (message.moment(), message)).collect();
-        each.sort_by_key(|(at, _)| *at);
-        each
-    }
-
-    fn moment(&self) -> Time {
-        match self.end {
-            MessageEnd::InFlight => self.sent,
-            MessageEnd::Arrived(at) | MessageEnd::Lost(at) => at,
+/// Describes the number of an event, whose meaning depends on the kind.
+fn describe_number(&TraceEvent { kind, what, number, .. }: &TraceEvent) -> Option<String> {
+    let counted = |one, many| format!("{number} {}", if number == 1 { one } else { many });
+    Some(match (kind, what) {
+        ("send" | "deliver" | "local" | "drop" | "cut" | "duplicate", _) if number != NO_OPERATION => {
+            format!("#{}", number & !NO_OPERATION)
         }
-    }
+        ("start" | "answer", _) => format!("#{number}"),
+        ("hint", _) if number > 0 => format!("#{number}"),
+        ("elect", _) => format!("term {number}: it leads"),
+        ("depose", _) => format!("term {number}: it leads no longer"),
+        ("suspect", _) => format!("phi {:.1}", number as f64 / 1_000.0),
+        ("refuted" | "return", _) => format!("incarnation {number}"),
+        ("raise", _) => format!("its own incarnation to {number}"),
+        ("commit", _) => format!("for {}", counted("reply", "replies")),
+        ("change", REPAIRED) => counted("version", "versions"),
+        ("stage" | "change" | "replan", _) => format!("epoch {number}"),
+        ("add", _) => format!("{number} tokens"),
+        ("restart", _) => counted("record", "records"),
+        ("fault", "drop" | "duplicate") => format!("{}%", number as f64 / 10_000.0),
+        ("fault", "slow") => format!("{}x", number as f64 / 1_000_000.0),
+        ("fault", "clock ahead" | "clock behind") => format!("by {} ms", number as f64 / 1_000.0),
+        ("fault", "partition: side" | "partition, one way: side") => number.to_string(),
+        _ => return None,
+    })
 }

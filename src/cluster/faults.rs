@@ -1,45 +1,45 @@
-//! Faults that are turned on, stay on while virtual time moves, and are ended one by one or by [`Cluster::heal`].
+//! Fault injection. A fault stays on while virtual time moves, until it is turned off or [healed](Cluster::heal).
 //!
-//! | fault | what it does |
+//! | fault | effect |
 //! |---|---|
-//! | partition | what is sent from one side to another, or arrives from there, is lost |
-//! | drop, duplicate | a part of the messages is lost, or arrives twice |
-//! | latency | how long messages take |
+//! | partition | messages between the sides are lost, including those in flight |
+//! | drop, duplicate | a share of the messages is lost, or arrives twice |
+//! | latency | messages have another latency |
 //! | slow | a node's messages and commits take a multiple of their time |
-//! | skew | a node's clock is off: it versions, expires values and judges versions of the future by it |
-//! | pause | a process stands still: what arrives waits for it, and so do its timers |
-//! | doom | a node dies when a ring change reaches a stage |
-//! | disk | full: appends fail. failing: syncs fail. slow: commits take a hundred times as long |
+//! | skew | a node's clock is wrong; it issues versions, expires values and refuses future versions by that clock |
+//! | pause | a process stands still; its messages and timers wait in order, and are played when it resumes |
+//! | scheduled kill | a node dies when a ring change reaches a stage |
+//! | disk | full: appends fail; failing: syncs fail; slow: commits take a hundred times as long |
+//! | [trap](Trap) | one chosen message is lost or delayed, or its node is killed |
 //!
-//! Here is which of them are on. The messages' fate is the [network](crate::sim::network)'s, a disk's that of its
-//! [wrapper](crate::storage::disk::FaultyDisk). Each is an event when it begins and when it ends. Slowness, skew and what
-//! is wrong with a disk belong to the machine and outlive the process; a pause ends with it.
+//! This file keeps track of the faults. The [network](crate::sim::network) and each node's
+//! [disk wrapper](crate::storage::disk::FaultyDisk) carry them out. Slowness, skew and disk faults belong to the host
+//! and outlive its process; a pause ends with the process.
 //!
-//! Caveats: the leader of ring changes is a node like the others: faults hit it too, and a majority of the voters that
-//! is cut off from it elects another. A log that a disk's fault has stopped, or made
-//! read-only, stays so until its node is restarted: a later success proves nothing. A node whose clock is far ahead
-//! leaves versions of the future at itself; who clears all data then deletes those too, and writes have to wait until the
-//! other clocks have come near.
-
-mod doom;
-mod pause;
-mod traps;
+//! Caveats: a log that a disk fault has stopped stays stopped until its node restarts, because a later success proves
+//! nothing. A node whose clock is far ahead stores versions from the future. Clearing all data deletes those too, and
+//! then writes fail until the other clocks have caught up.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
-use super::report::{DiskFault, Fault, FaultReport, HealReport, HealScope};
-use super::{Cluster, NodeId, Simulation};
+use super::report::{DiskFault, Fault, FaultReport, HealReport, HealScope, KillStage};
+use super::{Cluster, NodeId, Probe, SimEvent, Simulation};
 use crate::error::Error;
+use crate::protocol::envelope::Envelope;
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::sim::latency::Latency;
 use crate::sim::trace::TraceEvent;
 use crate::storage::disk::SyncFault;
+use crate::topology::Stage;
 use crate::types::{Partition, Time};
-use doom::ScheduledKill;
-use pause::PausedInbox;
-pub use traps::{Trap, TrapEffect};
 
-/// Which faults are on.
+/// The factor by which a slow disk is slower: 7.5 ms to write a batch and 100 ms to sync it, like a dying disk.
+const SLOW_DISK: f64 = 100.0;
+/// The number of messages that can wait for a paused process. As with a full socket buffer, later ones are lost.
+const MAX_WAITING: usize = 10_000;
+
+/// The faults that are on.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
     partitions: Vec<Partition>,
@@ -47,41 +47,78 @@ pub(super) struct Faults {
     duplicate_percent: f64,
     latency: Option<Latency>,
     slow: BTreeMap<NodeId, f64>,
-    /// In microseconds.
+    /// Clock offsets in microseconds.
     skew: BTreeMap<NodeId, i64>,
-    /// Whether any clock ever was.
+    /// True if any clock was ever skewed.
     pub(super) were_clocks_wrong: bool,
     disks: BTreeMap<NodeId, DiskFault>,
     paused: BTreeMap<NodeId, PausedInbox>,
-    doomed: BTreeMap<NodeId, ScheduledKill>,
-    /// With the node that each waits at.
+    /// The stage at which each node dies, and true if it loses power.
+    kills: BTreeMap<NodeId, (KillStage, bool)>,
     traps: Vec<(NodeId, Trap)>,
-    /// When a fault last began or ended.
+    /// The last time at which a fault began or ended.
     changed: Time,
-    /// When the last commit ends that a slow disk began: it takes its time after the disk is healed.
+    /// The end of the last commit that a slow disk began. Healing the disk does not shorten that commit.
     pub(super) slow_until: Time,
-    /// When a process last began or ended, or voters were appointed.
+    /// The last time at which a process started or ended, or the voters changed.
     pub(super) last_disruption: Time,
 }
 
+/// The events that wait for a paused process.
+#[derive(Debug, Default)]
+struct PausedInbox {
+    events: Vec<SimEvent>,
+    /// The number of network messages among them.
+    messages: usize,
+}
+
+/// A fault that strikes once, at a chosen message: "kill node2 at its second `vote`".
+///
+/// Random faults hardly ever hit the few microseconds between two control messages.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Trap {
+    /// The node that sends or receives the message.
+    pub node: String,
+    /// The type of the message, as the trace names it: `vote`, `propose`, `fence`.
+    pub message: &'static str,
+    /// The position of the message among those of its type, counted from 1.
+    pub nth: u32,
+    /// The fault that strikes.
+    pub effect: TrapEffect,
+}
+
+/// The effect of a [`Trap`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TrapEffect {
+    /// The message is lost.
+    Lose,
+    /// The message arrives this much later.
+    Delay(Time),
+    /// The node dies right after it has sent or received the message.
+    Kill {
+        /// True if the node also loses power.
+        power_loss: bool,
+        /// The time until it restarts.
+        down_for: Time,
+    },
+}
+
 impl Faults {
-    /// Whether [`Simulation::faults`] would list none.
+    /// Returns true if [`Simulation::faults`] would list none. It does not allocate.
     pub(super) fn are_off(&self) -> bool {
-        let is_network_sound = self.partitions.is_empty()
-            && self.drop_percent == 0.0
-            && self.duplicate_percent == 0.0
-            && self.latency.is_none();
-        let is_none_slow_or_off = self.slow.is_empty() && self.skew.is_empty() && self.disks.is_empty();
-        is_network_sound && is_none_slow_or_off && self.paused.is_empty() && self.doomed.is_empty()
+        let is_network_sound = self.is_network_reliable() && self.duplicate_percent == 0.0;
+        let are_hosts_sound = self.slow.is_empty() && self.skew.is_empty() && self.disks.is_empty();
+        is_network_sound && are_hosts_sound && self.paused.is_empty() && self.kills.is_empty()
     }
 
-    /// Whether [`Simulation::faults_of`] this node would list none.
-    pub(super) fn is_healthy(&self, node: NodeId) -> bool {
-        !self.slow.contains_key(&node)
-            && !self.skew.contains_key(&node)
-            && !self.disks.contains_key(&node)
-            && !self.paused.contains_key(&node)
-            && !self.doomed.contains_key(&node)
+    /// Returns true if [`Simulation::faults_of`] would list none for this node. It does not allocate.
+    pub(super) fn is_healthy(&self, id: NodeId) -> bool {
+        let is_host_faulty = self.slow.contains_key(&id) || self.skew.contains_key(&id) || self.disks.contains_key(&id);
+        !is_host_faulty && !self.is_paused(id) && !self.kills.contains_key(&id)
+    }
+
+    fn is_network_reliable(&self) -> bool {
+        self.partitions.is_empty() && self.drop_percent == 0.0 && self.latency.is_none()
     }
 
     /// Returns how far the clock of a node is ahead, in microseconds.
@@ -89,54 +126,59 @@ impl Faults {
         self.skew.get(&node).copied().unwrap_or(0)
     }
 
-    /// By how much a node's commits are slower.
+    /// Returns the factor by which a node's commits are slower.
     pub(super) fn disk_slowness(&self, node: NodeId) -> f64 {
-        if self.slow.is_empty() && self.disks.is_empty() {
-            return 1.0;
-        }
         let disk = if self.disks.get(&node) == Some(&DiskFault::Slow) { SLOW_DISK } else { 1.0 };
-        self.slow.get(&node).copied().unwrap_or(1.0) * disk
+        self.slow.get(&node).map_or(disk, |factor| factor * disk)
+    }
+
+    pub(super) fn is_paused(&self, node: NodeId) -> bool {
+        !self.paused.is_empty() && self.paused.contains_key(&node)
+    }
+
+    /// Returns true if an event is for a paused process.
+    pub(super) fn delays(&self, event: &SimEvent) -> bool {
+        !self.paused.is_empty() && event.node().is_some_and(|node| self.paused.contains_key(&node))
+    }
+
+    /// Returns the events that wait for paused processes.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &SimEvent> {
+        self.paused.values().flat_map(|inbox| &inbox.events)
     }
 }
 
+/// Fault injection. A method that takes a label returns E133 for an unknown node, and E136 if it needs the node's
+/// process and the node is down.
 impl Cluster {
-    /// From here on nothing gets from any of the `sides` to another; `is_one_way`: only from the first to the second.
-    /// Who is on no side talks to all. Partitions add up.
+    /// Cuts the network between `sides`, or with `is_one_way` only from the first side to the second.
     ///
-    /// E133 for an unknown node; E401 for one that is on two sides.
+    /// A node on no side can talk to all. Partitions add up. Returns E401 if a node is on two sides.
     pub fn partition(&mut self, sides: &[Vec<String>], is_one_way: bool) -> Result<FaultReport, Error> {
         let mut partition = Partition { sides: Vec::new(), is_one_way };
         let mut named = BTreeSet::new();
         for side in sides {
             let nodes = side.iter().map(|label| self.find(label)).collect::<Result<BTreeSet<NodeId>, _>>()?;
-            if let Some(twice) = nodes.iter().find(|node| named.contains(*node)) {
+            if let Some(twice) = nodes.iter().find(|node| !named.insert(**node)) {
                 return Err(Error::TwoSides { label: self.label(*twice) });
             }
-            named.extend(nodes.iter().copied());
             partition.sides.push(nodes);
         }
-        for (number, side) in partition.sides.iter().enumerate() {
-            for node in side {
-                self.note(TraceEvent {
-                    node: Some(*node),
-                    what: if is_one_way { "partition, one way: side" } else { "partition: side" },
-                    number: number as u64 + 1,
-                    ..self.event("fault")
-                });
-            }
+        let what = if is_one_way { "partition, one way: side" } else { "partition: side" };
+        for (side, number) in partition.sides.iter().zip(1..) {
+            side.iter().for_each(|node| self.note(TraceEvent { what, number, ..self.event_at(*node, "fault") }));
         }
-        let others = self.simulation.nodes.keys().copied().filter(|node| !named.contains(node));
-        let bystanders = self.labels_of(&others.collect::<Vec<_>>());
-        let fault = self.shown_partition(&partition);
-        if !self.simulation.faults.partitions.contains(&partition) {
+        let bystanders = self.labels_of(self.nodes.keys().filter(|node| !named.contains(node)));
+        let fault = self.partition_fault(&partition);
+        if !self.faults.partitions.contains(&partition) {
             self.simulation.faults.partitions.push(partition);
         }
-        self.simulation.apply_partitions();
+        self.simulation.faults.changed = self.now;
+        self.simulation.network.set_cuts(self.faults.partitions.iter().flat_map(Partition::cuts).collect());
         self.checkers.on_faults_changed(&self.simulation);
         Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
     }
 
-    /// From here on so many of 100 messages are lost: none for 0, all for 100 and more.
+    /// Loses `percent` of all messages; 0 ends the fault.
     pub fn drop_messages(&mut self, percent: f64) -> FaultReport {
         self.simulation.faults.drop_percent = percent;
         self.simulation.network.set_drop(percent / 100.0);
@@ -144,7 +186,7 @@ impl Cluster {
         self.fault_report(Fault::Drop { percent }, percent > 0.0)
     }
 
-    /// From here on so many of 100 messages arrive twice: none for 0, all for 100 and more.
+    /// Delivers `percent` of all messages twice; 0 ends the fault.
     pub fn duplicate_messages(&mut self, percent: f64) -> FaultReport {
         self.simulation.faults.duplicate_percent = percent;
         self.simulation.network.set_duplicate(percent / 100.0);
@@ -152,182 +194,63 @@ impl Cluster {
         self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
     }
 
-    /// From here on messages take these times.
-    pub fn set_latency(&mut self, latency: Latency) -> FaultReport {
-        self.simulation.faults.latency = Some(latency.clone());
-        self.simulation.network.set_latency(Some(latency.clone()));
-        self.note_fault(None, "latency", 0, true);
-        self.fault_report(Fault::Latency(latency), true)
-    }
-
-    /// From here on a node's messages and commits take `factor` times as long; 1 ends that.
-    ///
-    /// E133 for an unknown node; E136 for one that is down.
-    pub fn slow(&mut self, label: &str, factor: f64) -> Result<FaultReport, Error> {
-        let (id, is_on) = (self.find(label)?, factor != 1.0);
-        self.check_process(id, is_on)?;
-        if is_on {
-            self.simulation.faults.slow.insert(id, factor);
-        } else {
-            self.simulation.faults.slow.remove(&id);
-        }
-        self.simulation.network.set_slow(id, factor);
-        self.note_fault(Some(id), "slow", millionths(factor), is_on);
-        Ok(self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on))
-    }
-
-    /// From here on a node's clock is `us` microseconds ahead of virtual time, or behind it; 0 ends that.
-    ///
-    /// E133 for an unknown node; E136 for one that is down.
-    pub fn skew(&mut self, label: &str, us: i64) -> Result<FaultReport, Error> {
-        let (id, is_on) = (self.find(label)?, us != 0);
-        self.check_process(id, is_on)?;
-        if is_on {
-            self.simulation.faults.skew.insert(id, us);
-            self.simulation.faults.were_clocks_wrong = true;
-        } else {
-            self.simulation.faults.skew.remove(&id);
-        }
-        let what = if us < 0 { "clock behind" } else { "clock ahead" };
-        self.note_fault(Some(id), if is_on { what } else { "clock" }, us.unsigned_abs(), is_on);
-        Ok(self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on))
-    }
-
-    /// From here on a node's disk has this fault, or none. Without one a log that has failed stays so until the node is
-    /// restarted; a note says so.
-    ///
-    /// E133 for an unknown node.
-    pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<FaultReport, Error> {
-        let id = self.find(label)?;
-        match fault {
-            Some(fault) => self.simulation.faults.disks.insert(id, fault),
-            None => self.simulation.faults.disks.remove(&id),
-        };
-        self.simulation.apply_disk_fault(id);
-        self.note_fault(Some(id), disk_word(fault), 0, fault.is_some());
-        let notes = if fault.is_none() { self.stopped_note(id).into_iter().collect() } else { Vec::new() };
-        let fault_now = Fault::Disk { node: label.to_owned(), fault };
-        Ok(FaultReport { notes, ..self.fault_report(fault_now, fault.is_some()) })
-    }
-
-    /// Ends the faults of `scope`, and says which there were.
-    pub fn heal(&mut self, scope: HealScope) -> HealReport {
-        let ended: Vec<Fault> = self.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
-        // Who stood still goes on last, in a world that is as it should be.
-        let (paused, others): (Vec<&Fault>, _) = ended.iter().partition(|fault| matches!(fault, Fault::Pause { .. }));
-        others.into_iter().chain(paused).for_each(|fault| self.end(fault));
-        // While there is a partition both sides go on with what they have.
-        let is_whole = self.simulation.faults.partitions.is_empty();
-        let lost = if is_whole { self.checkers.acks.report_conflicts(None) } else { Vec::new() };
-        HealReport { ended, lost: self.lost_writes(lost.iter()), notes: self.unhealed(scope) }
-    }
-
-    fn end(&mut self, fault: &Fault) {
-        match fault {
-            Fault::Partition { .. } => {
-                self.simulation.faults.partitions.clear();
-                self.simulation.apply_partitions();
-                self.note_fault(None, "partition", 0, false);
-            }
-            Fault::Drop { .. } => drop(self.drop_messages(0.0)),
-            Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0)),
-            Fault::Latency(_) => {
-                self.simulation.faults.latency = None;
-                self.simulation.network.set_latency(None);
-                self.note_fault(None, "latency", 0, false);
-            }
-            // The nodes are there: their faults were just listed.
-            Fault::Slow { node, .. } => drop(self.slow(node, 1.0)),
-            Fault::Skew { node, .. } => drop(self.skew(node, 0)),
-            Fault::Disk { node, .. } => drop(self.set_disk(node, None)),
-            Fault::Pause { node } => drop(self.resume(node)),
-            Fault::ScheduledKill { node, at, .. } => {
-                let Ok(id) = self.find(node) else { return };
-                self.simulation.faults.doomed.remove(&id);
-                self.note_fault(Some(id), at.description(), 0, false);
-            }
-        }
-    }
-
-    /// From here on a bit of so many of 100 gossip messages is flipped on the way: a test of what is done about it.
+    /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
     pub fn corrupt_gossip(&mut self, percent: f64) {
         self.simulation.network.set_corrupt(percent.clamp(0.0, 100.0) / 100.0);
         self.note_fault(None, "corrupt", millionths(percent), percent > 0.0);
     }
 
-    /// A node has left: nobody heals what it had.
-    pub(super) fn forget_faults_of(&mut self, id: NodeId) {
-        self.end_pause(id);
-        self.simulation.faults.slow.remove(&id);
-        self.simulation.faults.skew.remove(&id);
-        self.simulation.faults.disks.remove(&id);
-        self.simulation.faults.doomed.remove(&id);
-        self.simulation.faults.traps.retain(|(node, _)| *node != id);
-        self.simulation.network.set_slow(id, 1.0);
+    /// Replaces the latency of messages.
+    pub fn set_latency(&mut self, latency: Latency) -> FaultReport {
+        self.override_latency(Some(latency.clone()));
+        self.fault_report(Fault::Latency(latency), true)
     }
 
-    fn note_fault(&mut self, node: Option<NodeId>, what: &'static str, number: u64, is_on: bool) {
-        self.simulation.faults.changed = self.simulation.now;
-        self.checkers.on_faults_changed(&self.simulation);
-        let kind = if is_on { "fault" } else { "heal" };
-        self.note(TraceEvent { node, what, number, ..self.event(kind) });
-    }
-}
-
-impl Simulation {
-    /// The time by which `node` versions, and tells what has expired: one for all where clients come through one process.
-    pub(super) fn clients_now_at(&self, node: NodeId) -> Time {
-        if self.is_served { self.now } else { self.now_at(node) }
+    fn override_latency(&mut self, latency: Option<Latency>) {
+        self.simulation.network.set_latency(latency.clone());
+        self.simulation.faults.latency = latency;
+        self.note_fault(None, "latency", 0, self.faults.latency.is_some());
     }
 
-    /// The faults that are on: the network's, then each node's.
-    pub fn faults(&self) -> Vec<Fault> {
-        let on = &self.faults;
-        let mut faults: Vec<Fault> = on.partitions.iter().map(|partition| self.shown_partition(partition)).collect();
-        faults.extend((on.drop_percent > 0.0).then_some(Fault::Drop { percent: on.drop_percent }));
-        faults.extend((on.duplicate_percent > 0.0).then_some(Fault::Duplicate { percent: on.duplicate_percent }));
-        faults.extend(on.latency.clone().map(Fault::Latency));
-        self.nodes.keys().for_each(|id| faults.extend(self.faults_of(*id)));
-        faults
+    /// Makes a node's messages and commits take `factor` times as long; 1 ends the fault.
+    pub fn slow(&mut self, label: &str, factor: f64) -> Result<FaultReport, Error> {
+        let is_on = factor != 1.0;
+        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+        set_or_remove(&mut self.simulation.faults.slow, id, is_on.then_some(factor));
+        self.simulation.network.set_slow(id, factor);
+        self.note_fault(Some(id), "slow", millionths(factor), is_on);
+        Ok(self.fault_report(Fault::Slow { node: label.to_owned(), factor }, is_on))
     }
 
-    /// The faults that concern one node alone.
-    pub(super) fn faults_of(&self, id: NodeId) -> Vec<Fault> {
-        let (on, node) = (&self.faults, || self.label(id));
-        let slow = on.slow.get(&id).map(|factor| Fault::Slow { node: node(), factor: *factor });
-        let skew = on.skew.get(&id).map(|us| Fault::Skew { node: node(), us: *us });
-        let disk = on.disks.get(&id).map(|fault| Fault::Disk { node: node(), fault: Some(*fault) });
-        let pause = on.paused.get(&id).map(|_| Fault::Pause { node: node() });
-        let doom = on.doomed.get(&id).map(|doom| Fault::ScheduledKill {
-            node: node(),
-            at: doom.at,
-            power_loss: doom.power_loss,
+    /// Sets a node's clock `us` microseconds ahead of virtual time, or behind it if negative; 0 ends the fault.
+    pub fn skew(&mut self, label: &str, us: i64) -> Result<FaultReport, Error> {
+        let is_on = us != 0;
+        let id = if is_on { self.find_running(label) } else { self.find(label) }?;
+        set_or_remove(&mut self.simulation.faults.skew, id, is_on.then_some(us));
+        self.simulation.faults.were_clocks_wrong |= is_on;
+        let what = if us < 0 { "clock behind" } else { "clock ahead" };
+        self.note_fault(Some(id), if is_on { what } else { "clock" }, us.unsigned_abs(), is_on);
+        Ok(self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on))
+    }
+
+    /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
+    pub fn set_disk(&mut self, label: &str, fault: Option<DiskFault>) -> Result<FaultReport, Error> {
+        let (id, is_on) = (self.find(label)?, fault.is_some());
+        set_or_remove(&mut self.simulation.faults.disks, id, fault);
+        self.apply_disk_fault(id);
+        let what = fault.map_or("disk", |fault| match fault {
+            DiskFault::Full => "disk full",
+            DiskFault::Slow => "disk slow",
+            DiskFault::Failing => "disk failing",
         });
-        [pause, slow, skew, disk, doom].into_iter().flatten().collect()
+        self.note_fault(Some(id), what, 0, is_on);
+        let notes = self.stopped_log_note(id).filter(|_| !is_on).into_iter().collect();
+        Ok(FaultReport { notes, ..self.fault_report(Fault::Disk { node: label.to_owned(), fault }, is_on) })
     }
 
-    /// Since when the network is as it should be, as far as faults that were turned on go, and no disk is at work on what it
-    /// began while it was slow; `None` while the network is not.
-    pub(super) fn network_sound_since(&self) -> Option<Time> {
-        let on = &self.faults;
-        let is_sound = on.partitions.is_empty() && on.drop_percent == 0.0 && on.latency.is_none();
-        (is_sound && !self.network.is_corrupting()).then_some(on.changed.max(on.slow_until))
-    }
-
-    /// Returns a time that no clock which others accept has passed.
-    pub(super) fn latest_clock(&self) -> Time {
-        if self.faults.were_clocks_wrong { self.now.plus(MAX_AHEAD) } else { self.now }
-    }
-
-    /// What a node takes for the time.
-    pub(super) fn now_at(&self, node: NodeId) -> Time {
-        Time(self.now.0.saturating_add_signed(self.faults.skew(node)))
-    }
-
-    /// Has the node's disk do what its fault says, also after a power loss.
+    /// Passes a node's disk fault to its disk wrapper.
     pub(super) fn apply_disk_fault(&mut self, id: NodeId) {
-        let Some(label) = self.nodes.get(&id).map(|node| node.label.clone()) else { return };
-        let disk = self.dir.disk_of(&label);
+        let disk = self.simulation.dir.disk_of(&self.label(id));
         disk.clear_faults();
         match self.faults.disks.get(&id) {
             Some(DiskFault::Full) => disk.set_room(Some(0)),
@@ -336,63 +259,261 @@ impl Simulation {
         }
     }
 
-    fn apply_partitions(&mut self) {
-        self.faults.changed = self.now;
-        self.network.set_cuts(self.faults.partitions.iter().flat_map(Partition::cuts).collect());
-    }
-
-    fn shown_partition(&self, partition: &Partition) -> Fault {
-        let side = |side: &BTreeSet<NodeId>| self.labels_of(&side.iter().copied().collect::<Vec<_>>());
-        Fault::Partition { sides: partition.sides.iter().map(side).collect(), is_one_way: partition.is_one_way }
-    }
-
-    /// E136 for a node that is down, where its process has to be there.
-    pub(super) fn check_process(&self, id: NodeId, is_needed: bool) -> Result<(), Error> {
-        match self.nodes.get(&id) {
-            Some(node) if is_needed && node.process.is_none() => Err(Error::NodeDown { label: self.label(id) }),
-            _ => Ok(()),
+    /// Pauses a node's process. It is not down: others send to it and get no answer. Returns E136 if it is paused.
+    pub fn pause(&mut self, label: &str) -> Result<FaultReport, Error> {
+        let id = self.find_running(label)?;
+        if self.faults.is_paused(id) {
+            return Err(Error::NodePaused { label: label.to_owned() });
         }
+        self.simulation.faults.paused.insert(id, PausedInbox::default());
+        self.note_fault(Some(id), "pause", 0, true);
+        self.orphan_clients_of(id);
+        Ok(self.fault_report(Fault::Pause { node: label.to_owned() }, true))
+    }
+
+    /// Resumes a paused node, which handles all waiting events at once. Returns E136 if it is not paused.
+    pub fn resume(&mut self, label: &str) -> Result<FaultReport, Error> {
+        let id = self.find_running(label)?;
+        let inbox = self.simulation.faults.paused.remove(&id).ok_or(Error::NotPaused { label: label.to_owned() })?;
+        let waited = inbox.messages as u64;
+        self.note_fault(Some(id), "pause", waited, false);
+        inbox.events.into_iter().for_each(|event| self.play(event));
+        Ok(FaultReport { waited, ..self.fault_report(Fault::Pause { node: label.to_owned() }, false) })
+    }
+
+    /// Queues an event for its paused process.
+    pub(super) fn defer(&mut self, event: SimEvent) {
+        let Some(inbox) = event.node().and_then(|node| self.simulation.faults.paused.get_mut(&node)) else { return };
+        if event.is_in_flight() && inbox.messages >= MAX_WAITING {
+            return self.discard(event);
+        }
+        inbox.messages += usize::from(event.is_in_flight());
+        inbox.events.push(event);
+    }
+
+    /// Ends the pause of a process that has died. The waiting events are lost.
+    pub(super) fn discard_deferred(&mut self, id: NodeId) {
+        let inbox = self.simulation.faults.paused.remove(&id).unwrap_or_default();
+        inbox.events.into_iter().for_each(|event| self.discard(event));
+    }
+
+    fn discard(&mut self, event: SimEvent) {
+        if let SimEvent::Arrive { envelope, number, .. } = event
+            && envelope.travels()
+        {
+            self.simulation.network.arrived(false);
+            self.record(|recorder, simulation| recorder.on_arrive(simulation, &envelope, number, "drop"));
+            self.note(envelope.describe(self.event_at(envelope.to, "drop"), envelope.from));
+        }
+    }
+
+    /// Kills a node once, when a ring change reaches a stage. [`Cluster::heal`] cancels it.
+    ///
+    /// The node dies when the leader learns that the stage is committed. Messages sent before that still arrive.
+    pub fn kill_at(&mut self, label: &str, at: KillStage, power_loss: bool) -> Result<FaultReport, Error> {
+        let id = self.find_running(label)?;
+        self.simulation.faults.kills.insert(id, (at, power_loss));
+        self.note_fault(Some(id), at.description(), 0, true);
+        Ok(self.fault_report(Fault::ScheduledKill { node: label.to_owned(), at, power_loss }, true))
+    }
+
+    pub(super) fn trigger_scheduled_kills(&mut self, stage: Option<Stage>) {
+        for (&node, _) in self.simulation.faults.kills.iter().filter(|(_, (at, _))| at.stage() == stage) {
+            self.queue.schedule(self.simulation.now, SimEvent::ScheduledKill { node });
+        }
+    }
+
+    pub(super) fn on_scheduled_kill(&mut self, node: NodeId) {
+        if let Some((_, power_loss)) = self.simulation.faults.kills.remove(&node) {
+            self.crash(node, power_loss);
+        }
+    }
+
+    /// Kills a node or cuts its power. Returns false if it was down already, or if its files could not be cut.
+    fn crash(&mut self, node: NodeId, power_loss: bool) -> bool {
+        let label = self.label(node);
+        if power_loss { self.power_loss(&label).is_ok() } else { self.kill(&label).is_ok() }
+    }
+
+    /// Sets a trap. It replaces one that waits for the same type of message at the same node.
+    pub fn set_trap(&mut self, trap: Trap) -> Result<(), Error> {
+        let node = self.find(&trap.node)?;
+        self.simulation.faults.traps.retain(|(at, set)| (*at, set.message) != (node, trap.message));
+        self.simulation.faults.traps.push((node, trap));
+        Ok(())
+    }
+
+    /// Shows a message to the traps, and springs the first one that waits for it. Returns the message's new delay, or
+    /// `None` if it is lost.
+    pub(super) fn spring_trap(&mut self, envelope: &Envelope, delay: Time) -> Option<Time> {
+        let traps = &mut self.simulation.faults.traps;
+        let sprung = traps.iter_mut().position(|(node, trap)| {
+            let is_match = [envelope.from, envelope.to].contains(node) && trap.message == envelope.name();
+            trap.nth = trap.nth.saturating_sub(is_match.into());
+            is_match && trap.nth == 0
+        });
+        let Some((node, trap)) = sprung.map(|index| traps.remove(index)) else { return Some(delay) };
+        self.note_fault(Some(node), "trap", 0, true);
+        match trap.effect {
+            TrapEffect::Lose => {
+                self.checkers.hit(Probe::ChosenMessageLost, 1);
+                None
+            }
+            TrapEffect::Delay(more) => Some(delay.plus(more)),
+            TrapEffect::Kill { power_loss, down_for } => {
+                let at = self.now.plus(if node == envelope.to { delay.plus(Time(1)) } else { Time(0) });
+                self.queue.schedule(at, SimEvent::Crash { node, power_loss, down_for });
+                Some(delay)
+            }
+        }
+    }
+
+    pub(super) fn on_crash(&mut self, node: NodeId, power_loss: bool, down_for: Time) {
+        if self.crash(node, power_loss) {
+            self.checkers.hit(Probe::CrashAtMessage, 1);
+            self.queue.schedule(self.now.plus(down_for), SimEvent::Reboot { node });
+        }
+    }
+
+    /// Returns true if a sprung trap has yet to kill or restart its node.
+    pub(crate) fn is_trap_pending(&self) -> bool {
+        self.queue.iter().any(|event| matches!(event, SimEvent::Crash { .. } | SimEvent::Reboot { .. }))
+    }
+
+    /// Ends the faults that [`Cluster::heal`] leaves on: traps, rare branches and corrupt gossip.
+    pub(crate) fn end_campaign_faults(&mut self) {
+        self.simulation.faults.traps.clear();
+        self.simulation.config.rare_branches = false;
+        self.simulation.nodes.running_mut().for_each(|node| node.set_rare_branches(false));
+        self.corrupt_gossip(0.0);
+    }
+
+    /// Ends the faults of `scope`, and reports them.
+    pub fn heal(&mut self, scope: HealScope) -> HealReport {
+        let ended: Vec<Fault> = self.faults().into_iter().filter(|fault| fault.is_in(scope)).collect();
+        // Paused nodes resume last, so that they find the cluster healthy.
+        let (paused, others): (Vec<&Fault>, _) = ended.iter().partition(|fault| matches!(fault, Fault::Pause { .. }));
+        others.into_iter().chain(paused).for_each(|fault| self.end(fault));
+        // During a partition each side keeps its own version, so no write is lost yet.
+        let is_whole = self.faults.partitions.is_empty();
+        let lost = if is_whole { self.checkers.acks.report_conflicts(None) } else { Vec::new() };
+        let disks = self.nodes.keys().filter(|_| matches!(scope, HealScope::Disk | HealScope::All));
+        let down = self.down_nodes().into_iter().filter(|_| scope == HealScope::All);
+        let down = down.map(|label| format!("{label} is down: restart {label} brings it back"));
+        let notes = disks.filter_map(|id| self.stopped_log_note(*id)).chain(down).collect();
+        HealReport { ended, lost: self.lost_writes(lost.iter()), notes }
+    }
+
+    fn end(&mut self, fault: &Fault) {
+        match fault {
+            Fault::Partition { .. } => {
+                self.simulation.faults.partitions.clear();
+                self.simulation.network.set_cuts(Default::default());
+                self.note_fault(None, "partition", 0, false);
+            }
+            Fault::Drop { .. } => drop(self.drop_messages(0.0)),
+            Fault::Duplicate { .. } => drop(self.duplicate_messages(0.0)),
+            Fault::Latency(_) => self.override_latency(None),
+            // These calls cannot fail: the faults of their nodes were just listed.
+            Fault::Slow { node, .. } => drop(self.slow(node, 1.0)),
+            Fault::Skew { node, .. } => drop(self.skew(node, 0)),
+            Fault::Disk { node, .. } => drop(self.set_disk(node, None)),
+            Fault::Pause { node } => drop(self.resume(node)),
+            Fault::ScheduledKill { node, at, .. } => {
+                let Ok(id) = self.find(node) else { return };
+                self.simulation.faults.kills.remove(&id);
+                self.note_fault(Some(id), at.description(), 0, false);
+            }
+        }
+    }
+
+    /// Drops the faults of a node that has left the cluster.
+    pub(super) fn forget_faults_of(&mut self, id: NodeId) {
+        self.discard_deferred(id);
+        self.simulation.faults.slow.remove(&id);
+        self.simulation.faults.skew.remove(&id);
+        self.simulation.faults.disks.remove(&id);
+        self.simulation.faults.kills.remove(&id);
+        self.simulation.faults.traps.retain(|(node, _)| *node != id);
+        self.simulation.network.set_slow(id, 1.0);
+    }
+
+    fn note_fault(&mut self, node: Option<NodeId>, what: &'static str, number: u64, is_on: bool) {
+        self.simulation.faults.changed = self.now;
+        self.checkers.on_faults_changed(&self.simulation);
+        self.note(TraceEvent { node, what, number, ..self.event(if is_on { "fault" } else { "heal" }) });
     }
 
     fn fault_report(&self, fault: Fault, is_on: bool) -> FaultReport {
         FaultReport { fault, is_on, bystanders: Vec::new(), waited: 0, notes: Vec::new(), now: self.now }
     }
 
-    /// What a healing of `scope` leaves to the operator.
-    fn unhealed(&self, scope: HealScope) -> Vec<String> {
-        let mut notes = Vec::new();
-        if matches!(scope, HealScope::Disk | HealScope::All) {
-            notes.extend(self.nodes.keys().filter_map(|id| self.stopped_note(*id)));
-        }
-        if scope == HealScope::All {
-            let down = self.nodes.values().filter(|node| node.process.is_none());
-            notes.extend(down.map(|node| format!("{0} is down: restart {0} brings it back", node.label)));
-        }
-        notes
-    }
-
-    /// What is said of a node whose log has failed.
-    fn stopped_note(&self, id: NodeId) -> Option<String> {
-        self.nodes.get(&id)?.process.as_ref()?.replica().store().failure()?;
-        let label = self.label(id);
+    fn stopped_log_note(&self, id: NodeId) -> Option<String> {
+        let label = self.log_error(id).map(|_| self.label(id))?;
         Some(format!("the log of {label} stays as it is until a restart: kill {label}; restart {label}"))
     }
 }
 
-fn disk_word(fault: Option<DiskFault>) -> &'static str {
-    match fault {
-        Some(DiskFault::Full) => "disk full",
-        Some(DiskFault::Slow) => "disk slow",
-        Some(DiskFault::Failing) => "disk failing",
-        None => "disk",
+impl Simulation {
+    /// Returns the faults that are on: first those of the network, then those of each node.
+    pub fn faults(&self) -> Vec<Fault> {
+        let on = &self.faults;
+        let mut faults: Vec<Fault> = on.partitions.iter().map(|partition| self.partition_fault(partition)).collect();
+        faults.extend((on.drop_percent > 0.0).then_some(Fault::Drop { percent: on.drop_percent }));
+        faults.extend((on.duplicate_percent > 0.0).then_some(Fault::Duplicate { percent: on.duplicate_percent }));
+        faults.extend(on.latency.clone().map(Fault::Latency));
+        faults.extend(self.nodes.keys().flat_map(|id| self.faults_of(*id)));
+        faults
+    }
+
+    /// Returns the faults of one node.
+    pub(super) fn faults_of(&self, id: NodeId) -> Vec<Fault> {
+        let (on, node) = (&self.faults, || self.label(id));
+        let pause = on.paused.get(&id).map(|_| Fault::Pause { node: node() });
+        let slow = on.slow.get(&id).map(|&factor| Fault::Slow { node: node(), factor });
+        let skew = on.skew.get(&id).map(|&us| Fault::Skew { node: node(), us });
+        let disk = on.disks.get(&id).map(|&fault| Fault::Disk { node: node(), fault: Some(fault) });
+        let kill = on.kills.get(&id).map(|&(at, power_loss)| Fault::ScheduledKill { node: node(), at, power_loss });
+        [pause, slow, skew, disk, kill].into_iter().flatten().collect()
+    }
+
+    /// Returns the time since which the network has been reliable and no slow commit has run; `None` during a fault.
+    pub(super) fn network_sound_since(&self) -> Option<Time> {
+        let is_sound = self.faults.is_network_reliable() && !self.network.is_corrupting();
+        is_sound.then_some(self.faults.changed.max(self.faults.slow_until))
+    }
+
+    /// Returns an upper bound of all clocks whose versions other nodes accept.
+    pub(super) fn latest_clock(&self) -> Time {
+        if self.faults.were_clocks_wrong { self.now.plus(MAX_AHEAD) } else { self.now }
+    }
+
+    fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {
+        Fault::Partition { sides: sides.iter().map(|side| self.labels_of(side)).collect(), is_one_way: *is_one_way }
     }
 }
 
-/// For the trace, whose numbers are whole. The cast drops what is finer.
+impl fmt::Display for Trap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Trap { node, message, nth, effect } = self;
+        write!(f, "at message {nth} of type '{message}' from or to {node}: ")?;
+        match effect {
+            TrapEffect::Lose => write!(f, "lose it"),
+            TrapEffect::Delay(time) => write!(f, "delay it by {} ms", time.0 / 1_000),
+            TrapEffect::Kill { power_loss, down_for } => {
+                let how = if *power_loss { " --power-loss" } else { "" };
+                write!(f, "kill {node}{how}, and restart it after {} ms", down_for.0 / 1_000)
+            }
+        }
+    }
+}
+
+fn set_or_remove<T>(map: &mut BTreeMap<NodeId, T>, id: NodeId, value: Option<T>) {
+    map.remove(&id);
+    map.extend(value.map(|value| (id, value)));
+}
+
+/// Converts a fraction to an integer for the trace.
 fn millionths(number: f64) -> u64 {
     (number * 1_000_000.0).round() as u64
 }
-
-/// A disk that is slow takes this many times as long: 7.5 ms to write a batch and 100 ms to sync it, as one that is
-/// about to die.
-const SLOW_DISK: f64 = 100.0;

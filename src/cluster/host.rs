@@ -1,4 +1,4 @@
-//! A host: a disk, and perhaps a node that runs on it. What a node reads when it starts is on the disk, and nowhere else.
+//! Hosts: the simulated machines. A host has a disk and may run a node, which starts from that disk alone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,84 +10,65 @@ use crate::protocol::agent::Agent;
 use crate::sim::queue::EventId;
 use crate::storage::StorageError;
 use crate::topology::Topology;
-use crate::types::{Key, Time, Version};
+use crate::types::{Key, NodeId, Time, Version};
 
-/// See the module's page.
-#[derive(Debug)]
+/// A simulated machine. It outlives the processes that run on it.
+#[derive(Debug, Default)]
 pub(super) struct Host {
     pub(super) label: Arc<str>,
     pub(super) process: Option<HostProcess>,
-    /// Counts the processes: events of an earlier one mean nothing to the next.
+    /// Counts the processes started here. A process ignores the events of earlier generations.
     pub(super) generation: u64,
-    /// The topology in force and what it held when its power failed, until it is started again.
+    /// The topology and the host's versions at the moment of a power loss. Kept until the next start.
     pub(super) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Version>)>,
-    /// Whether its disk was damaged since its last start.
+    /// True if its disk was corrupted since its last start.
     pub(super) was_disk_damaged: bool,
-    /// Whether what its damaged log lacked was once taken for what a crash had cut off: it does not know what it lost.
+    /// True if it once mistook a corrupt log for a torn tail, and so lost data without knowing it.
     pub(super) has_lost_unnoticed: bool,
-    /// It has left the ring, and only ends the operations it coordinates.
+    /// True if it has left the ring and only finishes the operations that it coordinates.
     pub(super) is_retiring: bool,
-    /// When the last commit ends that its disk began while it was slow.
+    /// The end of the last commit that began while its disk was slow.
     pub(super) slow_until: Time,
 }
 
-/// A running node, and what observers know of it. Dropped when it is killed.
+/// A running node, and the simulator's notes about it. Dropped when the node is killed.
 #[derive(Debug)]
 pub(super) struct HostProcess {
     pub(super) node: Node,
-    /// When the node wants to be called.
+    /// The node's next wake-up in the event queue.
     pub(super) timer: Option<EventId>,
-    /// Whether it is in the ring that it knows: then it answers clients.
+    /// True if the node is part of its own topology. Only then does it answer clients.
     pub(super) is_serving: bool,
-    /// What the writes that it coordinates found when they began: for the ledger.
-    pub(super) beginnings: BTreeMap<OperationId, WriteStart>,
-    /// Reads of values it has served: the store counts them too (STAT-1).
+    /// The state of the ack history at the start of each write that the node coordinates.
+    pub(super) write_starts: BTreeMap<OperationId, WriteStart>,
+    /// The reads of values that it has served. STAT-1 compares this with the store's own count.
     pub(super) values_read: u64,
-    /// Damaged messages that it was given: its agent counts them too (MEM-5).
+    /// The damaged messages that it has received. MEM-5 compares this with the agent's own count.
     pub(super) damaged_heard: u64,
     pub(super) started: Time,
 }
 
 impl Host {
-    pub(super) fn new(label: Arc<str>) -> Host {
-        Host {
-            label,
-            process: None,
-            generation: 0,
-            held_at_power_loss: None,
-            was_disk_damaged: false,
-            has_lost_unnoticed: false,
-            is_retiring: false,
-            slow_until: Time(0),
-        }
-    }
-
     pub(super) fn start(&mut self, node: Node, started: Time) {
         self.generation += 1;
-        let mut process = HostProcess {
+        let (is_serving, write_starts) = (is_in_own_topology(&node), BTreeMap::new());
+        self.process = Some(HostProcess {
             node,
             timer: None,
-            is_serving: false,
-            beginnings: BTreeMap::new(),
+            is_serving,
+            write_starts,
             values_read: 0,
             damaged_heard: 0,
             started,
-        };
-        process.look_at_ring();
-        self.process = Some(process);
+        });
     }
 
-    /// The process, if it is still the one of that number.
-    pub(super) fn of_life(&mut self, life: u64) -> Option<&mut HostProcess> {
-        self.process.as_mut().filter(|_| self.generation == life)
-    }
-
-    /// Whether it is up and has yet to get back what it lost.
+    /// Returns true if it is up and has lost data that is not restored yet.
     pub(super) fn is_recovering(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.replica().is_recovering())
     }
 
-    /// Why its log takes nothing more, if its disk is full: it can still be read.
+    /// Returns the error of its log, if the cause is a full disk. Such a log can still be read.
     pub(super) fn full_disk(&self) -> Option<StorageError> {
         let failure = self.process.as_ref()?.replica().store().failure();
         failure.filter(|failure| matches!(failure, StorageError::DiskFull { .. }))
@@ -106,9 +87,77 @@ impl HostProcess {
     pub(super) fn agent(&self) -> &Agent {
         self.node.agent()
     }
+}
 
-    /// The node has adopted a topology.
-    pub(super) fn look_at_ring(&mut self) {
-        self.is_serving = self.replica().topology().label(self.node.id()).is_some();
+pub(super) fn is_in_own_topology(node: &Node) -> bool {
+    node.replica().topology().label(node.id()).is_some()
+}
+
+/// The hosts, sorted by node id.
+///
+/// Each event looks up hosts a dozen times, so the ids are stored densely, apart from the large hosts.
+#[derive(Debug, Default)]
+pub(super) struct NodeMap {
+    ids: Vec<NodeId>,
+    hosts: Vec<Host>,
+}
+
+impl NodeMap {
+    pub(super) fn get(&self, id: &NodeId) -> Option<&Host> {
+        self.hosts.get(self.index(id)?)
+    }
+
+    pub(super) fn get_mut(&mut self, id: &NodeId) -> Option<&mut Host> {
+        self.index(id).and_then(|index| self.hosts.get_mut(index))
+    }
+
+    /// Until a node leaves, node n is the n-th, and no search is needed.
+    #[inline]
+    fn index(&self, id: &NodeId) -> Option<usize> {
+        let guess = (id.0 as usize).wrapping_sub(1);
+        if self.ids.get(guess) == Some(id) { Some(guess) } else { self.ids.binary_search(id).ok() }
+    }
+
+    pub(super) fn contains_key(&self, id: &NodeId) -> bool {
+        self.index(id).is_some()
+    }
+
+    /// Adds a host, replacing any that has the same id.
+    pub(super) fn insert(&mut self, id: NodeId, host: Host) {
+        self.remove(&id);
+        let index = self.ids.partition_point(|other| *other < id);
+        self.ids.insert(index, id);
+        self.hosts.insert(index, host);
+    }
+
+    pub(super) fn remove(&mut self, id: &NodeId) -> Option<Host> {
+        let index = self.index(id)?;
+        self.ids.remove(index);
+        Some(self.hosts.remove(index))
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.ids.is_empty()
+    }
+
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&NodeId, &Host)> {
+        self.keys().zip(self.values())
+    }
+
+    pub(super) fn keys(&self) -> std::slice::Iter<'_, NodeId> {
+        self.ids.iter()
+    }
+
+    pub(super) fn values(&self) -> std::slice::Iter<'_, Host> {
+        self.hosts.iter()
+    }
+
+    /// Returns the nodes that are up.
+    pub(super) fn running_mut(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.hosts.iter_mut().filter_map(|host| Some(&mut host.process.as_mut()?.node))
     }
 }

@@ -1,56 +1,191 @@
-//! Looking at a cluster: keys, places, figures, events. Nothing here changes any state, nor takes any time.
+//! Read-only queries about keys, nodes and the ring. They take no virtual time.
+//!
+//! The `of` constructors are shared with the embedded store and with the client of live nodes.
 
 use std::collections::BTreeMap;
 
-use super::host::Host;
-use super::report::{EventReport, NodeReport, OperationCounts, Placement, StatsReport};
-use super::{Cluster, NodeId, Simulation};
+use super::report::{NodeReport, NodeStatus, OperationCounts, Placement, StatsReport, StatusReport};
+use super::{Cluster, NodeId, OwnerReport, RingReport, Simulation, TokenReport};
 use crate::error::Error;
 use crate::node::Replica;
 use crate::ring::{Member, Ring};
 use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
 use crate::topology::Topology;
-use crate::types::{Entry, Key, Time, TokenRange, Version};
+use crate::types::{Entry, Epoch, Key, Token, TokenRange, Value, Version};
 
-/// What the nodes that are up hold.
+/// The most keys that [`Simulation::each_version`] reads at once.
+const PAGE_KEYS: usize = 1_000;
+/// The most bytes that it reads at once.
+const PAGE_BYTES: usize = 1 << 20;
+
+/// The keys on the nodes that are up.
 #[derive(Debug, Default)]
 pub struct StoredKeys {
     /// Distinct keys with a visible value, in (token, key) order.
     pub keys: Vec<Key>,
-    /// Copies with a visible value, by node.
+    /// The number of copies with a visible value on each node.
     pub copies: BTreeMap<NodeId, u64>,
 }
 
 impl Cluster {
-    /// The latest events, oldest first: at most `limit`, of one node and one kind if asked.
-    pub fn events(&self, limit: usize, node: Option<&str>, kind: Option<&str>) -> Result<Vec<EventReport>, Error> {
-        let node = node.map(|label| self.find(label)).transpose()?;
-        let events = self.trace.latest(limit, node, kind);
-        Ok(events.into_iter().map(|event| self.event_report(event)).collect())
-    }
-
-    /// Plays events until `count` of those that people are told have happened, and returns them; fewer where so many do not
-    /// happen within ten seconds, or when interrupted. One cause can have several at once: all of these are told.
-    pub fn step_traced(&mut self, count: u64) -> Vec<EventReport> {
-        let (before, until) = (self.trace.total(), self.simulation.now.plus(STEP_TIMEOUT));
-        let seen = |cluster: &Cluster| cluster.trace.total() - before;
-        while seen(self) < count && self.queue.next_at().is_some_and(|at| at <= until) && !self.is_interrupted() {
-            self.step();
-        }
-        let limit = usize::try_from(seen(self)).unwrap_or(usize::MAX);
-        self.trace.latest(limit, None, None).into_iter().map(|event| self.event_report(event)).collect()
-    }
-
-    /// The nodes with their state, by label.
+    /// Returns the nodes with their states, sorted by label.
     pub fn nodes(&self) -> Vec<NodeReport> {
         self.stats().nodes
     }
 
-    /// Balance, cache and log figures.
+    /// Returns the figures of balance, caches and logs. O(keys).
     pub fn stats(&self) -> StatsReport {
-        let nodes = self.simulation.nodes.keys().map(|id| (*id, self.node_report(*id)));
+        let members = self.topology.nodes();
+        let nodes = self.nodes.iter().map(|(&id, host)| {
+            let tokens = members.iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
+            let replica = host.process.as_ref().map(|process| process.replica());
+            let report = NodeReport::of(self.label(id), self.state(id), tokens, replica);
+            (id, NodeReport { faults: self.faults_of(id), ..report })
+        });
         StatsReport::of(nodes, &self.stored_keys(), self.topology.ring(), self.clients.counts())
+    }
+
+    /// Returns each member as `nodetool status` shows it, sorted by label.
+    pub fn status(&self) -> Vec<StatusReport> {
+        let ring = self.ring();
+        self.nodes().into_iter().map(|node| StatusReport::of(self.dir.uid(&node.id), node, &ring)).collect()
+    }
+}
+
+impl Simulation {
+    /// Returns the current ring: each member's share, and every token. O(tokens).
+    pub fn ring(&self) -> RingReport {
+        RingReport::of(&self.topology.nodes(), self.topology.ring(), self.topology.epoch())
+    }
+
+    /// Returns the members of the current ring, in the order in which they joined.
+    pub fn ring_members(&self) -> &[Member] {
+        &self.topology.record().members
+    }
+
+    /// Returns the hash, the token and the preference list of a key.
+    pub fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
+        Placement::of(&Key::new(key)?, &self.topology)
+    }
+
+    /// Returns the keys with a visible value on `node`, or on all nodes that are up, in byte order.
+    pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        let node = node.map(|label| self.find_running(label)).transpose()?;
+        let keys = node.map_or_else(|| self.stored_keys().keys, |id| self.live_keys(id));
+        let mut keys: Vec<Vec<u8>> = keys.into_iter().map(|key| key.bytes().to_vec()).collect();
+        keys.sort_unstable();
+        Ok(keys)
+    }
+
+    /// Returns the number of distinct keys with a visible value on the nodes that are up.
+    pub fn count(&self) -> u64 {
+        self.stored_keys().keys.len() as u64
+    }
+
+    /// Returns each key's token and its size in bytes with the value, sorted by token.
+    pub(crate) fn key_sizes(&self) -> Result<Vec<(Token, u64)>, Error> {
+        let mut sizes = Vec::new();
+        for key in self.stored_keys().keys {
+            let replicas = self.topology.replicas(key.token()).as_slice();
+            let value = replicas.iter().find_map(|node| self.stored_value(*node, &key).transpose()).transpose()?;
+            sizes.extend(value.map(|value| (key.token(), (key.bytes().len() + value.len()) as u64)));
+        }
+        sizes.sort_unstable();
+        Ok(sizes)
+    }
+
+    /// Reads a node's value of a key, bypassing its cache.
+    pub(super) fn stored_value(&self, node: NodeId, key: &Key) -> Result<Option<Value>, Error> {
+        let Some(store) = self.store(node) else { return Ok(None) };
+        Ok(store.peek(key)?.and_then(|entry| entry.value))
+    }
+
+    /// Returns the labels of the nodes that are down.
+    pub(crate) fn down_nodes(&self) -> Vec<String> {
+        self.labels_of(self.nodes.keys().filter(|id| self.is_down(**id)))
+    }
+
+    /// Returns a node's state in one word. If several apply, it returns the worst.
+    pub(super) fn state(&self, id: NodeId) -> &'static str {
+        let Some(host) = self.nodes.get(&id).filter(|host| host.process.is_some()) else { return "down" };
+        match (self.log_error(id), phase(&self.topology, id)) {
+            (Some(StorageError::DiskFull { .. }), _) => "read-only",
+            (Some(_), _) => "stopped",
+            _ if self.faults.is_paused(id) => "paused",
+            _ if host.is_recovering() => "recovering",
+            (_, 'N') => "up",
+            (_, 'J') if !host.is_retiring => "joining",
+            _ => "leaving",
+        }
+    }
+
+    /// Returns the keys with a visible value on a node; none if it is down.
+    pub(super) fn live_keys(&self, id: NodeId) -> Vec<Key> {
+        let (listing, _) = self.list_node(id, TokenRange::ALL, None, usize::MAX);
+        listing.into_iter().filter(|listed| listed.visible).map(|listed| listed.key).collect()
+    }
+
+    /// Returns a page of a node's table, and true if there is more. This works even if its log has failed.
+    ///
+    /// Cleared keys are not visible, even if the node has not heard of the clearing yet.
+    pub(super) fn list_node(
+        &self,
+        id: NodeId,
+        range: TokenRange,
+        after: Option<&Key>,
+        limit: usize,
+    ) -> (Vec<KeyListing>, bool) {
+        let page = self.store(id).map(|store| store.list(&[range], after, limit, self.now));
+        let (mut listing, has_more) = page.unwrap_or_default();
+        let cleared_before = self.topology.record().cleared_before;
+        listing.iter_mut().for_each(|listed| listed.visible &= listed.version > cleared_before);
+        (listing, has_more)
+    }
+
+    /// Calls `show` with every entry of a node that is up, a page at a time. It bypasses the cache and the counters.
+    pub(super) fn each_version(&self, id: NodeId, show: &mut dyn FnMut(Key, Entry)) -> Result<(), StorageError> {
+        let Some(store) = self.store(id) else { return Ok(()) };
+        let mut after: Option<Key> = None;
+        loop {
+            let (page, more) = store.entries(&[TokenRange::ALL], after.as_ref(), PAGE_KEYS, PAGE_BYTES)?;
+            after = page.last().map(|(key, _)| key.clone());
+            page.into_iter().for_each(|(key, entry)| show(key, entry));
+            if !more || after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the keys whose newest version has a visible value, and the number of copies on each node.
+    pub(super) fn stored_keys(&self) -> StoredKeys {
+        let mut newest: BTreeMap<Key, (Version, bool)> = BTreeMap::new();
+        let mut copies = BTreeMap::new();
+        for &id in self.nodes.keys() {
+            let own = copies.entry(id).or_insert(0);
+            for KeyListing { key, version, visible, .. } in self.list_node(id, TokenRange::ALL, None, usize::MAX).0 {
+                *own += u64::from(visible);
+                let known = newest.entry(key).or_insert((version, visible));
+                *known = (version, visible).max(*known);
+            }
+        }
+        newest.retain(|_, (_, visible)| *visible);
+        StoredKeys { keys: newest.into_keys().collect(), copies }
+    }
+
+    /// Returns the version of each key on a node that is up, including tombstones.
+    pub(super) fn versions_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
+        self.store(id).into_iter().flat_map(|store| store.versions(&[TokenRange::ALL], None, usize::MAX).0).collect()
+    }
+
+    /// Returns the newest version of each key on the nodes that are up and not `leaving`, including tombstones.
+    pub(super) fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Version> {
+        let mut newest: BTreeMap<Key, Version> = BTreeMap::new();
+        for (key, version) in self.nodes.keys().filter(|id| !leaving.contains(id)).flat_map(|id| self.versions_at(*id))
+        {
+            newest.entry(key).and_modify(|known| *known = version.max(*known)).or_insert(version);
+        }
+        newest
     }
 }
 
@@ -58,23 +193,19 @@ impl StatsReport {
     /// Counts the copies and primaries of `nodes`, and sums them up. O(keys).
     pub fn of(
         nodes: impl Iterator<Item = (NodeId, NodeReport)>,
-        holdings: &StoredKeys,
+        stored: &StoredKeys,
         ring: &Ring,
         operations: OperationCounts,
     ) -> StatsReport {
-        let mut primaries: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for primary in holdings.keys.iter().filter_map(|key| ring.owners(key.token()).as_slice().first()) {
-            *primaries.entry(*primary).or_default() += 1;
-        }
-        let all = holdings.keys.len() as u64;
+        let (all, primaries) = (stored.keys.len() as u64, copies_by_node(&stored.keys, ring, 1));
         let counted = |(id, node)| {
-            let [keys, primaries] = [&holdings.copies, &primaries].map(|counts| counts.get(&id).copied().unwrap_or(0));
+            let [keys, primaries] = [&stored.copies, &primaries].map(|counts| counts.get(&id).copied().unwrap_or(0));
             NodeReport { keys, primaries, share: primaries as f64 / all.max(1) as f64, ..node }
         };
         let mut nodes: Vec<NodeReport> = nodes.map(counted).collect();
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
         let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
-        let (cv, max_over_mean) = balance(up.map(|node| node.keys as f64 / f64::from(node.tokens)));
+        let (cv, max_over_mean) = balance(up.map(|node| (node.keys, node.tokens)));
         let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
         let notes = down_note(&down, "its copies are not counted", "their copies are not counted");
         let copies = nodes.iter().map(|node| node.keys).sum();
@@ -91,152 +222,47 @@ impl NodeReport {
     }
 }
 
-impl Simulation {
-    /// Hash, token and preference list of a key.
-    pub fn locate(&self, key: &[u8]) -> Result<Placement, Error> {
-        Placement::of(&Key::new(key)?, &self.topology)
-    }
-
-    /// Keys with a visible value, in byte order: held by `node`, or by any node that is up.
-    pub fn keys(&self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        let keys = match node {
-            Some(label) => {
-                let id = self.find(label)?;
-                if self.nodes.get(&id).is_none_or(|node| node.process.is_none()) {
-                    return Err(Error::NodeDown { label: label.to_owned() });
-                }
-                self.live_keys(id)
-            }
-            None => self.stored_keys().keys,
-        };
-        let mut keys: Vec<Vec<u8>> = keys.into_iter().map(|key| key.bytes().to_vec()).collect();
-        keys.sort_unstable();
-        Ok(keys)
-    }
-
-    /// Distinct keys with a visible value on nodes that are up.
-    pub fn count(&self) -> u64 {
-        self.stored_keys().keys.len() as u64
-    }
-
-    /// The names of the nodes, sorted. O(nodes), whatever they hold.
-    pub fn members(&self) -> Vec<String> {
-        self.known_labels()
-    }
-
-    /// The nodes without a process.
-    pub(crate) fn down_nodes(&self) -> Vec<String> {
-        let is_down = |(_, node): &(&NodeId, &Host)| node.process.is_none();
-        self.nodes.iter().filter(is_down).map(|(id, _)| self.label(*id)).collect()
-    }
-
-    fn node_report(&self, id: NodeId) -> NodeReport {
-        let replica = self.nodes.get(&id).and_then(|node| Some(node.process.as_ref()?.replica()));
-        let tokens = self.topology.nodes().iter().find(|member| member.id == id).map_or(0, |member| member.vnodes);
-        NodeReport { faults: self.faults_of(id), ..NodeReport::of(self.label(id), self.state(id), tokens, replica) }
-    }
-
-    /// A node's state in a word, the worst news first.
-    pub(super) fn state(&self, id: NodeId) -> &'static str {
-        let Some(node) = self.nodes.get(&id) else { return "down" };
-        let Some(process) = &node.process else { return "down" };
-        match process.replica().store().failure() {
-            Some(StorageError::DiskFull { .. }) => return "read-only",
-            Some(_) => return "stopped",
-            None => {}
-        }
-        if self.faults.is_paused(id) {
-            return "paused";
-        }
-        if process.replica().is_recovering() {
-            return "recovering";
-        }
-        let record = self.topology.record();
-        let next = record.change.as_ref().map_or(&record.members, |(_, members)| members);
-        let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
-        match (is_in(&record.members), is_in(next)) {
-            (true, true) => "up",
-            (false, _) if !node.is_retiring => "joining",
-            _ => "leaving",
+impl StatusReport {
+    /// Reports a node as `nodetool status` does.
+    pub fn of(host_id: u64, node: NodeReport, ring: &RingReport) -> StatusReport {
+        StatusReport {
+            vitality: if node.state == "down" { NodeStatus::Down } else { NodeStatus::Up },
+            phase: match node.state {
+                "joining" => 'J',
+                "leaving" => 'L',
+                _ => 'N',
+            },
+            load_bytes: (node.log_bytes > 0).then_some(node.log_bytes),
+            tokens: node.tokens,
+            owns: ring.owners.iter().find(|owner| owner.id == node.id).map_or(0.0, |owner| owner.effective),
+            host_id,
+            is_recovering: node.state == "recovering",
+            faults: node.faults,
+            id: node.id,
         }
     }
+}
 
-    /// The keys with a visible value that a node holds. None while it is down.
-    pub(super) fn live_keys(&self, id: NodeId) -> Vec<Key> {
-        self.listed(id).into_iter().filter(|listed| listed.visible).map(|listed| listed.key).collect()
-    }
-
-    /// Every key a node holds, told from its table: also by one whose log has failed. None while it is down.
-    fn listed(&self, id: NodeId) -> Vec<KeyListing> {
-        self.nodes.get(&id).map(|node| self.list_node(node, &[TokenRange::ALL], None, usize::MAX).0).unwrap_or_default()
-    }
-
-    /// Keys that a node holds, as its table lists them. What was cleared is not visible, also where the node has not heard
-    /// of it yet.
-    pub(super) fn list_node(
-        &self,
-        node: &Host,
-        ranges: &[TokenRange],
-        after: Option<&Key>,
-        limit: usize,
-    ) -> (Vec<KeyListing>, bool) {
-        let Some(process) = &node.process else { return (Vec::new(), false) };
-        let (mut listed, has_more) = process.replica().store().list(ranges, after, limit, self.now);
-        let cleared_before = self.topology.record().cleared_before;
-        listed.iter_mut().for_each(|listed| listed.visible &= listed.version > cleared_before);
-        (listed, has_more)
-    }
-
-    /// Shows every version that a node holds, past its cache and counters. None while it is down. A page at a time is
-    /// in memory.
-    pub(super) fn each_version(&self, id: NodeId, show: &mut dyn FnMut(Key, Entry)) -> Result<(), StorageError> {
-        let Some(process) = self.nodes.get(&id).and_then(|node| node.process.as_ref()) else { return Ok(()) };
-        let store = process.replica().store();
-        let mut after: Option<Key> = None;
-        loop {
-            let (page, more) = store.entries(&[TokenRange::ALL], after.as_ref(), PAGE_KEYS, PAGE_BYTES)?;
-            after = page.last().map(|(key, _)| key.clone());
-            page.into_iter().for_each(|(key, entry)| show(key, entry));
-            if !more || after.is_none() {
-                return Ok(());
-            }
-        }
-    }
-
-    /// What the nodes that are up hold: the keys whose newest version has a visible value, in order, and how many
-    /// copies each node has.
-    pub(super) fn stored_keys(&self) -> StoredKeys {
-        let mut newest: BTreeMap<Key, (Version, bool)> = BTreeMap::new();
-        let mut copies = BTreeMap::new();
-        for id in self.nodes.keys() {
-            let own = copies.entry(*id).or_insert(0);
-            for KeyListing { key, version, visible, .. } in self.listed(*id) {
-                *own += u64::from(visible);
-                let known = newest.entry(key).or_insert((version, visible));
-                *known = (version, visible).max(*known);
-            }
-        }
-        newest.retain(|_, (_, visible)| *visible);
-        StoredKeys { keys: newest.into_keys().collect(), copies }
-    }
-
-    /// The newest version of each key on nodes that are up, but for those that leave, deletes included.
-    pub(super) fn newest_versions(&self, leaving: &[NodeId]) -> BTreeMap<Key, Version> {
-        let mut newest: BTreeMap<Key, Version> = BTreeMap::new();
-        let staying = self.nodes.iter().filter(|(id, _)| !leaving.contains(id));
-        for process in staying.filter_map(|(_, node)| node.process.as_ref()) {
-            let (versions, _) = process.replica().store().versions(&[TokenRange::ALL], None, usize::MAX);
-            for (key, version) in versions {
-                let known = newest.entry(key).or_insert(version);
-                *known = version.max(*known);
-            }
-        }
-        newest
+impl RingReport {
+    /// Reports the ring of these members. O(tokens).
+    pub fn of(members: &[Member], ring: &Ring, epoch: Epoch) -> RingReport {
+        let shares = [primary_shares(ring), shares(ring, usize::MAX)];
+        let owners = members.iter().map(|member| {
+            let [primary, effective] = shares.each_ref().map(|of| of.get(&member.id).copied().unwrap_or_default());
+            OwnerReport { id: member.label.to_string(), tokens: member.vnodes, primary, effective }
+        });
+        let mut owners: Vec<OwnerReport> = owners.collect();
+        owners.sort_by(|one, other| one.id.cmp(&other.id));
+        let labels: BTreeMap<NodeId, &str> = members.iter().map(|member| (member.id, &*member.label)).collect();
+        let replicas = |token| ring.owners(token).as_slice().iter().filter_map(|id| Some(labels.get(id)?.to_string()));
+        let tokens =
+            ring.tokens().map(|(token, _)| TokenReport { token: token.0, replicas: replicas(token).collect() });
+        RingReport { owners, tokens: tokens.collect(), epoch, hash: ring.fingerprint() }
     }
 }
 
 impl Placement {
-    /// Of `key` in the ring of `topology`. E135 where nobody is in it. O(tokens).
+    /// Locates `key` in the ring of `topology`. Returns E135 if the ring is empty. O(tokens).
     pub fn of(key: &Key, topology: &Topology) -> Result<Placement, Error> {
         let ring = topology.ring();
         let owner = ring.tokens().find(|(token, _)| *token >= key.token()).or_else(|| ring.tokens().next());
@@ -246,7 +272,7 @@ impl Placement {
     }
 }
 
-/// That nodes are down, and what follows from it for one or for several; nothing while all are up.
+/// Returns a note that names the nodes which are down, followed by the text for `one` or for `several` of them.
 pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     match down {
         [] => Vec::new(),
@@ -255,21 +281,45 @@ pub fn down_note(down: &[String], one: &str, several: &str) -> Vec<String> {
     }
 }
 
-/// Coefficient of variation and maximum over mean of some loads.
-pub(super) fn balance(loads: impl Iterator<Item = f64>) -> (f64, f64) {
-    let loads: Vec<f64> = loads.collect();
-    let mean = loads.iter().sum::<f64>() / loads.len().max(1) as f64;
-    if mean <= 0.0 {
-        return (0.0, 0.0);
+/// Returns a node's part in the change that the topology names: `N`ormal, `J`oining or `L`eaving.
+pub(super) fn phase(topology: &Topology, id: NodeId) -> char {
+    let is_in = |members: &[Member]| members.iter().any(|member| member.id == id);
+    match &topology.record().change {
+        _ if !is_in(&topology.record().members) => 'J',
+        Some((_, next)) if !is_in(next) => 'L',
+        _ => 'N',
     }
-    let variance = loads.iter().map(|load| (load - mean) * (load - mean)).sum::<f64>() / loads.len() as f64;
-    let most = loads.iter().copied().fold(0.0, f64::max);
-    (variance.sqrt() / mean, most / mean)
 }
 
-/// Keys and bytes looked at in one go.
-const PAGE_KEYS: usize = 1_000;
-const PAGE_BYTES: usize = 1 << 20;
+/// Returns the share of the hash space for which each node is the primary, from 0 to 1.
+pub fn primary_shares(ring: &Ring) -> BTreeMap<NodeId, f64> {
+    shares(ring, 1)
+}
 
-/// How far a step goes, in virtual time: nodes that have nothing to do but gossip tell people nothing.
-const STEP_TIMEOUT: Time = Time(10 * Time::SECOND.0);
+/// Returns the share of the hash space for which each node is among the first `copies` replicas.
+pub(super) fn shares(ring: &Ring, copies: usize) -> BTreeMap<NodeId, f64> {
+    let mut hashes: BTreeMap<NodeId, u128> = BTreeMap::new();
+    for (range, owners) in ring.ranges() {
+        let span = u128::from(range.last.0 - range.first.0) + 1;
+        owners.as_slice().iter().take(copies).for_each(|node| *hashes.entry(*node).or_default() += span);
+    }
+    hashes.into_iter().map(|(node, span)| (node, span as f64 / (1u128 << 64) as f64)).collect()
+}
+
+/// Returns the number of `keys` for which each node is among the first `copies` replicas.
+pub(super) fn copies_by_node(keys: &[Key], ring: &Ring, copies: usize) -> BTreeMap<NodeId, u64> {
+    let mut counts = BTreeMap::new();
+    for node in keys.iter().flat_map(|key| ring.owners(key.token()).as_slice().iter().take(copies)) {
+        *counts.entry(*node).or_default() += 1;
+    }
+    counts
+}
+
+/// Returns the coefficient of variation and the maximum over the mean of the keys per token, given (keys, tokens).
+pub(super) fn balance(nodes: impl Iterator<Item = (u64, u16)>) -> (f64, f64) {
+    let loads: Vec<f64> = nodes.map(|(keys, tokens)| keys as f64 / f64::from(tokens)).collect();
+    let mean = loads.iter().sum::<f64>() / loads.len().max(1) as f64;
+    let variance = loads.iter().map(|load| (load - mean) * (load - mean)).sum::<f64>() / loads.len() as f64;
+    let max = loads.iter().copied().fold(0.0, f64::max);
+    if mean <= 0.0 { (0.0, 0.0) } else { (variance.sqrt() / mean, max / mean) }
+}

@@ -1,281 +1,371 @@
-//! Processes: created, killed, started again, stopped for good.
+//! The life of a node's process: creation, kill, power loss, disk corruption, restart and removal.
+//!
+//! # Power loss
+//! Each node has its own wrapper around the cluster's disk. The wrapper knows what the node has synced in virtual
+//! time; syncs of the real host do not count. A power loss cuts the files back to that, and may leave a torn tail.
+//!
+//! Unless the sync policy is `always`, acknowledged writes may be gone. The node sees a new boot id, as on a real
+//! machine, and starts as *recovering*: it takes writes but answers no reads until it has merged each of its ranges
+//! with enough intact replicas to overlap every write quorum. If too few are intact, it waits until all replicas are
+//! up and merges what they have.
+//!
+//! Caveat: the ack history learns what was lost only when the node restarts. Until then its copies are not checked.
 
 use std::sync::Arc;
 
-use super::data_dir::{ClusterDir, files_remain};
+use super::ack_history::UnsyncedLoss;
+use super::data_dir::files_remain;
 use super::host::Host;
-use super::probes::Probe;
-use super::report::RestartReport;
-use super::{AdminCommand, AdminResult, Cluster, NodeId, Simulation};
+use super::report::{DiskCorruption, PowerLossReport, RestartReport};
+use super::{Cluster, NodeId, Probe};
 use crate::error::Error;
 use crate::node::{Durability, Node, NodeConfig};
+use crate::protocol::agent::Agent;
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
+use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::storage::store::RecoveredState;
 use crate::topology::{Topology, TopologyCache};
-use crate::types::{Time, Version};
+use crate::types::{Level, Time, Version};
+
+/// The least time between two clock records, so that they stay a small part of a log.
+const CLOCK_INTERVAL: Time = Time(100_000);
+/// The same for a served cluster, whose time passes even without requests.
+const SERVED_CLOCK_INTERVAL: Time = Time(10 * Time::SECOND.0);
 
 impl Cluster {
-    /// Kills a node's process: what its log had not handed to the operating system is gone.
+    /// Kills a node's process. Records that its log had not handed to the operating system are lost.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
     pub fn kill(&mut self, label: &str) -> Result<(), Error> {
         let id = self.find(label)?;
         self.checkers.probe_crash(&self.simulation, id);
-        self.lose_change_of(id);
-        if !self.end_process(id) {
+        if !self.stop_process(id) {
             return Err(Error::NodeDown { label: label.to_owned() });
         }
-        self.note(TraceEvent { node: Some(id), ..self.event("kill") });
-        self.end_pause(id);
-        self.orphan_clients_of(id);
+        self.after_kill(id, "");
         Ok(())
     }
 
-    /// Starts a killed node again, or one whose log has failed: it recovers from its log and serves, and hands over ranges it
-    /// lost meanwhile.
+    /// Cuts a node's power. Its files lose a random part of the unsynced bytes, and may end in garbage.
     ///
-    /// E136 when it is up; E101, E102 and others when its log is damaged or gone: it stays down.
-    pub fn restart(&mut self, label: &str) -> Result<RestartReport, Error> {
-        match self.carry_out(AdminCommand::Restart { label: label.to_owned() })? {
-            AdminResult::Restarted(report) => Ok(report),
-            _ => unreachable!("a restart ends with a report of it"),
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down. After a disk error the node is down, with partly cut files.
+    pub fn power_loss(&mut self, label: &str) -> Result<PowerLossReport, Error> {
+        let id = self.find_running(label)?;
+        let held = self.versions_at(id);
+        self.checkers.probe_crash(&self.simulation, id);
+        self.stop_process(id);
+        self.checkers.on_power_loss(id);
+        if let Some(host) = self.simulation.nodes.get_mut(&id) {
+            host.held_at_power_loss = Some((Arc::clone(&self.simulation.topology), held));
         }
+        self.after_kill(id, "power loss");
+        let disk = self.simulation.dir.disk_of(label);
+        // Injected faults are meant for the node, not for the simulator's own writes.
+        disk.clear_faults();
+        // The new boot id comes first: a node that has lost data without knowing it would answer reads.
+        self.simulation.dir.count_power_loss(label)?;
+        let cut = disk.power_loss_torn(&mut || self.crash_rng.next_u64());
+        let unsynced_bytes = cut.map_err(|error| StorageError::writing(label, &error))?;
+        self.apply_disk_fault(id);
+        Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes })
     }
 
-    /// The process of a node that is down starts, or of one whose log has failed. It has yet to settle. Its number, the
-    /// records it found, and what there is to tell.
-    pub(super) fn start_again_from_log(&mut self, label: &str) -> Result<(NodeId, u64, Vec<String>), Error> {
+    /// Cuts a node's power and corrupts its disk. This is for tests and campaigns.
+    ///
+    /// The next start refuses the disk (E101 to E107). With `recover_prefix` it keeps the intact part and restores the
+    /// rest from other replicas. A flipped bit in the last record goes unnoticed, because it looks like a torn tail.
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    pub fn damage_disk(&mut self, label: &str, damage: DiskCorruption) -> Result<(), Error> {
+        let id = self.find_running(label)?;
+        let incarnation = self.keep_incarnation(id);
+        if let Some(host) = self.simulation.nodes.get_mut(&id) {
+            host.was_disk_damaged = true;
+        }
+        if let Some(observer) = &mut self.checkers.observer {
+            observer.memberships.on_disk(id, incarnation);
+            observer.memberships.on_created(id);
+        }
+        self.power_loss(label)?;
+        self.checkers.on_damage(id);
+        let disk = self.simulation.dir.disk_of(label);
+        disk.clear_faults();
+        let damaged = match damage {
+            DiskCorruption::Rot => self.flip_a_bit(&*disk, label),
+            DiskCorruption::Wiped => disk.remove_dir_all(label),
+        };
+        damaged.map_err(|error| StorageError::writing(label, &error))?;
+        self.apply_disk_fault(id);
+        self.note(TraceEvent { what: damage.name(), ..self.event_at(id, "fault") });
+        Ok(())
+    }
+
+    fn flip_a_bit(&mut self, disk: &dyn Disk, label: &str) -> std::io::Result<()> {
+        let mut below = |len: usize| self.crash_rng.below(len.max(1) as u64) as usize;
+        let segments: Vec<String> = disk.list(label)?.into_iter().filter(|name| name.ends_with(".wal")).collect();
+        let Some(segment) = segments.get(below(segments.len())) else { return Ok(()) };
+        let file = disk.open(&format!("{label}/{segment}"))?;
+        let mut bytes = vec![0; file.size()? as usize];
+        file.read_at(0, &mut bytes)?;
+        let at = below(bytes.len());
+        let Some(byte) = bytes.get_mut(at) else { return Ok(()) };
+        *byte ^= 1 << below(8);
+        file.truncate(at as u64)?;
+        file.append(&bytes[at..])?;
+        file.sync()
+    }
+
+    fn after_kill(&mut self, id: NodeId, what: &'static str) {
+        self.note(TraceEvent { what, ..self.event_at(id, "kill") });
+        self.discard_deferred(id);
+        self.orphan_clients_of(id);
+    }
+
+    /// Starts the process of a node that is down or whose log has failed. It does not wait for the node to settle.
+    pub(super) fn restart_process(&mut self, label: &str) -> Result<(NodeId, RestartReport), Error> {
         let id = self.find(label)?;
-        let process = self.simulation.nodes.get(&id).and_then(|node| node.process.as_ref());
-        if process.is_some_and(|process| process.replica().store().failure().is_some())
-            && !self.simulation.faults.is_paused(id)
-        {
-            // It serves nobody, or only reads: to start it again is to end it first.
+        if self.faults.is_paused(id) {
+            return Err(Error::NodePaused { label: label.to_owned() });
+        } else if self.log_error(id).is_some() {
             self.kill(label)?;
+        } else if !self.is_down(id) {
+            return Err(Error::NodeUp { label: label.to_owned() });
         }
-        if self.simulation.nodes.get(&id).is_some_and(|node| node.process.is_some()) {
-            let label = label.to_owned();
-            return Err(if self.simulation.faults.is_paused(id) {
-                Error::NodePaused { label }
-            } else {
-                Error::NodeUp { label }
-            });
-        }
-        let started = self.miss_if_gone(label).and_then(|missed| {
-            let restored = self.start_process(id, self.nothing(), None)?;
-            Ok((missed, restored))
+        let started = self.replace_log_if_missing(label).and_then(|missing| {
+            let config = self.node_config(id, label);
+            Ok((missing, self.start_process(config, &mut TopologyCache::default())?.log))
         });
         let is_refused = matches!(&started, Err(Error::Storage(error)) if error.is_damage());
         self.checkers.on_restart(&self.simulation, id, is_refused);
-        let (missed, restored) = started?;
-        self.checkers.hit(Probe::TornTail, u64::from(restored.log.torn.is_some()));
-        if restored.log.set_aside.is_none() && missed.is_none() {
-            self.checkers.forgive_unnoticed(&mut self.simulation, id);
-        }
-        self.account_for_power_loss(id);
+        let (missing, log) = started?;
+        self.checkers.hit(Probe::TornTail, u64::from(log.torn.is_some()));
+        self.account_for_losses(id, log.set_aside.is_some() || missing.is_some());
         self.note_lost_writes(&[], &[]);
-        let mut notes: Vec<String> = missed.into_iter().chain(restored.log.note(label)).collect();
-        self.note(TraceEvent { node: Some(id), number: restored.log.records, ..self.event("restart") });
-        notes.extend(self.has_lost_vote(id).then(|| {
-            format!("note: {label}: what it promised in elections is lost too. It votes no more, and others do in its place.")
-        }));
-        Ok((id, restored.log.records, notes))
+        self.note(TraceEvent { number: log.records, ..self.event_at(id, "restart") });
+        let lost_vote = "what it promised in elections is lost too. It votes no more, and others do in its place.";
+        let lost_vote = self.has_lost_vote(id).then(|| format!("note: {label}: {lost_vote}"));
+        let notes = [missing, log.note(label), lost_vote].into_iter().flatten().collect();
+        Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
     }
 
-    /// Makes a node that is to join, with an empty log. It knows nobody but the one it joins through.
-    pub(super) fn create_node(&mut self, member: &Member, contact: Option<NodeId>) -> Result<(), Error> {
-        let serving = || self.simulation.nodes.iter().find(|(_, node)| node.is_serving()).map(|(id, _)| *id);
-        let contact = contact.or_else(serving);
-        self.create(member, self.nothing(), contact)
+    /// Tells the checkers what a restarted node has lost to a power loss or a corrupt disk.
+    fn account_for_losses(&mut self, id: NodeId, has_noticed_damage: bool) {
+        let Some(host) = self.simulation.nodes.get_mut(&id) else { return };
+        if host.was_disk_damaged && !has_noticed_damage {
+            // The node took the damage for a torn tail, so it may have lost a vote without knowing it.
+            host.has_lost_unnoticed = true;
+            if let Some(observer) = &mut self.checkers.observer {
+                observer.elections.on_lost(id);
+            }
+        }
+        let Some((topology, held)) = host.held_at_power_loss.take() else { return };
+        host.was_disk_damaged = false;
+        let kept = self.versions_at(id);
+        for (key, had) in held {
+            let kept = kept.get(&key).copied().unwrap_or(Version::ZERO);
+            let quorum = Level::Quorum.need(topology.replicas(key.token()).len());
+            self.checkers.acks.on_power_loss(key, UnsyncedLoss { node: id, had, kept, quorum });
+        }
     }
 
-    /// Makes one of the first nodes: it begins with the topology that names them all.
-    pub(super) fn create_founder(&mut self, member: &Member) -> Result<(), Error> {
-        self.create(member, Arc::clone(&self.simulation.topology), None)?;
-        self.note(TraceEvent { node: Some(member.id), number: u64::from(member.vnodes), ..self.event("add") });
+    /// Creates a node with an empty log. A founder gets the first topology, a joiner an empty one and a contact.
+    pub(super) fn create_node(
+        &mut self,
+        member: &Member,
+        topology: Arc<Topology>,
+        contact: Option<NodeId>,
+    ) -> Result<(), Error> {
+        let id = member.id;
+        self.insert_host(member);
+        self.checkers.on_created(id);
+        self.checkers.on_faults_changed(&self.simulation);
+        let start = |cluster: &mut Cluster| {
+            let config = NodeConfig { topology: topology.clone(), contact, ..cluster.node_config(id, &member.label) };
+            cluster.start_process(config, &mut TopologyCache::default())
+        };
+        let started = start(self).and_then(|recovered| {
+            if recovered.log.records == 0 {
+                return Ok(recovered);
+            }
+            // An earlier node of this name left its directory behind.
+            self.stop_process(id);
+            self.simulation.dir.remove(&member.label)?;
+            start(self)
+        });
+        if let Err(error) = started {
+            self.simulation.nodes.remove(&id);
+            return Err(if let Error::Storage(error) = error { error.during_creation().into() } else { error });
+        }
+        self.note(TraceEvent { number: u64::from(member.vnodes), ..self.event_at(id, "add") });
         Ok(())
     }
 
-    fn create(&mut self, member: &Member, topology: Arc<Topology>, contact: Option<NodeId>) -> Result<(), Error> {
-        self.simulation.insert_node(member);
-        self.checkers.on_created(member.id);
-        self.checkers.on_faults_changed(&self.simulation);
-        let started = self.start_process(member.id, Arc::clone(&topology), contact).and_then(|restored| {
-            if restored.log.records == 0 {
-                return Ok(());
-            }
-            // What a node of that name left behind, because its directory could not be removed.
-            self.stop_process(member.id);
-            self.simulation.dir.remove(&member.label)?;
-            self.start_process(member.id, topology, contact).map(|_| ())
-        });
-        started.map_err(|error| {
-            self.simulation.nodes.remove(&member.id);
-            match error {
-                Error::Storage(error) => error.during_creation().into(),
-                error => error,
-            }
-        })
+    pub(super) fn insert_host(&mut self, member: &Member) {
+        self.simulation.labels.insert(member.id, Arc::clone(&member.label));
+        self.simulation.nodes.insert(member.id, Host { label: Arc::clone(&member.label), ..Host::default() });
     }
 
-    /// Starts the node `id` on its disk, at `topology` if its log has no newer one.
+    pub(super) fn empty_topology(&self) -> Arc<Topology> {
+        Arc::new(Topology::empty(self.config.copies, self.config.vnodes))
+    }
+
+    /// Returns the configuration of a node that starts from its log alone.
+    pub(super) fn node_config(&mut self, id: NodeId, label: &str) -> NodeConfig {
+        let generation = self.nodes.get(&id).map_or(0, |host| host.generation);
+        NodeConfig {
+            disk: self.simulation.dir.disk_of(label),
+            id,
+            label: label.into(),
+            uid: self.dir.uid(label),
+            store: self.config.store_options(),
+            topology: self.empty_topology(),
+            contact: None,
+            agent: self.config.agents.clone(),
+            hints: self.config.hints,
+            // A node that is alone may vote again: no other node could have counted its lost vote.
+            newest_term: (self.changes.elected, self.nodes.len() == 1),
+            boot: self.dir.boot_id(label),
+            is_first: generation == 0,
+            rng: self.streams.stream(&format!("start {generation} of node {}", id.0)),
+        }
+    }
+
+    /// Opens a node on its disk and runs it on its host.
     pub(super) fn start_process(
         &mut self,
-        id: NodeId,
-        topology: Arc<Topology>,
-        contact: Option<NodeId>,
+        config: NodeConfig,
+        cache: &mut TopologyCache,
     ) -> Result<RecoveredState, Error> {
-        // Where it is alone nobody could count a vote that it has forgotten.
-        let newest_term = (self.changes.elected, self.simulation.nodes.len() == 1);
-        self.open_node(id, topology, contact, newest_term, &mut TopologyCache::default())
-    }
-
-    /// As [`Cluster::start_process`]; see [`NodeConfig::newest_term`].
-    pub(super) fn open_node(
-        &mut self,
-        id: NodeId,
-        topology: Arc<Topology>,
-        contact: Option<NodeId>,
-        newest_term: (u64, bool),
-        decoded: &mut TopologyCache,
-    ) -> Result<RecoveredState, Error> {
-        let Some((label, life)) = self.simulation.nodes.get(&id).map(|host| (Arc::clone(&host.label), host.generation))
-        else {
-            return Ok(RecoveredState::default());
-        };
-        let start = NodeConfig {
-            disk: self.simulation.dir.disk_of(&label),
-            id,
-            uid: self.simulation.dir.uid(&label),
-            store: ClusterDir::store_options(&self.simulation.config),
-            topology,
-            contact,
-            agent: self.simulation.config.agents.clone(),
-            hints: self.simulation.config.hints,
-            newest_term,
-            boot: self.simulation.dir.boot_of(&label),
-            label,
-            is_first: life == 0,
-            rng: self.streams.stream(&format!("start {life} of node {}", id.0)),
-        };
-        let (mut node, restored) = Node::open(start, &self.time_at(id), decoded)?;
+        let (id, now) = (config.id, self.now);
+        let (mut node, recovered) = Node::open(config, &self.time_at(id), cache)?;
         node.observe();
-        node.set_limits(self.simulation.config.limits);
-        node.set_rare_branches(self.simulation.config.rare_branches);
-        node.set_asks_all_once(self.simulation.config.asks_all_once);
-        let newest = restored.newest.unwrap_or(Version::ZERO);
-        self.simulation.newest =
-            self.simulation.newest.max(newest).max(node.replica().topology().record().cleared_before);
+        node.set_limits(self.config.limits);
+        node.set_rare_branches(self.config.rare_branches);
+        node.set_asks_all_once(self.config.asks_all_once);
+        let newest = recovered.newest.unwrap_or(Version::ZERO);
+        self.simulation.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);
         self.checkers.values.on_started(id, newest);
-        self.simulation.faults.last_disruption = self.simulation.now;
+        self.simulation.faults.last_disruption = now;
         if let Some(host) = self.simulation.nodes.get_mut(&id) {
-            host.start(node, self.simulation.now);
+            host.start(node, now);
         }
         self.checkers.on_faults_changed(&self.simulation);
-        self.with_node(id, |_, _| ());
-        Ok(restored)
+        self.handle_outputs(id);
+        Ok(recovered)
     }
 
-    pub(super) fn stop_process(&mut self, id: NodeId) {
-        self.lose_change_of(id);
-        self.end_process(id);
+    /// Like [`Cluster::end_process`], but first saves the progress of a change that the node leads.
+    fn stop_process(&mut self, id: NodeId) -> bool {
+        if let Some((change, machine)) = self.simulation.agent(id).and_then(Agent::change) {
+            self.changes.on_abandoned(change, machine.moved().clone(), machine.percent());
+        }
+        self.end_process(id)
     }
 
-    /// The process of `id` is gone, and with it what it had in memory. Whether there was one.
+    /// Drops the process of a node. Returns false if it had none.
     fn end_process(&mut self, id: NodeId) -> bool {
-        if self.simulation.nodes.get(&id).is_some_and(|host| host.full_disk().is_some()) {
-            // Its next process does not know what this one told, and may tell the same.
-            self.simulation.keep_incarnation(id);
+        if self.nodes.get(&id).is_some_and(|host| host.full_disk().is_some()) {
+            // Its incarnation is not durable, so the next process may gossip the same one.
+            self.keep_incarnation(id);
             self.checkers.on_created(id);
         }
-        let process = self.simulation.nodes.get_mut(&id).and_then(|host| host.process.take());
-        let is_ended = process.is_some();
-        if let Some(process) = process {
-            self.simulation.faults.last_disruption = self.simulation.now;
+        let was_up = !self.is_down(id);
+        if let Some(process) = self.simulation.nodes.get_mut(&id).and_then(|host| host.process.take()) {
+            self.simulation.faults.last_disruption = self.now;
             self.clients.hints_of_gone.add(&process.node.end());
         }
         self.checkers.on_faults_changed(&self.simulation);
-        is_ended
+        was_up
     }
 
-    /// Nodes that are in no ring any more stop, and their files go. Returns what the operator is to know of it.
-    pub(super) fn drop_strangers(&mut self) -> Vec<String> {
+    /// Saves and returns the incarnation on a disk that is about to lose it.
+    fn keep_incarnation(&mut self, id: NodeId) -> u64 {
+        let incarnation = self.incarnation_on_disk(id).unwrap_or_default();
+        let highest = self.simulation.had_incarnations.entry(id).or_default();
+        *highest = incarnation.max(*highest);
+        incarnation
+    }
+
+    /// Stops the nodes that the topology no longer names, and deletes their files. Returns notes for the operator.
+    pub(super) fn remove_former_members(&mut self) -> Vec<String> {
         let mut notes = Vec::new();
-        let topology = Arc::clone(&self.simulation.topology);
-        let has_nodes = !topology.nodes().is_empty();
-        // Where FORMAT still says that there are nodes the last one's files stay until the next opening.
-        let may_go = self.simulation.dir.note_nodes(has_nodes).is_ok() || has_nodes;
-        let strangers: Vec<NodeId> =
-            self.simulation.nodes.keys().copied().filter(|id| topology.label(*id).is_none()).collect();
-        let may_go = may_go && (strangers.is_empty() || !has_nodes || self.is_on_a_disk(&topology));
-        for id in strangers {
+        let has_nodes = !self.topology.nodes().is_empty();
+        let former = self.ids_where(|id, _| self.topology.label(id).is_none());
+        let is_noted = self.dir.directory.set_has_nodes(has_nodes).is_ok();
+        // The files stay until the next opening if that opening might still ask for them.
+        let may_delete = if has_nodes { former.is_empty() || self.is_topology_durable() } else { is_noted };
+        for id in former {
             self.orphan_clients_of(id);
             self.forget_faults_of(id);
-            self.simulation.faults.last_disruption = self.simulation.now;
-            if id >= topology.record().next_node {
-                // It never was a member, so the next to join gets its number.
-                self.simulation.keep_incarnation(id);
+            self.simulation.faults.last_disruption = self.now;
+            if id >= self.topology.record().next_node {
+                // It never became a member, so the next joiner gets its id.
+                self.keep_incarnation(id);
             }
-            // The files are closed before they go.
+            // This closes the files before they are deleted.
             self.end_process(id);
             let Some(Host { label, .. }) = self.simulation.nodes.remove(&id) else { continue };
-            // What cannot be removed is removed at the next opening, or when the name is used again.
-            let removed = if may_go { self.simulation.dir.remove(&label) } else { Ok(()) };
+            let removed = if may_delete { self.simulation.dir.remove(&label) } else { Ok(()) };
             notes.extend(removed.err().map(|why| files_remain(&label, &why)));
-            self.note(TraceEvent { node: Some(id), ..self.event("stop") });
+            self.note(self.event_at(id, "stop"));
         }
         notes
     }
 
-    /// Notes in every log how far time has come, if that is news: a session resumes after it.
-    pub(super) fn note_clock(&mut self) {
-        let every = if self.simulation.is_served { SERVED_CLOCK_NOTED_EVERY } else { CLOCK_NOTED_EVERY };
-        if self.simulation.now.since(self.clock_noted) < every {
-            return;
-        }
-        self.clock_noted = self.simulation.now;
-        let is_at_work = |id: &NodeId, node: &Host| node.process.is_some() && !self.simulation.faults.is_paused(*id);
-        let up: Vec<NodeId> =
-            self.simulation.nodes.iter().filter(|(id, node)| is_at_work(id, node)).map(|(id, _)| *id).collect();
-        let time = self.simulation.now;
-        for id in up {
-            self.with_node(id, |node, _| node.note_clock(time));
+    /// Makes the current topology durable in the log of some member. Returns false if no member can do that.
+    ///
+    /// A leader that has finished another leader's change may hold the topology only in memory.
+    fn is_topology_durable(&self) -> bool {
+        let members = self.topology.nodes().into_iter().filter_map(|member| Some(self.process(member.id)?.replica()));
+        let mut adopters = members.filter(|replica| replica.topology().epoch() >= self.topology.epoch());
+        adopters.any(|replica| replica.has_synced_epoch() || replica.commit(Durability::Synced).is_ok())
+    }
+
+    /// Writes the virtual time to every log, at most once per interval. The next session resumes after that time.
+    pub(super) fn log_clock(&mut self) {
+        let (now, interval) = (self.now, if self.is_served { SERVED_CLOCK_INTERVAL } else { CLOCK_INTERVAL });
+        if now.since(self.clock_logged) >= interval {
+            self.clock_logged = now;
+            for id in self.ids_where(|id, _| self.is_responsive(id)) {
+                self.with_node(id, |node, _| node.note_clock(now));
+            }
         }
     }
 
-    /// Syncs the host's files, unless the policy is `never`: before the prompt returns, and at a script's end. It does not
-    /// count as a sync by the nodes, whose own come in virtual time: they would survive a power loss with more than
-    /// they had synced.
+    /// Syncs the real files, unless the policy is `never`. The shell calls this before each prompt.
+    ///
+    /// The nodes do not count it as their own sync, so a simulated power loss still takes their unsynced bytes.
     pub fn sync_host(&mut self) -> Result<(), Error> {
-        if self.simulation.config.sync == SyncPolicy::Never {
-            return Ok(());
-        }
-        for node in self.simulation.nodes.values().filter(|node| node.process.is_some()) {
-            let Err((name, error)) = self.simulation.dir.disk_of(&node.label).sync_inner() else { continue };
-            let Some(process) = &node.process else { continue };
-            return Err(process.replica().store().stop(&name, &error).into());
+        for host in self.simulation.nodes.values().filter(|_| self.simulation.config.sync != SyncPolicy::Never) {
+            let Some(process) = &host.process else { continue };
+            let synced = self.simulation.dir.disk_of(&host.label).sync_inner();
+            synced.map_err(|(file, error)| process.replica().store().stop(&file, &error))?;
         }
         Ok(())
     }
 
-    /// Syncs and closes every log. Returns how many. One that had failed before is left as it is: its failure was told then.
+    /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
     pub fn close(self) -> Result<usize, Error> {
         self.seal_logs()
     }
 
-    /// Leaves the logs as [`Cluster::close`] does.
+    /// Leaves the logs as [`Cluster::close`] does, but keeps the cluster.
     pub(crate) fn seal_logs(&self) -> Result<usize, Error> {
         let mut closed = 0;
-        let stores = self.simulation.nodes.values().filter_map(|node| Some(node.process.as_ref()?.replica().store()));
-        for store in stores.filter(|store| store.failure().is_none()) {
+        for store in self.nodes.keys().filter_map(|id| self.store(*id)).filter(|store| store.failure().is_none()) {
             store.sync()?;
-            // The second record says that all before it was synced: damage there is then told from a torn tail.
-            for time in [self.simulation.now, self.simulation.now.plus(Time(1))] {
-                // A log that fails now says so when it is synced.
+            // The second record proves that all before it was synced, so recovery can tell damage from a torn tail.
+            for time in [self.now, self.now.plus(Time(1))] {
+                // If the append fails, the sync reports it.
                 let _ = store.log_clock(time);
                 match store.sync() {
-                    // The log lacks these notes, and nothing that anybody asked for.
+                    // Only these records are missing, and no client asked for them.
                     Err(StorageError::DiskFull { .. }) => break,
                     synced => synced?,
                 }
@@ -285,29 +375,3 @@ impl Cluster {
         Ok(closed)
     }
 }
-
-impl Simulation {
-    /// The topology of those who have not been told one.
-    pub(super) fn nothing(&self) -> Arc<Topology> {
-        Arc::new(Topology::empty(self.config.copies, self.config.vnodes))
-    }
-
-    pub(super) fn insert_node(&mut self, member: &Member) {
-        self.labels.insert(member.id, Arc::clone(&member.label));
-        self.nodes.insert(member.id, Host::new(Arc::clone(&member.label)));
-    }
-
-    /// Whether the log of a member says durably that this topology is in force: an opening would ask for the files of who is
-    /// gone else. A leader's log may have it only in memory, where another had begun what it ended.
-    fn is_on_a_disk(&self, topology: &Topology) -> bool {
-        let members = topology.nodes().into_iter().filter_map(|member| self.nodes.get(&member.id)?.process.as_ref());
-        let mut adopters =
-            members.map(|process| process.replica()).filter(|replica| replica.topology().epoch() >= topology.epoch());
-        adopters.any(|replica| replica.has_synced_epoch() || replica.commit(Durability::Synced).is_ok())
-    }
-}
-
-/// Time is noted when it has come this far since the last note: rarely enough that notes stay a small part of a log.
-const CLOCK_NOTED_EVERY: Time = Time(100_000);
-/// The same where time goes on by itself and nobody may be asking for anything.
-const SERVED_CLOCK_NOTED_EVERY: Time = Time(10 * Time::SECOND.0);

@@ -1,57 +1,54 @@
-//! What each node believes: who is up, who leads, who owns what. Nothing here changes any state, nor takes any time.
+//! The nodes' own views of the cluster: which members are up, which one leads, and which ranges each one owns.
 //!
-//! The simulation sees all nodes at once and could say how things are. Here it says what its nodes were told, each by
-//! gossip, heartbeats and topologies of its own: views may differ, and are wrong for a while after every fault.
-//!
-//! Caveat: a process that is down knows nothing, and one that is paused cannot be asked; they are no observers.
+//! The simulator knows the truth, but these queries report what each node has learned from gossip and heartbeats.
+//! Views may differ, and they are wrong for a while after every fault. A node that is down or paused cannot be asked.
 
 use std::collections::BTreeMap;
 
-use super::dry_run::effective_shares;
-use super::host::HostProcess;
-use super::inspect::down_note;
-use super::report::{
-    LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason, NodeStatus, StatusReport, VoterReport,
-};
-use super::{Cluster, NodeId, Simulation};
+use super::inspect::{down_note, phase, shares};
+use super::report::{LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason};
+use super::{Cluster, NodeId, NodeStatus, StatusReport, VoterReport};
 use crate::error::Error;
+use crate::protocol::agent::Agent;
 use crate::protocol::membership::{MemberState, MemberView};
-use crate::topology::Topology;
 
 impl Cluster {
-    /// Who leads, who voted, and which nodes know of it. Of two that think so it is the one of the newer term.
+    /// Returns the leader, the voters, and the nodes that know the leader. Of two leaders, the newer term counts.
     pub fn leader(&self) -> LeaderReport {
-        let leads = |(id, process): &(NodeId, &HostProcess)| process.agent().election().is_leader().then_some(*id);
-        let leader = self.observers().filter_map(|each| leads(&each)).max_by_key(|node| self.term_of(*node));
-        let newest = self.observers().map(|(node, _)| self.term_of(node)).max().unwrap_or(self.changes.term);
-        let term = leader.map_or(newest, |leader| self.term_of(leader));
-        let believed = |process: &HostProcess| (process.agent().leader(), process.agent().election().term());
-        let is_known = |process: &HostProcess| leader.is_some() && believed(process) == (leader, term);
-        let others = self.observers().filter(|(_, process)| !is_known(process)).map(|(node, process)| {
-            let (leader, term) = believed(process);
-            LeaderView { node: self.label(node), leader: leader.map(|leader| self.label(leader)), term }
-        });
-        let voters = self.simulation.topology.record().voters.iter();
-        let members = self.simulation.topology.record().members.iter().map(|member| member.id);
+        let leaders = self.observers().filter(|(_, agent)| agent.election().is_leader());
+        let leader = leaders.map(|(id, _)| id).max_by_key(|id| self.term_of(*id));
+        let newest = self.observers().map(|(id, _)| self.term_of(id)).max().unwrap_or(self.changes.term);
+        let (label, term) = (leader.map(|id| self.label(id)), leader.map_or(newest, |id| self.term_of(id)));
+        let knows = |agent: &Agent| leader.is_some() && (agent.leader(), agent.election().term()) == (leader, term);
+        let (informed, others): (Vec<_>, Vec<_>) = self.observers().partition(|(_, agent)| knows(agent));
+        let voters = self.topology.record().voters.iter();
+        let members = self.ring_members().iter().map(|member| &member.id);
         LeaderReport {
-            leader: leader.map(|leader| self.label(leader)),
+            leader: label,
             is_ready: leader.is_some_and(|leader| self.is_ready_to_lead(leader)),
             term,
-            epoch: self.simulation.topology.epoch(),
+            epoch: self.topology.epoch(),
             voters: voters.map(|voter| VoterReport { id: self.label(*voter), state: self.state(*voter) }).collect(),
-            forgetful: members.filter(|node| self.has_lost_vote(*node)).map(|node| self.label(node)).collect(),
-            known_to: self.observers().filter(|(_, process)| is_known(process)).map(|(id, _)| self.label(id)).collect(),
-            others: others.collect(),
+            forgetful: self.labels_of(members.filter(|id| self.has_lost_vote(**id))),
+            known_to: self.labels_of(informed.iter().map(|(id, _)| id)),
+            others: others.into_iter().map(|(id, agent)| self.leader_view(id, agent)).collect(),
             absence: leader.is_none().then(|| self.no_leader_reason()),
         }
     }
 
-    /// Why nobody leads. A voter that is missing is named only where the others are no majority.
-    pub(super) fn no_leader_reason(&self) -> NoLeaderReason {
-        let voters = &self.simulation.topology.record().voters;
-        let missing: Vec<NodeId> = self.missing_voters().into_iter().collect();
+    /// Returns the error for a command that needs a leader and finds none.
+    pub(super) fn no_leader(&self) -> Error {
+        let NoLeaderReason { why, remedy } = self.no_leader_reason();
+        match self.ring_change() {
+            Some((_, percent)) => Error::ChangeHasNoLeader { percent, why, remedy },
+            None => Error::NoLeader { why, remedy },
+        }
+    }
+
+    fn no_leader_reason(&self) -> NoLeaderReason {
+        let (voters, missing) = (&self.topology.record().voters, Vec::from_iter(self.missing_voters()));
         let named = self.labels_of(voters).join(", ");
-        let why = match (voters.as_slice(), missing.as_slice()) {
+        let why = match (&voters[..], &missing[..]) {
             ([], _) => "there are no nodes that elect one".to_owned(),
             (_, []) if self.check_room().is_err() => "the disk is full, and a vote has to be written".to_owned(),
             (_, []) => format!("no majority of the voters ({named}) agrees on one"),
@@ -60,164 +57,108 @@ impl Cluster {
         NoLeaderReason { why, remedy: self.remedy(&missing) }
     }
 
-    /// What brings a leader, where these voters are missing.
+    /// Tells the operator how to get a leader, given the voters that are `missing`.
     fn remedy(&self, missing: &[NodeId]) -> String {
-        let down: Vec<NodeId> = missing.iter().copied().filter(|voter| self.is_down(*voter)).collect();
-        let has_stopped = |voter: &&NodeId| matches!(self.state(**voter), "stopped" | "read-only");
-        let stopped = self.simulation.topology.record().voters.iter().find(has_stopped);
-        if let (true, Some(alone)) = (self.nobody_votes(), self.simulation.nodes.keys().next()) {
-            let alone = self.label(*alone);
-            return match self.simulation.nodes.len() {
-                1 => format!(
-                    "{alone} is left alone, and votes when it is opened again (at the prompt: kill {alone}; restart {alone})"
-                ),
-                _ => "no member votes any more; members that start together do: exit, and open the directory again"
-                    .to_owned(),
-            };
-        }
-        if let (true, Some(forgetful)) = (down.is_empty(), missing.iter().find(|voter| self.has_lost_vote(**voter))) {
-            let forgetful = self.label(*forgetful);
-            return format!(
-                "its log was damaged and it votes no more: take it out (at the prompt: kill {forgetful}; removenode {forgetful} --force)"
-            );
-        }
-        match (down.as_slice(), missing, stopped) {
-            ([first, ..], ..) => {
-                let back =
-                    format!("bring them back until a majority is up (at the prompt: restart {})", self.label(*first));
-                // A change under way has to end before another.
-                match self.ring_change() {
-                    Some(_) => back,
-                    None => format!(
-                        "{back}; if they are gone for good: removenode {} --force",
-                        self.labels_of(&down).join(" ")
-                    ),
-                }
-            }
-            ([], [paused, ..], _) => format!("let them go on (at the prompt: resume {})", self.label(*paused)),
-            ([], [], Some(stopped)) => {
-                let stopped = self.label(*stopped);
-                let room = if self.check_room().is_err() { "free some space; " } else { "" };
-                format!(
-                    "{room}logs have stopped, and vote when they are opened again (at the prompt: kill {stopped}; restart {stopped})"
-                )
-            }
-            ([], [], None) if !self.faults().is_empty() => {
-                "heal the network, and give them time (at the prompt: heal; advance 5s)".to_owned()
-            }
-            ([], [], None) => "advance until they have elected one (at the prompt: advance 5s)".to_owned(),
+        let advice = |what: &str, commands: &str| format!("{what} (at the prompt: {commands})");
+        let reopen = |what: &str, label: &str| advice(what, &format!("kill {label}; restart {label}"));
+        let members = self.ring_members();
+        let nobody_votes = !members.is_empty() && members.iter().all(|member| self.has_lost_vote(member.id));
+        let down = self.labels_of(missing.iter().filter(|id| self.is_down(**id)));
+        let stopped = self.topology.record().voters.iter().find(|id| self.log_error(**id).is_some());
+        if let (true, [alone]) = (nobody_votes, &self.members()[..]) {
+            reopen(&format!("{alone} is left alone, and votes when it is opened again"), alone)
+        } else if nobody_votes {
+            "no member votes any more; members that start together do: exit, and open the directory again".to_owned()
+        } else if let Some(first) = down.first() {
+            let restart = advice("bring them back until a majority is up", &format!("restart {first}"));
+            // A removal cannot begin while another change is in progress.
+            let remove = format!("; if they are gone for good: removenode {} --force", down.join(" "));
+            if self.ring_change().is_some() { restart } else { restart + &remove }
+        } else if let Some(&id) = missing.iter().find(|id| self.has_lost_vote(**id)) {
+            let commands = format!("kill {0}; removenode {0} --force", self.label(id));
+            advice("its log was damaged and it votes no more: take it out", &commands)
+        } else if let Some(&paused) = missing.first() {
+            advice("let them go on", &format!("resume {}", self.label(paused)))
+        } else if let Some(&id) = stopped {
+            let room = if self.check_room().is_err() { "free some space; " } else { "" };
+            reopen(&format!("{room}logs have stopped, and vote when they are opened again"), &self.label(id))
+        } else if self.faults().is_empty() {
+            advice("advance until they have elected one", "advance 5s")
+        } else {
+            advice("heal the network, and give them time", "heal; advance 5s")
         }
     }
-}
 
-impl Simulation {
-    /// Who believes what of whom: as one node sees it, or as all do that can be asked, a row for each member and
-    /// observer, ascending by the member's number and then the observer's.
+    /// Returns the membership as one node sees it, or as all responsive nodes do. The rows are sorted by the member's
+    /// id, then by the observer's.
     ///
-    /// E133 when there is no such node, E136 when it is down or paused.
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn member_views(&self, seen_by: Option<&str>) -> Result<MembersReport, Error> {
-        let only = seen_by.map(|label| self.observer(label)).transpose()?.map(|(node, _)| node);
-        let asked = || self.observers().filter(|(node, _)| only.is_none_or(|only| only == *node));
-        let mut rows: BTreeMap<(NodeId, NodeId), MemberViewReport> = BTreeMap::new();
-        for (observer, process) in asked() {
-            for view in process.agent().view(self.monotonic()) {
-                rows.insert((view.node, observer), self.belief(observer, view));
+        let only = seen_by.map(|label| self.find_observer(label)).transpose()?;
+        let observers: Vec<_> = only.map_or_else(|| self.observers().collect(), |only| vec![only]);
+        let mut rows = BTreeMap::new();
+        for &(observer, agent) in &observers {
+            for MemberView { node, label, state, phi, incarnation, epoch, .. } in agent.view(self.monotonic()) {
+                let id = label.map_or_else(|| self.label(node), |label| label.to_string());
+                let (state, as_seen_by) = (state.name(), self.label(observer));
+                rows.insert((node, observer), MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by });
             }
         }
-        let believed = asked().map(|(node, process)| {
-            let leader = process.agent().leader().map(|leader| self.label(leader));
-            LeaderView { node: self.label(node), leader, term: process.agent().election().term() }
-        });
+        let mut notes = down_note(&self.down_nodes(), "it is not asked", "they are not asked");
+        let paused = self.processes().filter(|(id, _)| self.faults.is_paused(*id));
+        notes.extend(paused.map(|(id, _)| format!("{} is paused: it is not asked", self.label(id))));
         Ok(MembersReport {
             members: rows.into_values().collect(),
-            leaders: believed.collect(),
+            leaders: observers.into_iter().map(|(id, agent)| self.leader_view(id, agent)).collect(),
             seen_by: seen_by.map(str::to_owned),
-            notes: if only.is_none() { self.not_asked() } else { Vec::new() },
+            notes: if seen_by.is_none() { notes } else { Vec::new() },
         })
     }
 
-    /// [`Cluster::status`] as one node sees it: who is up by its detector, and who owns what by its topology. It knows
-    /// the size of no log but its own.
+    /// Returns [`Cluster::status`] as one node sees it, by its own failure detector and topology. It knows the size of
+    /// its own log only.
     ///
-    /// E133 when there is no such node, E136 when it is down or paused.
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down or paused.
     pub fn status_seen_by(&self, label: &str) -> Result<Vec<StatusReport>, Error> {
-        let (observer, process) = self.observer(label)?;
-        let topology = process.replica().topology();
-        let views = process.agent().view(self.monotonic());
-        let owned = effective_shares(topology.ring());
-        let members = topology.nodes().into_iter().map(|member| {
-            let view = views.iter().find(|view| view.node == member.id);
-            let is_own = member.id == observer;
-            StatusReport {
-                vitality: if is_own { NodeStatus::Up } else { vitality(view) },
-                phase: phase(&topology, member.id),
-                load_bytes: is_own.then(|| process.replica().store().stats().log_bytes),
-                tokens: member.vnodes,
-                owns: owned.get(&member.id).copied().unwrap_or_default(),
-                host_id: self.dir.uid(&member.label),
-                is_recovering: process.agent().membership().self_report(member.id).condition.recovering,
-                faults: Vec::new(),
-                id: member.label.to_string(),
-            }
+        let (observer, agent) = self.find_observer(label)?;
+        let topology = self.topology_at(observer).unwrap_or_else(|| self.empty_topology());
+        let (views, shares) = (agent.view(self.monotonic()), shares(topology.ring(), usize::MAX));
+        let members = topology.nodes().into_iter().map(|member| StatusReport {
+            id: member.label.to_string(),
+            vitality: match views.iter().find(|view| view.node == member.id) {
+                _ if member.id == observer => NodeStatus::Up,
+                // Incarnation 0 means that the observer has never heard from the member.
+                Some(MemberView { state: MemberState::Up, incarnation: 1.., .. }) => NodeStatus::Up,
+                Some(MemberView { state: MemberState::Up | MemberState::Suspect, .. }) | None => NodeStatus::Unknown,
+                Some(_) => NodeStatus::Down,
+            },
+            phase: phase(&topology, member.id),
+            load_bytes: self.store(observer).filter(|_| member.id == observer).map(|store| store.stats().log_bytes),
+            tokens: member.vnodes,
+            owns: shares.get(&member.id).copied().unwrap_or_default(),
+            host_id: self.dir.uid(&member.label),
+            is_recovering: agent.membership().self_report(member.id).condition.recovering,
+            faults: Vec::new(),
         });
         let mut members: Vec<StatusReport> = members.collect();
         members.sort_by(|one, other| one.id.cmp(&other.id));
         Ok(members)
     }
 
-    /// Who is not among the observers.
-    fn not_asked(&self) -> Vec<String> {
-        let mut notes = down_note(&self.down_nodes(), "it is not asked", "they are not asked");
-        let paused = self.nodes.keys().filter(|node| !self.is_down(**node) && self.faults.is_paused(**node));
-        notes.extend(paused.map(|node| format!("{} is paused: it is not asked", self.label(*node))));
-        notes
+    /// Returns the nodes that can be asked.
+    fn observers(&self) -> impl Iterator<Item = (NodeId, &Agent)> {
+        self.agents().filter(|(id, _)| !self.faults.is_paused(*id))
     }
 
-    /// The nodes that can be asked.
-    fn observers(&self) -> impl Iterator<Item = (NodeId, &HostProcess)> {
-        let at_work = self.nodes.iter().filter(|(id, _)| !self.faults.is_paused(**id));
-        at_work.filter_map(|(id, node)| Some((*id, node.process.as_ref()?)))
+    fn find_observer(&self, label: &str) -> Result<(NodeId, &Agent), Error> {
+        let id = self.find_running(label)?;
+        self.observers().find(|(other, _)| *other == id).ok_or_else(|| Error::NodePaused { label: label.to_owned() })
     }
 
-    fn observer(&self, label: &str) -> Result<(NodeId, &HostProcess), Error> {
-        let id = self.find(label)?;
-        match self.nodes.get(&id).and_then(|node| node.process.as_ref()) {
-            None => Err(Error::NodeDown { label: label.to_owned() }),
-            Some(_) if self.faults.is_paused(id) => Err(Error::NodePaused { label: label.to_owned() }),
-            Some(process) => Ok((id, process)),
-        }
-    }
-
-    fn belief(&self, observer: NodeId, view: MemberView) -> MemberViewReport {
-        MemberViewReport {
-            id: view.label.map_or_else(|| self.label(view.node), |label| label.to_string()),
-            state: view.state.name(),
-            phi: view.phi,
-            incarnation: view.incarnation,
-            epoch: view.epoch,
-            as_seen_by: self.label(observer),
-        }
-    }
-}
-
-/// What an observer says of a member. Of one it has never heard it knows nothing.
-fn vitality(view: Option<&MemberView>) -> NodeStatus {
-    match view {
-        Some(view) if view.incarnation == 0 && view.state == MemberState::Up => NodeStatus::Unknown,
-        Some(MemberView { state: MemberState::Up, .. }) => NodeStatus::Up,
-        Some(MemberView { state: MemberState::Suspect, .. }) | None => NodeStatus::Unknown,
-        Some(_) => NodeStatus::Down,
-    }
-}
-
-/// Where the member stands in the change that the topology names.
-fn phase(topology: &Topology, node: NodeId) -> char {
-    let record = topology.record();
-    let next = record.change.as_ref().map_or(&record.members, |(_, members)| members);
-    let is_in = |members: &[crate::ring::Member]| members.iter().any(|member| member.id == node);
-    match (is_in(&record.members), is_in(next)) {
-        (true, true) => 'N',
-        (false, _) => 'J',
-        (true, false) => 'L',
+    fn leader_view(&self, id: NodeId, agent: &Agent) -> LeaderView {
+        let leader = agent.leader().map(|leader| self.label(leader));
+        LeaderView { node: self.label(id), leader, term: agent.election().term() }
     }
 }

@@ -1,9 +1,9 @@
-//! What operations took, by coordinator and kind, and what became of them.
+//! Counts and latencies of client operations, by coordinator and kind.
 //!
-//! What is told of the cluster is the sum over its coordinators. An operation that no node took, since none of the key's
-//! replicas was up or too many operations were in flight, has none and failed.
+//! The cluster's figures are the sums over all coordinators. An operation that was refused before any node took it
+//! counts as failed, without a coordinator.
 //!
-//! Caveat: memory is one histogram a coordinator and kind, up to about 100 KB each; those of removed nodes stay.
+//! Caveat: each coordinator and kind has a histogram of up to about 100 KB. Those of removed nodes are kept.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,12 @@ use hdrhistogram::Histogram;
 use super::ack_history::{HiddenWrite, HiddenWrites, TimedWrite};
 use super::report::{LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, WriteSummary};
 use super::{Cluster, NodeId, Simulation};
+use crate::error::Error;
+use crate::protocol::hints::HintCounts;
 use crate::types::{Time, named_enum};
 
 named_enum! {
-    /// The kinds of operation a client can ask for.
+    /// The kind of a client operation.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub(super) enum OperationKind {
         Put = "put",
@@ -24,7 +26,7 @@ named_enum! {
     }
 }
 
-/// How an operation ended.
+/// The outcome of a client operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum OpStatus {
     Ok,
@@ -32,158 +34,135 @@ pub(super) enum OpStatus {
     Indeterminate,
 }
 
+impl OpStatus {
+    pub(super) fn of<T>(answer: &Result<T, Error>) -> OpStatus {
+        match answer {
+            Ok(_) => OpStatus::Ok,
+            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. }) => OpStatus::Indeterminate,
+            Err(_) => OpStatus::Failed,
+        }
+    }
+}
+
 /// Counts and latencies since the cluster was opened.
 #[derive(Debug, Default)]
 pub(super) struct Metrics {
-    /// By coordinator, if there was one, and kind.
-    accounts: BTreeMap<(Option<NodeId>, OperationKind), OpStats>,
-    /// Whether only counts are wanted.
-    pub(super) forgets_latencies: bool,
-    /// Replicas that a read brought up to date, before its answer or behind it.
+    stats: BTreeMap<(Option<NodeId>, OperationKind), OpStats>,
+    /// True if latencies are not recorded.
+    pub(super) is_count_only: bool,
+    /// Replicas that read repair updated, before or after the answer.
     pub(super) read_repairs: u64,
-    /// Answers to an earlier process of a node, which were dropped.
+    /// Answers that were dropped because they were meant for an earlier process of a node.
     pub(super) late_answers: u64,
 }
 
-/// The operations of one kind.
+/// The counts and latencies of a group of operations.
 #[derive(Debug, Default)]
 pub(super) struct OpStats {
-    ok: u64,
-    failed: u64,
-    indeterminate: u64,
+    /// Indexed by [`OpStatus`].
+    counts: [u64; 3],
     /// In microseconds of virtual time.
     latencies: Option<Histogram<u64>>,
 }
 
 impl Metrics {
-    pub(super) fn ended(&mut self, coordinator: Option<NodeId>, kind: OperationKind, ending: OpStatus, took: Time) {
-        let took = Some(took).filter(|_| ending == OpStatus::Ok && !self.forgets_latencies);
-        self.accounts.entry((coordinator, kind)).or_default().ended(ending, took);
+    pub(super) fn ended(&mut self, coordinator: Option<NodeId>, kind: OperationKind, status: OpStatus, took: Time) {
+        let took = (status == OpStatus::Ok && !self.is_count_only).then_some(took);
+        self.stats.entry((coordinator, kind)).or_default().ended(status, took);
     }
 
-    /// Ok, failed and indeterminate operations of all coordinators, and of none (STAT-1).
+    /// Returns the numbers of successful, failed and indeterminate operations (STAT-1).
     pub(super) fn sums(&self) -> [u64; 3] {
-        let sum = |count: fn(&OpStats) -> u64| self.accounts.values().map(count).sum();
-        [sum(|account| account.ok), sum(|account| account.failed), sum(|account| account.indeterminate)]
-    }
-
-    /// One kind, whoever coordinated it.
-    fn of_cluster(&self, kind: OperationKind) -> OperationMetrics {
-        let mut all = OpStats::default();
-        let own = self.accounts.iter().filter(|((_, other), _)| *other == kind);
-        own.for_each(|(_, account)| all.add(account));
-        all.report(kind.name())
-    }
-
-    /// Every coordinator, ascending, with the kinds of operation that it has seen to; first what none has.
-    fn by_node(&self, label: impl Fn(NodeId) -> String) -> Vec<NodeMetrics> {
-        let mut nodes: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
-        for ((node, kind), account) in &self.accounts {
-            nodes.entry(*node).or_default().push(account.report(kind.name()));
-        }
-        let named = nodes.into_iter().map(|(node, operations)| NodeMetrics { id: node.map(&label), operations });
-        named.collect()
+        std::array::from_fn(|status| self.stats.values().map(|stats| stats.counts[status]).sum())
     }
 }
 
 impl OpStats {
-    /// `took` is `None` where it does not count.
-    pub(super) fn ended(&mut self, ending: OpStatus, took: Option<Time>) {
-        match ending {
-            OpStatus::Ok => self.ok += 1,
-            OpStatus::Failed => self.failed += 1,
-            OpStatus::Indeterminate => self.indeterminate += 1,
-        }
-        if let Some(took) = took {
-            // It grows as far as a u64 does; what it could not take at all would only be missing here.
-            let _ = self.latencies.get_or_insert_with(histogram).record(took.0);
-        }
+    /// Counts an operation, and records its latency if it has one.
+    pub(super) fn ended(&mut self, status: OpStatus, took: Option<Time>) {
+        self.counts[status as usize] += 1;
+        // The histogram grows to fit any value.
+        let _ = took.map(|took| self.latencies.get_or_insert_with(histogram).record(took.0));
     }
 
-    /// The same, with the latencies of the requests that clients did not send while they waited, which `usual` lies between.
+    /// Corrects the latencies for coordinated omission, given the `usual` time between two requests of a client.
     pub(super) fn corrected(self, usual: Time) -> OpStats {
         OpStats { latencies: self.latencies.map(|latencies| latencies.clone_correct(usual.0)), ..self }
     }
 
-    pub(super) fn add(&mut self, other: &OpStats) {
-        self.ok += other.ok;
-        self.failed += other.failed;
-        self.indeterminate += other.indeterminate;
-        if let Some(latencies) = &other.latencies {
-            // It grows as far as the other has.
-            let _ = self.latencies.get_or_insert_with(histogram).add(latencies);
+    pub(super) fn sum<'a>(parts: impl IntoIterator<Item = &'a OpStats>) -> OpStats {
+        let mut sum = OpStats::default();
+        for part in parts {
+            sum.counts = std::array::from_fn(|status| sum.counts[status] + part.counts[status]);
+            // The histogram grows to fit the other one.
+            let _ = part.latencies.as_ref().map(|latencies| sum.latencies.get_or_insert_with(histogram).add(latencies));
         }
+        sum
     }
 
     pub(super) fn report(&self, name: &'static str) -> OperationMetrics {
         let of = |figure: &dyn Fn(&Histogram<u64>) -> u64| Time(self.latencies.as_ref().map_or(0, figure));
-        let quantile = |part: f64| of(&|latencies| latencies.value_at_quantile(part));
-        OperationMetrics {
-            name,
-            ok: self.ok,
-            failed: self.failed,
-            indeterminate: self.indeterminate,
-            // The cast drops the fraction of a microsecond.
-            mean: of(&|latencies| latencies.mean() as u64),
-            p50: quantile(0.5),
-            p95: quantile(0.95),
-            p99: quantile(0.99),
-            max: of(&Histogram::max),
-        }
+        let [ok, failed, indeterminate] = self.counts;
+        let [p50, p95, p99] = [0.5, 0.95, 0.99].map(|quantile| of(&|latencies| latencies.value_at_quantile(quantile)));
+        let (mean, max) = (of(&|latencies| latencies.mean() as u64), of(&Histogram::max));
+        OperationMetrics { name, ok, failed, indeterminate, mean, p50, p95, p99, max }
     }
 }
 
-#[expect(clippy::expect_used, reason = "three digits are a precision there is")]
+#[expect(clippy::expect_used, reason = "three digits are a valid precision")]
 fn histogram() -> Histogram<u64> {
     Histogram::new(3).expect("a histogram of three digits")
 }
 
 impl Cluster {
-    /// Counts and virtual latencies of operations, and the accounts of messages, caches and read repair, since the
-    /// cluster was opened.
+    /// Returns the metrics of operations, messages, repairs, hints and caches since the cluster was opened.
     pub fn metrics(&self) -> MetricsReport {
         let metrics = &self.clients.metrics;
-        let stats = self.stats();
+        let of_kind = |kind| metrics.stats.iter().filter(move |((_, other), _)| *other == kind).map(|(_, stats)| stats);
+        let mut by_node: BTreeMap<Option<NodeId>, Vec<OperationMetrics>> = BTreeMap::new();
+        for ((node, kind), stats) in &metrics.stats {
+            by_node.entry(*node).or_default().push(stats.report(kind.name()));
+        }
+        let label = |node| self.label(node);
+        let stores: Vec<_> = self.processes().map(|(_, process)| process.replica().store().stats()).collect();
+        let losses =
+            |all: &HiddenWrites| LossesReport { count: all.count, newest: self.lost_writes(all.newest.iter()) };
         MetricsReport {
-            operations: OperationKind::ALL.map(|kind| metrics.of_cluster(kind)).to_vec(),
-            nodes: metrics.by_node(|node| self.label(node)),
-            in_flight: stats.operations.in_flight,
-            messages: self.simulation.network.counts(),
+            operations: OperationKind::ALL.map(|kind| OpStats::sum(of_kind(kind)).report(kind.name())).to_vec(),
+            nodes: by_node.into_iter().map(|(id, operations)| NodeMetrics { id: id.map(label), operations }).collect(),
+            in_flight: self.clients.counts().in_flight,
+            messages: self.network.counts(),
             late_answers: metrics.late_answers,
             read_repairs: metrics.read_repairs,
-            repairs: self.repairs,
+            repairs: self.changes.repairs,
             hints: self.hint_counts(),
-            lost_to_skew: self.losses(&self.checkers.acks.lost_to_skew),
-            lost_to_conflict: self.losses(&self.checkers.acks.lost_to_conflict),
-            cache_hits: stats.nodes.iter().map(|node| node.cache_hits).sum(),
-            cache_misses: stats.nodes.iter().map(|node| node.cache_misses).sum(),
+            lost_to_skew: losses(&self.checkers.acks.lost_to_skew),
+            lost_to_conflict: losses(&self.checkers.acks.lost_to_conflict),
+            cache_hits: stores.iter().map(|store| store.hits).sum(),
+            cache_misses: stores.iter().map(|store| store.misses).sum(),
         }
+    }
+
+    /// Returns the hint counts of all processes, including those that have ended.
+    pub(super) fn hint_counts(&self) -> HintCounts {
+        let mut counts = self.clients.hints_of_gone.clone();
+        self.processes().for_each(|(_, process)| counts.add(&process.node.hints().counts()));
+        counts
     }
 }
 
 impl Simulation {
-    fn losses(&self, losses: &HiddenWrites) -> LossesReport {
-        LossesReport { count: losses.count, newest: self.lost_writes(losses.newest.iter()) }
-    }
-
     pub(super) fn lost_writes<'a>(&self, losses: impl Iterator<Item = &'a HiddenWrite>) -> Vec<LostWrite> {
-        let report = |loss: &HiddenWrite| LostWrite {
-            key: loss.key.bytes().to_vec(),
-            lost: self.write_summary(&loss.lost),
-            winner: self.write_summary(&loss.winner),
-            before: loss.before(),
-            ahead: loss.ahead(),
+        let report = |loss: &HiddenWrite| {
+            let (lost, winner) = (self.write_summary(&loss.lost), self.write_summary(&loss.winner));
+            LostWrite { key: loss.key.bytes().to_vec(), lost, winner, before: loss.before(), ahead: loss.ahead() }
         };
         losses.map(report).collect()
     }
 
-    pub(super) fn write_summary(&self, told: &TimedWrite) -> WriteSummary {
-        WriteSummary {
-            version: told.version,
-            is_deletion: told.is_tombstone(),
-            value: told.value.as_ref().map(|value| value.to_vec()),
-            through: self.label(told.version.coordinator),
-            at: told.acknowledged,
-        }
+    pub(super) fn write_summary(&self, write: &TimedWrite) -> WriteSummary {
+        let value = write.value.as_ref().map(|value| value.to_vec());
+        let (version, through) = (write.version, self.label(write.version.coordinator));
+        WriteSummary { version, is_deletion: write.is_tombstone(), value, through, at: write.acknowledged }
     }
 }

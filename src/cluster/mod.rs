@@ -1,17 +1,21 @@
-//! The simulated cluster: every node, the network between them and their disks, in virtual time from one seed.
+//! The simulated cluster: the nodes, their network and their disks, in virtual time from one seed.
 //!
-//! A [`Cluster`] plays events on the machines of a [`Simulation`]. A host is a disk and, while its process is up, a
-//! [`Node`](crate::node::Node): the very one that `kvsim node` runs on sockets. Events are messages that arrive, commits that
-//! end and timers that ring; each is played at its time, in the order of its scheduling, by one thread. Virtual time moves only
-//! inside the methods here, and only as far as they need.
+//! A [`Cluster`] is a discrete-event simulator, and a [`Simulation`] is the state that it works on. Each host has a
+//! disk and, while it is up, a [`Node`](crate::node::Node): the same code that `kvsim node` runs on sockets. Events are
+//! arriving messages, finished commits and timers. One thread plays them in the order of their times, and in the order
+//! of scheduling if the times are equal. Virtual time moves only inside the methods of [`Cluster`].
 //!
-//! A client's request goes to a coordinator: the first replica in preference order whose process is up, or the node
-//! the client names. What nodes send travels through the [`Network`]; a commit takes as long as the disk does. What nodes do
-//! with each other is their business. Here it is carried out, and observed from outside: for the trace, for the figures, and for
-//! the checkers, which look at the machines before and after each step.
+//! A client's request goes to a coordinator: the node that the client names, or else the first replica that is up.
+//! Messages travel through the [`Network`], and a commit takes as long as the disk needs. No decision of the protocol
+//! belongs here. This module delivers the nodes' outputs, injects faults, and observes the nodes for the trace, the
+//! metrics and the checkers.
 //!
-//! Caveats: clients sit beside their coordinator, so a request and its answer cost no network. A killed node is
-//! silent. All nodes of one process share its machine: no simulated copy protects from the loss of that one disk.
+//! Caveats: a client sits beside its coordinator, so its request and the answer take no network time. A killed node
+//! is silent. All nodes share the real machine, so simulated copies do not protect against the loss of its disk.
+//!
+//! Tests: `tests/cluster_behaviour/` drives the public API, one file per topic. The golden scripts of
+//! `tests/cli_scripts.rs` pin the output. `tests.rs` in the subfolders covers recovery, data movement, forks and the
+//! checkers. Campaigns (`kvsim simulate`) run all of it under random faults.
 
 mod ack_history;
 mod admin;
@@ -20,52 +24,41 @@ mod change;
 mod check;
 mod checkers;
 mod control;
-mod damage;
 mod data_dir;
-mod dry_run;
 mod event;
-mod event_kinds;
 mod explain;
 mod faults;
 mod host;
 mod inspect;
-mod interrupt;
 mod lifecycle;
 mod membership_view;
 mod metrics;
 mod movement;
-mod node_map;
 mod observer;
-mod operator;
-mod ownership;
-mod power;
 mod probes;
 mod recorder;
-mod repair;
 mod report;
 mod requests;
 mod serving;
 mod settle;
-mod shortfall;
 mod simulation;
-mod succession;
 mod transport;
 mod workload;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 
 pub use admin::{AdminCommand, AdminJob, AdminResult};
 pub use branch::{Branch, Fork, Mishap, MishapKind, RequestName};
 pub use change::stage_name;
-pub use dry_run::transfers;
-pub use event_kinds::EVENT_KINDS;
+pub use explain::EVENT_KINDS;
 pub use faults::{Trap, TrapEffect};
-pub use inspect::{StoredKeys, down_note};
-pub use interrupt::ReplayPoint;
-pub use movement::MoveTracker;
+pub use inspect::{StoredKeys, down_note, primary_shares};
+pub use movement::{MoveTracker, transfers};
 pub use probes::Probe;
 pub use recorder::{figures_event, network_event, view_of};
 pub use report::*;
@@ -89,59 +82,51 @@ use crate::storage::log::SyncPolicy;
 use crate::topology::Topology;
 use crate::types::rng::{Rng, RngStreams};
 use crate::types::{DEFAULT_MAX_VALUE, Level, Levels, Limits, NodeId, Time, Version};
-use change::ChangeLog;
 use checkers::Checkers;
-use data_dir::ClusterDir;
 use event::SimEvent;
-use faults::Faults;
-use interrupt::InterruptState;
-use node_map::NodeMap;
 use recorder::Recorder;
-use requests::PendingClients;
-use transport::{CommitDelays, RequestDelays};
-use workload::WorkloadState;
 
-/// Who takes the version of what clears all data. No node has this number.
+/// Stands for the operator where a node id is needed. No node has this id.
 const OPERATOR: NodeId = NodeId(u32::MAX);
 
-/// How a cluster is made. Flags of the command line, with its defaults.
+/// The settings of a simulated cluster. Most are flags of the command line, with the same defaults.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    /// Copies of each key, 1 to `MAX_COPIES`.
+    /// The replication factor, from 1 to `MAX_COPIES`.
     pub copies: u8,
-    /// Tokens of a node of weight 1.
+    /// The number of tokens (virtual nodes) of a node of weight 1.
     pub vnodes: u16,
-    /// Nodes of a new cluster, `node1` and so on, 0 to `MAX_NODES`; one that is recovered keeps its own. 0 unless said
-    /// otherwise (the command line says 3).
+    /// The number of nodes of a new cluster, up to `MAX_NODES`. They are named `node1`, `node2` and so on. The default
+    /// is 0; the command line's is 3.
     pub nodes: usize,
-    /// Values in each node's cache.
+    /// The number of values in each node's cache.
     pub cache_entries: usize,
-    /// When logs are synced.
+    /// The policy for syncing logs.
     pub sync: SyncPolicy,
-    /// The levels of requests that name none.
+    /// The consistency levels of requests that name none.
     pub levels: Levels,
-    /// Time an operation has.
+    /// The time limit of a client operation.
     pub timeout: Time,
-    /// From which all randomness comes.
+    /// The seed of all randomness.
     pub seed: u64,
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// At how many bytes a log's segment is closed.
+    /// The size in bytes at which a log segment is closed.
     pub segment_bytes: u32,
-    /// Shards of each node's table, a power of two. One thread needs no more than one; but a page of keys costs as much as
-    /// the shard that it is from, so ring changes of many keys want them small.
+    /// The number of shards of each node's table, a power of two. A page of keys costs as much as its shard, so ring
+    /// changes with many keys need many shards.
     pub table_shards: usize,
-    /// Keep the good prefix of a damaged log (`--recover prefix`).
+    /// True to keep the intact prefix of a damaged log (`--recover prefix`).
     pub recover_prefix: bool,
-    /// How long a message takes from node to node.
+    /// The latency of a message between two nodes.
     pub latency: Latency,
-    /// How hints are kept for replicas out of reach.
+    /// The settings of hinted handoff.
     pub hints: HintOptions,
-    /// How patient each node's gossip, failure detector and elections are.
+    /// The intervals and timeouts of gossip, failure detection and elections.
     pub agents: AgentOptions,
     /// Sizes of pages, windows and steps.
     pub limits: Limits,
-    /// Whether nodes [take rare branches](crate::node::Node::set_rare_branches) on purpose.
+    /// True if nodes [take rare branches](crate::node::Node::set_rare_branches) on purpose.
     pub rare_branches: bool,
     /// True if coordinators [ask all replicas, once](crate::node::Node::set_asks_all_once).
     pub asks_all_once: bool,
@@ -159,7 +144,7 @@ impl Default for ClusterConfig {
             timeout: Time::SECOND,
             seed: 1,
             max_value: DEFAULT_MAX_VALUE,
-            segment_bytes: SEGMENT_BYTES,
+            segment_bytes: 64 << 20,
             table_shards: 64,
             recover_prefix: false,
             latency: Latency::NETWORK,
@@ -172,36 +157,51 @@ impl Default for ClusterConfig {
     }
 }
 
-/// A segment is closed at 64 MiB.
-const SEGMENT_BYTES: u32 = 64 << 20;
-
-/// Where the nodes' files are.
+/// The storage for the nodes' files.
 #[derive(Clone, Debug)]
 pub enum Backing {
     /// In memory: nothing outlives the cluster.
     Memory,
-    /// On this disk, which is recovered from and may outlive the cluster: images, and disks with faults.
+    /// A disk that may outlive the cluster, such as an image or a disk with faults.
     Disk(Arc<dyn Disk>),
-    /// Real files in this directory, which is recovered from.
+    /// Real files in a directory.
     Directory {
         /// The directory.
         locked: LockedDir,
-        /// `--replicas` if the user gave it: E140 when the directory says otherwise.
+        /// `--replicas`, if the user gave it. It must match the directory (E140).
         copies: Option<u8>,
-        /// `--vnodes` if the user gave it: E140 when the directory says otherwise.
+        /// `--vnodes`, if the user gave it. It must match the directory (E140).
         vnodes: Option<u16>,
     },
 }
 
-/// What a single request may say for itself.
+/// The options of a single request.
 #[derive(Clone, Debug, Default)]
 pub struct RequestOptions {
-    /// Instead of the cluster's level.
+    /// The consistency level; `None` for the cluster's default.
     pub level: Option<Level>,
-    /// The coordinator's label, instead of the first replica that is up.
+    /// The coordinator's label; `None` for the first replica that is up.
     pub via: Option<String>,
-    /// For puts: how long the value is visible.
+    /// The time to live of a put.
     pub ttl: Option<Time>,
+}
+
+/// The point at which a replayed command stops, so that it ends as it did the first time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReplayPoint {
+    /// At this call of [`Cluster::is_interrupted`], counted from 0.
+    Poll(u64),
+    /// At this virtual time. Later events are not played.
+    Time(Time),
+}
+
+/// The state of [`Cluster::is_interrupted`] during one command.
+#[derive(Debug, Default)]
+struct InterruptState {
+    planned: Option<ReplayPoint>,
+    polls: Cell<u64>,
+    /// The first poll that returned true.
+    stopped_at: Cell<Option<u64>>,
 }
 
 /// The simulated cluster. Virtual time moves only inside its methods.
@@ -214,7 +214,7 @@ pub struct RequestOptions {
 /// let usual = RequestOptions::default();
 /// cluster.put(b"apple", b"red", &usual)?;
 ///
-/// // One of three copies is out of reach: a quorum goes on, and knows it all.
+/// // One of three replicas is down. The other two are a quorum.
 /// cluster.kill("node2")?;
 /// assert_eq!(cluster.get(b"apple", &usual)?.value.as_deref(), Some(&b"red"[..]));
 /// cluster.restart("node2")?;
@@ -229,26 +229,26 @@ pub struct Cluster {
     checkers: Checkers,
     streams: RngStreams,
     queue: EventQueue<SimEvent>,
-    commits: CommitDelays,
-    delays: Option<Box<RequestDelays>>,
+    /// Draws the duration of commits.
+    disk_rng: Rng,
+    /// Draws the damage that power losses and bit rot do.
+    crash_rng: Rng,
+    delays: Option<Box<transport::RequestDelays>>,
     trace: Trace,
     recorder: Option<Box<Recorder>>,
     branch: Option<Box<Branch>>,
-    /// What of an unsynced tail a power loss leaves.
-    crash: Rng,
-    changes: ChangeLog,
-    /// What passes of repair have done since the cluster was opened.
-    repairs: RepairCounts,
-    clients: PendingClients,
-    workload: WorkloadState,
-    /// The newest time that the logs hold a clock record of.
-    clock_noted: Time,
-    stop: InterruptState,
-    /// How often a node has done something with its disk.
+    changes: change::ChangeLog,
+    clients: requests::PendingClients,
+    workload: workload::WorkloadState,
+    /// The time of the newest clock record in the logs.
+    clock_logged: Time,
+    interrupt_flag: Arc<AtomicBool>,
+    interrupt: InterruptState,
+    /// Counts the commits and maintenance steps of all nodes.
     disk_work: u64,
-    /// What nodes want done, when it is empty: a queue to be used again.
+    /// An empty buffer for the outputs of nodes, kept to avoid allocations.
     outputs: Vec<NodeOutput>,
-    /// How often a replica has refused a request.
+    /// Counts the requests that replicas have refused.
     refusals: u64,
 }
 
@@ -261,159 +261,171 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// Opens a cluster. `OpenReport` says what was there: nothing (a new cluster, of as many nodes as the configuration
-    /// says), or what was recovered.
-    pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
-        let (home, config, labels) = ClusterDir::open(config, backing)?;
-        let mut opened = OpenReport { is_new: home.is_new(), ..OpenReport::default() };
-        let mut cluster = Cluster::without_nodes(home, config);
-        if opened.is_new {
-            cluster.found()?;
-        } else {
-            cluster.recover(&labels, &mut opened)?;
-        }
-        Ok((cluster, opened))
-    }
-
-    fn without_nodes(home: ClusterDir, config: ClusterConfig) -> Cluster {
+    /// Recovers the cluster that `backing` holds, or creates one with `config.nodes` nodes if it holds none.
+    ///
+    /// # Errors
+    /// E401 for a setting out of range, E140 for one that contradicts the directory, and the errors of damaged logs.
+    pub fn open(mut config: ClusterConfig, backing: Backing) -> Result<(Cluster, OpenReport), Error> {
+        let (dir, labels) = data_dir::ClusterDir::open(&mut config, backing)?;
+        let mut report = OpenReport { is_new: dir.directory.is_new, ..OpenReport::default() };
         let streams = RngStreams::new(config.seed);
-        Cluster {
+        let mut cluster = Cluster {
+            simulation: Simulation {
+                now: Time(0),
+                network: Network::new(config.latency.clone(), &streams),
+                nodes: host::NodeMap::default(),
+                labels: BTreeMap::new(),
+                had_incarnations: BTreeMap::new(),
+                topology: Arc::new(Topology::empty(config.copies, config.vnodes)),
+                faults: faults::Faults::default(),
+                newest: Version::ZERO,
+                is_served: false,
+                dir,
+                config,
+            },
+            checkers: Checkers::default(),
+            streams,
             queue: EventQueue::new(),
-            commits: CommitDelays::new(config.sync, streams.stream("disk")),
+            disk_rng: streams.stream("disk"),
+            crash_rng: streams.stream("crash"),
             delays: None,
             trace: Trace::default(),
             recorder: None,
             branch: None,
-            crash: streams.stream("crash"),
-            changes: ChangeLog::default(),
-            clients: PendingClients::default(),
-            workload: WorkloadState::default(),
-            clock_noted: Time(0),
-            stop: InterruptState::default(),
-            repairs: RepairCounts::default(),
+            changes: Default::default(),
+            clients: Default::default(),
+            workload: Default::default(),
+            clock_logged: Time(0),
+            interrupt_flag: Arc::default(),
+            interrupt: InterruptState::default(),
             disk_work: 0,
             outputs: Vec::new(),
             refusals: 0,
-            checkers: Checkers::default(),
-            simulation: Simulation {
-                now: Time(0),
-                network: Network::new(config.latency.clone(), &streams),
-                nodes: NodeMap::default(),
-                labels: BTreeMap::new(),
-                had_incarnations: BTreeMap::new(),
-                topology: Arc::new(Topology::empty(config.copies, config.vnodes)),
-                faults: Faults::default(),
-                newest: Version::ZERO,
-                is_served: false,
-                dir: home,
-                config,
-            },
-            streams,
-        }
+        };
+        if report.is_new { cluster.create() } else { cluster.recover(&labels, &mut report) }?;
+        Ok((cluster, report))
     }
 
-    /// Sets the levels of requests that name none.
+    /// Sets the consistency levels of requests that name none.
     pub fn set_levels(&mut self, levels: Levels) {
         self.simulation.config.levels = levels;
     }
 
-    /// The hash of every event so far: equal for equal (seed, image, commands).
+    /// Returns the hash of all events so far. Runs with the same seed, initial data and commands have the same hash.
     pub fn event_hash(&self) -> u64 {
         self.trace.hash()
     }
 
-    /// From here on neither events nor latencies are kept for people, only the hash and counts. For campaigns: a little faster.
-    pub fn keep_only_counts(&mut self) {
+    /// Stops keeping events and latencies; the hash and the counts remain. This makes campaigns a little faster.
+    pub(crate) fn keep_only_counts(&mut self) {
         self.trace.keep_only_hash();
-        self.clients.metrics.forgets_latencies = true;
+        self.clients.metrics.is_count_only = true;
     }
 
-    /// Plays the next event; false when nothing is in flight.
+    /// Plays the next event. Returns false if there is none.
     pub fn step(&mut self) -> bool {
         self.record(Recorder::before_event);
         let Some((at, event)) = self.queue.pop() else { return false };
-        self.simulation.now = self.simulation.now.max(at);
+        self.simulation.now = self.now.max(at);
         self.next_moment();
         self.describe_moment(|simulation| simulation.describe_event(&event));
-        self.play(event);
+        match &event {
+            SimEvent::Arrive { envelope, number, .. } if self.network.is_cut(envelope.from, envelope.to) => {
+                self.lose_message(envelope, *number, "cut");
+            }
+            _ if self.faults.delays(&event) => self.defer(event),
+            _ => self.play(event),
+        }
         self.record(Recorder::after_event);
         true
     }
 
-    /// Moves virtual time on by `duration`, playing what falls due; less far when interrupted.
+    /// Advances virtual time by `duration` and plays the events that fall due. An interrupt stops it early.
     pub fn advance(&mut self, duration: Time) {
         self.advance_with_progress(duration, |_| {});
     }
 
-    /// As [`Cluster::advance`], and calls `progress` with the virtual time after each event.
-    pub fn advance_with_progress(&mut self, duration: Time, mut progress: impl FnMut(Time)) {
-        let until = self.stop.bound(self.simulation.now.plus(duration));
-        while self.queue.next_at().is_some_and(|at| at <= until) {
+    /// Like [`Cluster::advance`], but calls `progress` with the virtual time after each event.
+    pub(crate) fn advance_with_progress(&mut self, duration: Time, mut progress: impl FnMut(Time)) {
+        let end = self.now.plus(duration);
+        let until = if let Some(ReplayPoint::Time(at)) = self.interrupt.planned { end.min(at) } else { end };
+        while self.has_event_by(until) {
             if self.is_interrupted() {
-                return self.note_clock();
+                return self.log_clock();
             }
             self.step();
-            progress(self.simulation.now);
+            progress(self.now);
         }
         self.advance_part(until);
-        self.note_clock();
+        self.log_clock();
     }
 
-    /// Plays a part of an [`advance`](Cluster::advance), which cannot be interrupted. Any number of parts and then
-    /// `advance(Time(0))` have the same event hash as one `advance`.
+    /// Advances virtual time to `until`, ignoring interrupts. Any number of parts followed by `advance(Time(0))` give
+    /// the same event hash as one [`advance`](Cluster::advance).
     pub fn advance_part(&mut self, until: Time) {
-        while self.queue.next_at().is_some_and(|at| at <= until) {
+        while self.has_event_by(until) {
             self.step();
         }
         self.record(Recorder::before_event);
         self.simulation.now = until;
     }
 
-    /// From here on `flag`, once it is set, stops [`advance`](Cluster::advance) and the wait for a ring change at the
-    /// next event. The state is as sound as after any event: only how far time has come depends on the moment.
+    /// Makes `flag` interrupt [`advance`](Cluster::advance) and admin commands. They stop between two events, so the
+    /// cluster stays consistent.
     pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
-        self.stop.heed(flag);
+        self.interrupt_flag = flag;
     }
 
-    /// Whether the command that runs is to stop: somebody wants it to, or it did so when it was executed before.
-    pub fn is_interrupted(&self) -> bool {
-        self.stop.look(self.simulation.now)
+    /// Returns true if the running command should stop: the flag is set, or its [`ReplayPoint`] is reached.
+    pub(crate) fn is_interrupted(&self) -> bool {
+        let InterruptState { planned, polls, stopped_at } = &self.interrupt;
+        let poll = polls.replace(polls.get() + 1);
+        let is_planned = planned.is_some_and(|planned| match planned {
+            ReplayPoint::Poll(at) => poll >= at,
+            ReplayPoint::Time(at) => self.now >= at,
+        });
+        let stops = is_planned || self.interrupt_flag.load(Ordering::Relaxed);
+        stopped_at.set(stopped_at.get().or(stops.then_some(poll)));
+        stops
     }
 
-    /// Another command begins. `planned` is where it stops if it is executed again.
+    /// Marks the start of a command. A replayed command stops at `planned`.
     pub fn begin_command(&mut self, planned: Option<ReplayPoint>) {
-        self.stop.begin(planned);
+        self.interrupt = InterruptState { planned, ..InterruptState::default() };
         self.record(Recorder::between_commands);
     }
 
-    /// At which of its looks the command that ran last was told to stop, and how often it has looked.
-    pub fn stopped(&self) -> (Option<u64>, u64) {
-        self.stop.stopped()
+    /// Returns the poll at which the last command was interrupted, if it was, and its number of polls.
+    pub(crate) fn stopped(&self) -> (Option<u64>, u64) {
+        (self.interrupt.stopped_at.get(), self.interrupt.polls.get())
     }
 
-    /// Plays an event that falls due; what is for a process that stands still waits there.
+    fn has_event_by(&self, time: Time) -> bool {
+        self.queue.next_at().is_some_and(|at| at <= time)
+    }
+
+    /// Plays events until `poll` is ready. Every blocking call waits here.
+    fn run_until<T>(&mut self, mut poll: impl FnMut(&mut Cluster) -> Poll<T>) -> T {
+        loop {
+            match poll(self) {
+                Poll::Ready(result) => return result,
+                Poll::Pending => assert!(self.step(), "a pending request has a timer or a message in the queue"),
+            }
+        }
+    }
+
     fn play(&mut self, event: SimEvent) {
-        if self.is_lost_to_cuts(&event) {
-            return;
-        }
-        match self.has_to_wait(&event) {
-            true => self.keep_waiting(event),
-            false => self.play_now(event),
-        }
-    }
-
-    fn play_now(&mut self, event: SimEvent) {
-        let watched = event.node().filter(|_| self.checkers.observer.is_some());
-        let watched = watched.map(|node| (node, self.simulation.involves_agent(&event)));
+        let watched = event.node().filter(|_| self.is_watched()).map(|node| (node, self.involves_agent(&event)));
         match event {
             SimEvent::Arrive { envelope, is_damaged, number } => self.arrive(envelope, is_damaged, number),
-            SimEvent::Committed { node, life } => self.on_committed(node, life),
-            SimEvent::Timer { node, life } => self.on_timer(node, life),
-            SimEvent::ScheduledKill { node } => self.on_doomed(node),
+            SimEvent::Committed { node, generation } => self.on_committed(node, generation),
+            SimEvent::Timer { node, generation } => self.on_timer(node, generation),
+            SimEvent::ScheduledKill { node } => self.on_scheduled_kill(node),
             SimEvent::Crash { node, power_loss, down_for } => self.on_crash(node, power_loss, down_for),
-            SimEvent::Reboot { node } => self.on_reboot(node),
-            SimEvent::ClientTimeout(id) => self.on_orphaned(id),
-            SimEvent::ClientRequest { operation, .. } => self.on_asked(operation),
+            // The node may have been started or removed meanwhile, and its disk may fail.
+            SimEvent::Reboot { node } => drop(self.restart_process(&self.label(node))),
+            SimEvent::ClientTimeout(id) => self.on_client_timeout(id),
+            SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
             SimEvent::ClientTurn => {
                 self.record(|recorder, _| recorder.is_client_turn = true);
                 self.with_branch(|branch, _| branch.is_client_turn = true);
@@ -422,11 +434,12 @@ impl Cluster {
                 self.record(|recorder, _| recorder.is_client_turn = false);
             }
         }
-        if let Some((node, is_agents)) = watched {
-            self.checkers.after_event(&self.simulation, node, is_agents);
+        if let Some((node, involves_agent)) = watched {
+            self.checkers.after_event(&self.simulation, node, involves_agent);
         }
     }
 
+    /// Adds an event to the trace and to the recording.
     fn note(&mut self, event: TraceEvent) {
         self.record(|recorder, simulation| recorder.on_trace(simulation, &event));
         self.trace.record(event);

@@ -1,330 +1,327 @@
-//! The account of a ring change: what had to move, counted without the ring, beside what did.
+//! The data movement of a ring change: the necessary minimum, the prediction of a dry run, and the actual transfers.
 //!
-//! All figures but the copies that arrived are counted key by key over the keys with a value at the start, by the
-//! naive owner function before and after, which shares no code with the ring. Only what is set against the copies in all
-//! (under `hash mod N`) is counted at the moment when there were more of them: clients may have written in between.
+//! The minimum is counted key by key, over the keys that have a value at the start. It uses the naive owner function,
+//! which shares no code with the ring, so it also checks the ring. The comparison with `hash mod N` uses the keys from
+//! before or after the change, whichever have more copies, because clients may write in between.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::inspect::StoredKeys;
-use super::report::{NewPrimaries, PairReport, RingChangeReport};
-use super::{Cluster, NodeId, Simulation};
+use super::inspect::{StoredKeys, balance, copies_by_node, primary_shares};
+use super::report::{
+    NewPrimaries, PairReport, PlannedMember, PlannedTraffic, RepairReport, RingChangeReport, RingPlan,
+};
+use super::{Cluster, NodeId};
+use crate::error::Error;
 use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, TransferStats};
-use crate::ring::Member;
 use crate::ring::naive::NaiveRing;
+use crate::ring::{Member, Ring};
 use crate::topology::Topology;
-use crate::types::{Key, MAX_COPIES, Replicas, Time};
+use crate::types::{Epoch, Key, MAX_COPIES, Replicas, Time, Value};
 
-/// What a change from one set of members to another has to move.
+/// With fewer keys, chance decides how many get a new primary, and not the placement.
+const MIN_KEYS: usize = 100;
+/// The number of lost keys that a report names.
+const NAMED_KEYS: usize = 10;
+
+/// Compares the transfers of a ring change with the ones that are necessary.
 #[derive(Debug)]
-pub(super) struct ExpectedMoves {
-    before: NaiveRing,
-    after: NaiveRing,
-    /// The nodes that come or go.
-    nodes: BTreeSet<NodeId>,
-    /// Distinct keys whose replica set changes.
-    pub(super) moved_keys: u64,
-    /// Distinct (key, new owner) pairs.
-    pub(super) minimum: u64,
-    /// The same pairs under `hash mod N` placement.
-    pub(super) modulo_moved: u64,
-    pub(super) new_primaries: Option<NewPrimaries>,
-    modulo_before: ModuloPlacement,
-    modulo_after: ModuloPlacement,
-    /// Copies received by a node that is not to have the key, or is and has it from nobody who came or went.
+pub struct MoveTracker {
+    before: MemberSet,
+    after: MemberSet,
+    /// The nodes that join or leave.
+    pub(super) members: Vec<Member>,
+    /// The number of keys with a value at the start.
+    keys: usize,
+    /// The figures that are known at the start. The others are empty.
+    expected: RingChangeReport,
+    /// Copies sent to a node that should not have them, or should not get them from this change.
     between_others: BTreeSet<(Key, NodeId)>,
-    /// Copies received by a replica that was one before.
+    /// Copies sent to a node that already was a replica, and so had missed the write.
     caught_up: BTreeSet<(Key, NodeId)>,
 }
 
-impl ExpectedMoves {
-    /// Counts what must move when `before` becomes `after`. O(keys x tokens) at worst, a few steps a key in practice.
-    pub(super) fn new(before: &[Member], after: &[Member], copies: u8, keys: &[Key]) -> ExpectedMoves {
-        let nodes = before.iter().filter(|member| !after.contains(member));
-        let nodes = nodes.chain(after.iter().filter(|member| !before.contains(member)));
-        let mut account = ExpectedMoves {
-            before: NaiveRing::new(before, copies),
-            after: NaiveRing::new(after, copies),
-            nodes: nodes.map(|member| member.id).collect(),
-            moved_keys: 0,
-            minimum: 0,
-            modulo_moved: 0,
-            new_primaries: None,
-            modulo_before: ModuloPlacement::new(before, copies),
-            modulo_after: ModuloPlacement::new(after, copies),
-            between_others: BTreeSet::new(),
-            caught_up: BTreeSet::new(),
-        };
-        let mut on_ring = 0;
+impl MoveTracker {
+    /// Starts tracking a change of the ring of `topology`. Returns `None` if no node joins or leaves.
+    pub fn open(topology: &Topology, change: &Change, stored: &StoredKeys) -> Option<MoveTracker> {
+        let before = &topology.record().members;
+        let mut after = before.clone();
+        match change {
+            Change::Add(member) => after.push(member.clone()),
+            Change::Remove(node) => after.retain(|member| member.id != *node),
+            Change::ForceRemove(nodes) => after.retain(|member| !nodes.contains(&member.id)),
+            _ => return None,
+        }
+        Some(MoveTracker::new(before, &after, topology.record().copies, stored))
+    }
+
+    /// Counts the keys that must move when the members `before` become the members `after`.
+    fn new(before: &[Member], after: &[Member], copies: u8, stored: &StoredKeys) -> MoveTracker {
+        let (smaller, larger) = if before.len() > after.len() { (after, before) } else { (before, after) };
+        let members: Vec<Member> = larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
+        let (old, new, keys) = (MemberSet::new(before, copies), MemberSet::new(after, copies), &stored.keys);
+        let (mut moved_keys, mut minimum, mut on_ring, mut by_modulo) = (0, 0, 0, 0);
         for key in keys {
-            let (old, new) = (account.before.owners(key.token()), account.after.owners(key.token()));
-            account.moved_keys += u64::from(!old.same_set(&new));
-            account.minimum += new.without(&old).len() as u64;
-            on_ring += u64::from(first(&old) != first(&new));
+            let (was, is) = (old.ring.owners(key.token()), new.ring.owners(key.token()));
+            moved_keys += u64::from(!was.same_set(&is));
+            minimum += is.without(&was).len() as u64;
+            on_ring += u64::from(was.as_slice().first() != is.as_slice().first());
+            by_modulo += u64::from(old.by_modulo(key).as_slice().first() != new.by_modulo(key).as_slice().first());
         }
-        account.modulo_moved = account.modulo_moves(keys);
-        // Beside one node, or where each holds every key before and after, no placement is better than another.
-        let (fewest, most) = (before.len().min(after.len()), before.len().max(after.len()));
-        if keys.len() >= MIN_KEYS && fewest > 1 && most > usize::from(copies) {
-            let ExpectedMoves { modulo_before, modulo_after, .. } = &account;
-            let is_moved = |key: &&Key| first(&modulo_before.owners(key)) != first(&modulo_after.owners(key));
-            let by_modulo = keys.iter().filter(is_moved).count() as u64;
-            account.new_primaries = Some(NewPrimaries { keys: keys.len() as u64, on_ring, by_modulo });
-        }
-        account
+        let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
+        // With no more nodes than copies, every node holds every key, whatever its weight.
+        let all_hold_all = larger.len() <= usize::from(copies);
+        let fair_share = match all_hold_all {
+            true => members.len() as f64 / larger.len() as f64,
+            false => f64::from(tokens(&members)) / f64::from(tokens(larger)),
+        };
+        let placement_matters = keys.len() >= MIN_KEYS && smaller.len() > 1 && !all_hold_all;
+        let expected = RingChangeReport {
+            nodes: members.iter().map(|member| member.label.to_string()).collect(),
+            tokens: tokens(&members),
+            moved_keys,
+            minimum,
+            copies: stored.copies.values().sum::<u64>().max((keys.len() * after.len().min(copies.into())) as u64),
+            fair_share,
+            modulo_moved: old.modulo_moves(&new, keys),
+            new_primaries: placement_matters.then_some(NewPrimaries { keys: keys.len() as u64, on_ring, by_modulo }),
+            ..RingChangeReport::default()
+        };
+        let (between_others, caught_up) = Default::default();
+        MoveTracker { before: old, after: new, members, keys: keys.len(), expected, between_others, caught_up }
     }
 
-    /// The copies of `keys` that `hash mod N` placement would move.
-    fn modulo_moves(&self, keys: &[Key]) -> u64 {
-        let moves = |key: &Key| self.modulo_after.owners(key).without(&self.modulo_before.owners(key)).len() as u64;
-        keys.iter().map(moves).sum()
-    }
-
-    /// Takes note of what `to` is told to absorb.
-    pub(super) fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
+    /// Observes a request that the change sends to the node `to`.
+    pub fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
         let Request::Absorb { entries, .. } = request else { return };
         for (key, _) in entries.iter().filter(|(_, entry)| entry.visible(now).is_some()) {
-            let (old, new) = (self.before.owners(key.token()), self.after.owners(key.token()));
-            let is_heir = self.nodes.iter().any(|node| old.contains(*node) && !new.contains(*node));
+            let (old, new) = (self.before.ring.owners(key.token()), self.after.ring.owners(key.token()));
+            let causes_it = |member: &Member| member.id == to || (old.contains(member.id) && !new.contains(member.id));
             if new.contains(to) && old.contains(to) {
                 self.caught_up.insert((key.clone(), to));
-            } else if !new.contains(to) || !(self.nodes.contains(&to) || is_heir) {
+            } else if !new.contains(to) || !self.members.iter().any(causes_it) {
                 self.between_others.insert((key.clone(), to));
             }
         }
     }
 
-    /// Copies that moved between nodes of which neither came or went, though neither gained by it.
-    pub(super) fn between_others(&self) -> u64 {
-        self.between_others.len() as u64
-    }
-
-    /// Copies that a replica received which should have had them before: it had missed the write.
-    pub(super) fn caught_up(&self) -> u64 {
-        self.caught_up.len() as u64
-    }
-}
-
-/// What is known of a change of the ring before it begins.
-#[derive(Debug)]
-pub struct MoveTracker {
-    pub(super) counts: ExpectedMoves,
-    /// Who comes or goes.
-    pub(super) members: Vec<Member>,
-    pub(super) copies: u64,
-    /// Keys with a value.
-    keys: usize,
-    pub(super) fair_share: f64,
-}
-
-impl MoveTracker {
-    /// Of a change of the ring of `topology`, whose nodes hold this; there is none where the ring stays as it is.
-    pub fn open(topology: &Topology, change: &Change, holdings: &StoredKeys) -> Option<MoveTracker> {
-        let record = topology.record();
-        let before = &record.members;
-        let is_named = |member: &Member| match change {
-            Change::Remove(node) => member.id == *node,
-            Change::ForceRemove(nodes) => nodes.contains(&member.id),
-            _ => false,
-        };
-        let (after, members): (Vec<Member>, Vec<Member>) = match change {
-            Change::Add(member) => (before.iter().chain([member]).cloned().collect(), vec![member.clone()]),
-            Change::Remove(_) | Change::ForceRemove(_) => before.iter().cloned().partition(|member| !is_named(member)),
-            Change::Clear(_) | Change::HandOff(_) | Change::Restore(_) | Change::Repair => return None,
-        };
-        let StoredKeys { keys, copies } = holdings;
-        let larger = if before.len() > after.len() { before } else { &after };
-        let all: f64 = larger.iter().map(|member| f64::from(member.vnodes)).sum();
-        let own = f64::from(tokens(&members));
-        let most = before.len().max(after.len());
-        // While there are no more nodes than copies each holds every key, whatever its weight.
-        let everyone_has_all = most <= usize::from(record.copies);
-        let held: u64 = copies.values().sum();
-        let to_be_held = keys.len() * after.len().min(usize::from(record.copies));
-        Some(MoveTracker {
-            counts: ExpectedMoves::new(before, &after, record.copies, keys),
-            copies: held.max(to_be_held as u64),
-            keys: keys.len(),
-            fair_share: if everyone_has_all { members.len() as f64 / most as f64 } else { own / all },
-            members,
-        })
-    }
-
-    pub(super) fn nodes(&self) -> Vec<NodeId> {
-        self.members.iter().map(|member| member.id).collect()
-    }
-
-    /// Takes note of a request of the change to `to`.
-    pub fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
-        self.counts.on_request(to, request, now);
-    }
-
-    /// What is told of a change that is complete and led to `topology`, of what moved, between whom, of the keys `lost` in it,
-    /// and of what the nodes hold now.
+    /// Reports the completed change. `topology` and `stored` describe the cluster after it.
     pub fn report(
         &self,
         topology: &Topology,
         pairs: Vec<PairReport>,
         lost: &[Key],
-        held: &StoredKeys,
+        stored: &StoredKeys,
         took: Time,
     ) -> RingChangeReport {
-        let record = topology.record();
-        let (wanted, members) = (usize::from(record.copies), record.members.len());
-        let has_left = record.members.iter().all(|member| !self.members.contains(member));
-        let nodes: Vec<String> = self.members.iter().map(|member| member.label.to_string()).collect();
-        let mut notes = lost_note(&nodes, lost).into_iter().collect::<Vec<_>>();
-        if members < wanted && members > 0 && has_left {
-            notes.push(format!("{members} {} a key, {wanted} wanted", if members == 1 { "copy" } else { "copies" }));
+        let mut report = self.with_transfers(pairs, topology.epoch());
+        (report.took, report.lost_keys) = (took, lost.len() as u64);
+        report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
+        let copies: u64 = stored.copies.values().sum();
+        if copies > report.copies {
+            (report.copies, report.modulo_moved) = (copies, self.before.modulo_moves(&self.after, &stored.keys));
         }
-        let caught_up = self.counts.caught_up();
-        if caught_up > 0 {
-            let went = if caught_up == 1 { "copy went to a replica" } else { "copies went to replicas" };
-            notes.push(format!("{caught_up} {went} that had missed a write"));
+        let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
+        if !lost.is_empty() {
+            let named: Vec<String> = report.lost.iter().map(|key| key.escape_ascii().to_string()).collect();
+            let rest =
+                if lost.len() > NAMED_KEYS { format!(" and {} more", lost.len() - NAMED_KEYS) } else { "".into() };
+            let (nodes, keys) = (report.nodes.join(", "), counted(lost.len(), "key", "keys"));
+            report.notes.push(format!("lost with {nodes}: the newest version of {keys} ({}{rest})", named.join(", ")));
         }
-        let copied: u64 = pairs.iter().map(|pair| pair.keys).sum();
-        if copied < self.counts.minimum && lost.is_empty() {
-            let more = self.counts.minimum - copied;
-            notes.push(format!(
-                "{more} more had come before: by clients' writes, or from a leader that is gone; or were deleted"
-            ));
+        let (wanted, members) = (usize::from(topology.record().copies), &topology.record().members);
+        if (1..wanted).contains(&members.len()) && members.iter().all(|member| !self.members.contains(member)) {
+            report.notes.push(format!("{} a key, {wanted} wanted", counted(members.len(), "copy", "copies")));
         }
-        let written = held.keys.len().saturating_sub(self.keys);
-        if written > 0 {
-            let keys = if written == 1 { "1 key was" } else { &format!("{written} keys were") };
-            notes.push(format!("{keys} written meanwhile, and went to the owners at once"));
+        if !self.caught_up.is_empty() {
+            let copies = counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
+            report.notes.push(format!("{copies} that had missed a write"));
         }
-        let (copies, modulo_moved) = most_copies(self, held);
-        RingChangeReport {
-            nodes,
-            tokens: tokens(&self.members),
-            moved_keys: self.counts.moved_keys,
-            copied,
-            minimum: self.counts.minimum,
-            copies,
-            fair_share: self.fair_share,
-            modulo_moved,
-            new_primaries: self.counts.new_primaries,
-            between_others: self.counts.between_others(),
-            pairs,
-            epoch: topology.epoch(),
-            is_remote: false,
-            lost_keys: lost.len() as u64,
-            lost: lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect(),
-            notes,
-            took,
+        if report.copied < report.minimum && lost.is_empty() {
+            let why = "by clients' writes, or from a leader that is gone; or were deleted";
+            report.notes.push(format!("{} more had come before: {why}", report.minimum - report.copied));
         }
+        if stored.keys.len() > self.keys {
+            let keys = counted(stored.keys.len() - self.keys, "key was", "keys were");
+            report.notes.push(format!("{keys} written meanwhile, and went to the owners at once"));
+        }
+        report
+    }
+
+    fn with_transfers(&self, pairs: Vec<PairReport>, epoch: Epoch) -> RingChangeReport {
+        let (copied, between_others) = (pairs.iter().map(|pair| pair.keys).sum(), self.between_others.len() as u64);
+        RingChangeReport { copied, between_others, pairs, epoch, ..self.expected.clone() }
+    }
+}
+
+/// The members before or after a change, with two ways to place keys on them.
+#[derive(Debug)]
+struct MemberSet {
+    ring: NaiveRing,
+    /// Sorted by label.
+    members: Vec<Member>,
+    copies: usize,
+}
+
+impl MemberSet {
+    fn new(members: &[Member], copies: u8) -> MemberSet {
+        let (ring, mut members) = (NaiveRing::new(members, copies), members.to_vec());
+        members.sort_by(|one, other| one.label.cmp(&other.label));
+        MemberSet { ring, copies: members.len().min(copies.into()).min(MAX_COPIES), members }
+    }
+
+    /// Returns the replicas under the placement that consistent hashing replaced: node `hash mod N` and the next ones.
+    fn by_modulo(&self, key: &Key) -> Replicas {
+        let Some(first) = key.token().0.checked_rem(self.members.len() as u64) else { return Replicas::NONE };
+        self.members.iter().cycle().skip(first as usize).take(self.copies).map(|member| member.id).collect()
+    }
+
+    /// Returns the number of copies of `keys` that `hash mod N` placement would move.
+    fn modulo_moves(&self, after: &MemberSet, keys: &[Key]) -> u64 {
+        keys.iter().map(|key| after.by_modulo(key).without(&self.by_modulo(key)).len() as u64).sum()
     }
 }
 
 impl Cluster {
-    /// What only removed nodes held, in order: the operator is told, once. One of them may have been started again meanwhile.
-    pub(super) fn write_off(&mut self, nodes: &[NodeId]) -> Vec<Key> {
-        let held = self.newest_versions(nodes);
-        self.checkers.on_forced_removal(&self.simulation, nodes, &held);
-        let mut lost: Vec<Key> =
-            nodes.iter().flat_map(|node| self.checkers.acks.destroyed(*node, &held, self.simulation.now)).collect();
-        lost.sort_unstable();
-        self.note_lost_writes(nodes, &lost);
-        lost
+    /// Does a dry run of [`Cluster::add_node`], with the same errors. It reads the values that would move. O(keys).
+    pub fn plan_add_node(&self, label: &str, weight: f64) -> Result<RingPlan, Error> {
+        self.plan(&Change::Add(self.joiner(label, weight)?))
+    }
+
+    /// Does a dry run of [`Cluster::remove_nodes`] with `force`.
+    pub fn plan_remove_nodes(&self, labels: &[impl AsRef<str>]) -> Result<RingPlan, Error> {
+        self.plan(&self.removal(labels, true)?.1)
+    }
+
+    fn plan(&self, change: &Change) -> Result<RingPlan, Error> {
+        let is_up = |node| !self.is_down(node);
+        RingPlan::of(&self.topology, change, &self.stored_keys(), &is_up, &|node, key| self.stored_value(node, key))
+    }
+
+    /// Starts tracking a change, if nodes join or leave in it.
+    pub(super) fn track(&self, change: &Change) -> Option<MoveTracker> {
+        let moves_data = matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_));
+        MoveTracker::open(&self.topology, change, &moves_data.then(|| self.stored_keys())?)
+    }
+
+    pub(super) fn move_report(
+        &self,
+        tracker: &MoveTracker,
+        moved: &TransferStats,
+        lost: &[Key],
+        started: Time,
+    ) -> RingChangeReport {
+        let pairs = PairReport::all(moved, |node| self.label(node));
+        tracker.report(&self.topology, pairs, lost, &self.stored_keys(), self.now.since(started))
     }
 }
 
-impl Simulation {
-    /// Opens the account of a change; there is none where the ring stays as it is.
-    pub(super) fn account(&self, change: &Change) -> Option<MoveTracker> {
-        let changes_the_ring = matches!(change, Change::Add(_) | Change::Remove(_) | Change::ForceRemove(_));
-        MoveTracker::open(&self.topology, change, &changes_the_ring.then(|| self.stored_keys())?)
+/// Reads a node's value of a key.
+type ValueOf<'a> = &'a dyn Fn(NodeId, &Key) -> Result<Option<Value>, Error>;
+
+impl RingPlan {
+    /// Predicts the effect of a join or removal on the ring of `topology` and the `stored` keys. O(keys).
+    pub fn of(
+        topology: &Topology,
+        change: &Change,
+        stored: &StoredKeys,
+        is_up: &dyn Fn(NodeId) -> bool,
+        value_of: ValueOf<'_>,
+    ) -> Result<RingPlan, Error> {
+        let Some(tracker) = MoveTracker::open(topology, change, stored) else { unreachable!("nodes join or leave") };
+        let (before, joins) = (&topology.record().members, matches!(change, Change::Add(_)));
+        let all: Vec<&Member> = before.iter().chain(tracker.members.iter().filter(|_| joins)).collect();
+        let after: Vec<Member> =
+            all.iter().copied().filter(|it| joins || !tracker.members.contains(it)).cloned().collect();
+        let ring = Ring::new(&after, topology.record().copies);
+        let mut moved = TransferStats::default();
+        for key in &stored.keys {
+            for (donor, receiver) in transfers(topology.replicas(key.token()), ring.owners(key.token()), is_up) {
+                let pair = moved.pairs.entry((donor, receiver)).or_default();
+                pair.keys += 1;
+                pair.bytes += value_of(donor, key)?.map_or(0, |value| (key.bytes().len() + value.len()) as u64);
+            }
+        }
+        let label = |id| all.iter().find(|member| member.id == id).map_or_else(String::new, |it| it.label.to_string());
+        let shares = [topology.ring(), &ring].map(primary_shares);
+        let members = all.iter().map(|member| {
+            let status = match (before.contains(member), after.contains(member)) {
+                (false, _) => "joining",
+                (_, false) => "leaving",
+                _ if !is_up(member.id) => "down",
+                _ => "valid",
+            };
+            let [ring, pending] = shares.each_ref().map(|of| of.get(&member.id).copied().unwrap_or_default());
+            PlannedMember { id: member.label.to_string(), status, ring, pending }
+        });
+        let mut members: Vec<PlannedMember> = members.collect();
+        members.sort_by(|one, other| one.id.cmp(&other.id));
+        let balance_of = |members: &[Member], copies: &BTreeMap<NodeId, u64>| {
+            balance(members.iter().map(|member| (copies.get(&member.id).copied().unwrap_or(0), member.vnodes)))
+        };
+        Ok(RingPlan {
+            joins,
+            is_forced: matches!(change, Change::ForceRemove(_)),
+            change: tracker.with_transfers(PairReport::all(&moved, label), topology.epoch()),
+            members,
+            balance_before: balance_of(before, &stored.copies),
+            balance_after: balance_of(&after, &copies_by_node(&stored.keys, &ring, usize::MAX)),
+        })
     }
 
-    /// What is told of a change that is complete, and of the keys `lost` in it.
-    pub(super) fn report(
-        &self,
-        account: &MoveTracker,
-        moved: &TransferStats,
-        lost: Vec<Key>,
-        took: Time,
-    ) -> RingChangeReport {
-        account.report(
-            &self.topology,
-            PairReport::all(moved, |node| self.label(node)),
-            &lost,
-            &self.stored_keys(),
-            took,
-        )
+    /// Returns the bytes of keys and values that would move.
+    pub fn bytes(&self) -> u64 {
+        self.change.pairs.iter().map(|pair| pair.bytes).sum()
     }
+
+    /// Returns the node that would send the most bytes. Ties go to the first label.
+    pub fn busiest_sender(&self) -> Option<PlannedTraffic> {
+        self.busiest(|pair| &pair.from)
+    }
+
+    /// Returns the node that would receive the most bytes. Ties go to the first label.
+    pub fn busiest_receiver(&self) -> Option<PlannedTraffic> {
+        self.busiest(|pair| &pair.to)
+    }
+
+    fn busiest(&self, node: fn(&PairReport) -> &str) -> Option<PlannedTraffic> {
+        let mut traffic: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+        for pair in &self.change.pairs {
+            let sum = traffic.entry(node(pair)).or_default();
+            *sum = (sum.0 + pair.bytes, sum.1 + pair.keys);
+        }
+        // `max_by_key` returns the last of equal elements.
+        let (id, (bytes, keys)) = traffic.into_iter().rev().max_by_key(|(_, sum)| *sum)?;
+        Some(PlannedTraffic { id: id.to_owned(), keys, bytes })
+    }
+}
+
+/// Returns the donor and the receiver of each new copy of a key.
+///
+/// A new owner copies from the replica that it replaces. Otherwise it merges the old replicas that are up, and the
+/// first of them counts as the donor.
+pub fn transfers(old: &Replicas, new: &Replicas, is_up: &dyn Fn(NodeId) -> bool) -> Vec<(NodeId, NodeId)> {
+    let (losers, gainers, up) = (old.without(new), new.without(old), |node: &&NodeId| is_up(**node));
+    let donor = |nth: usize| losers.as_slice().get(nth).filter(up).or_else(|| old.as_slice().iter().filter(up).min());
+    gainers.as_slice().iter().enumerate().filter_map(|(nth, gainer)| Some((*donor(nth)?, *gainer))).collect()
 }
 
 impl PairReport {
-    /// Lists what each donor gave each receiver, with the nodes' names.
+    /// Lists the data that each donor sent to each receiver, with the nodes' labels.
     pub fn all(moved: &TransferStats, label: impl Fn(NodeId) -> String) -> Vec<PairReport> {
-        let pairs = moved.pairs.iter().map(|((from, to), pair)| PairReport {
-            from: label(*from),
-            to: label(*to),
-            keys: pair.keys,
-            bytes: pair.bytes,
-        });
-        pairs.collect()
+        let pairs = moved.pairs.iter().map(|(&(from, to), pair)| (label(from), label(to), pair));
+        pairs.map(|(from, to, pair)| PairReport { from, to, keys: pair.keys, bytes: pair.bytes }).collect()
     }
 }
 
-/// The primary.
-fn first(owners: &Replicas) -> Option<NodeId> {
-    owners.as_slice().first().copied()
-}
-
-/// All their tokens.
-pub(super) fn tokens(members: &[Member]) -> u32 {
-    members.iter().map(|member| u32::from(member.vnodes)).sum()
-}
-
-/// The copies before a change or now, whichever is more, and how many of them `hash mod N` would have moved.
-fn most_copies(account: &MoveTracker, now: &StoredKeys) -> (u64, u64) {
-    let held: u64 = now.copies.values().sum();
-    if held > account.copies {
-        return (held, account.counts.modulo_moves(&now.keys));
-    }
-    (account.copies, account.counts.modulo_moved)
-}
-
-fn lost_note(nodes: &[String], lost: &[Key]) -> Option<String> {
-    let named: Vec<String> = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().escape_ascii().to_string()).collect();
-    let more = lost.len() - named.len();
-    let rest = if more > 0 { format!(" and {more} more") } else { String::new() };
-    let (keys, nodes) = (lost.len(), nodes.join(", "));
-    let noun = if keys == 1 { "key" } else { "keys" };
-    let note = format!("lost with {nodes}: the newest version of {keys} {noun} ({}{rest})", named.join(", "));
-    (keys > 0).then_some(note)
-}
-
-/// The placement that consistent hashing replaced: node `hash mod n` and the ones after it, nodes by label.
-#[derive(Debug)]
-struct ModuloPlacement {
-    nodes: Vec<NodeId>,
-    copies: usize,
-}
-
-impl ModuloPlacement {
-    fn new(members: &[Member], copies: u8) -> ModuloPlacement {
-        let mut members: Vec<&Member> = members.iter().collect();
-        members.sort_by(|one, other| one.label.cmp(&other.label));
-        ModuloPlacement {
-            nodes: members.iter().map(|member| member.id).collect(),
-            copies: usize::from(copies).min(MAX_COPIES),
-        }
-    }
-
-    fn owners(&self, key: &Key) -> Replicas {
-        let Some(first) = key.token().0.checked_rem(self.nodes.len() as u64) else { return Replicas::NONE };
-        self.nodes.iter().cycle().skip(first as usize).take(self.copies.min(self.nodes.len())).copied().collect()
+impl RepairReport {
+    /// Reports a completed repair, with the nodes' labels.
+    pub fn of(moved: &TransferStats, label: impl Fn(NodeId) -> String, took: Time) -> RepairReport {
+        let pairs = PairReport::all(moved, &label).into_iter().filter(|pair| pair.keys > 0).collect();
+        let left_out = moved.left_out.iter().copied().map(label).collect();
+        RepairReport { pairs, left_out, compared: moved.compared, took }
     }
 }
-
-/// With fewer keys chance decides how many get a new primary, and not the placement.
-const MIN_KEYS: usize = 100;
-/// Lost keys named one by one.
-const NAMED_KEYS: usize = 10;
 
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,6 @@
 mod faults;
 mod metrics;
 
-pub use super::dry_run::primary_shares;
 pub use faults::*;
 pub use metrics::*;
 
@@ -109,7 +108,7 @@ pub enum OpReport {
 }
 
 /// The data movement of a completed or planned ring change.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct RingChangeReport {
     /// The node that joined, or the nodes that left.
     pub nodes: Vec<String>,

@@ -1,470 +1,417 @@
-//! The client's side: requests in, answers and errors out.
+//! The client's side of an operation: choosing a coordinator, and turning its outcome into a report or an error.
 
-mod reports;
-
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::task::Poll;
 
 use super::ack_history::AckedWrite;
-use super::event::SimEvent;
-use super::host::HostProcess;
 use super::metrics::{Metrics, OpStatus, OperationKind};
-use super::probes::Probe;
-use super::recorder::Recorder;
-use super::report::{OpReport, OperationCounts, ReadReport, WriteReport};
-use super::shortfall::{CoordinatorFacts, DOWN};
-use super::{Cluster, NodeId, OperationId, RequestOptions};
+use super::report::{MissedWrite, OpReport, OperationCounts, ReadReport, WriteReport};
+use super::{Cluster, NodeId, OperationId, Probe, Recorder, RequestOptions, SimEvent};
 use crate::error::Error;
-use crate::error::outcome::{self, ReadOrWrite};
-use crate::node::{self, ClientOp, ClientRequest};
+use crate::error::outcome::{self, FLUSH_FAILED, NodeFacts, ReadOrWrite};
+use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::hints::HintCounts;
-use crate::protocol::operation::{NodeList, Outcome};
+use crate::protocol::hlc::MAX_AHEAD;
+use crate::protocol::operation::{FailureReason, NodeList, Outcome};
 use crate::sim::trace::TraceEvent;
-use crate::types::{Entry, Epoch, Key, Level, LimitError, Time, Version};
+use crate::types::{Entry, Epoch, Key, Level, LimitError, Time, Value};
 
-/// Clients that wait, and answers that wait for them.
+/// The number of operations that may wait for an answer at once. It bounds memory.
+pub const MAX_IN_FLIGHT: usize = 4_096;
+
+/// The operations in flight, the answers that have not been taken, and the counts of all operations.
 #[derive(Debug, Default)]
 pub(super) struct PendingClients {
     open: BTreeMap<OperationId, Box<PendingClient>>,
     answers: BTreeMap<OperationId, Result<OpReport, Error>>,
     counts: OperationCounts,
     pub(super) metrics: Metrics,
-    /// The accounts of hints that nodes kept which are gone.
+    /// The hint counts of processes that have ended.
     pub(super) hints_of_gone: HintCounts,
     next_operation: u64,
 }
 
-/// Somebody who has asked.
+/// A client that waits for its answer.
 #[derive(Debug)]
 struct PendingClient {
     coordinator: NodeId,
-    key: Key,
-    wish: ClientIntent,
-    level: Level,
+    request: ClientRequest,
+    /// The time to live of a put. It counts from the moment at which the coordinator gets the request.
+    ttl: Option<Time>,
     started: Time,
-    /// The epoch of its coordinator then.
+    /// The coordinator's epoch at the start.
     epoch: Epoch,
-    deadline: Time,
-}
-
-#[derive(Clone, Debug)]
-enum ClientIntent {
-    Put {
-        value: Arc<[u8]>,
-        expires: Option<PutExpiry>,
-    },
-    Delete {
-        /// Whether to tell if there was a value.
-        asks: bool,
-    },
-    Get,
-}
-
-/// When a value goes.
-#[derive(Clone, Copy, Debug)]
-enum PutExpiry {
-    /// So long after the put has come to its coordinator.
-    After(Time),
-    At(Time),
-}
-
-impl PutExpiry {
-    /// Returns the moment, for a put that has come to its coordinator at the time `asked`.
-    fn after(self, asked: Time) -> Time {
-        match self {
-            PutExpiry::After(ttl) => asked.plus(ttl),
-            PutExpiry::At(at) => at,
-        }
-    }
 }
 
 impl PendingClients {
-    /// The accounts of operations (STAT-1).
     pub(super) fn counts(&self) -> OperationCounts {
         OperationCounts { in_flight: self.open.len() as u64, ..self.counts }
     }
 
-    /// A replica took what a read wrote back to it.
-    pub(super) fn wrote_back(&mut self) {
-        self.metrics.read_repairs += 1;
-    }
-
-    /// Counts an operation that was refused before it began.
-    fn refused(&mut self, kind: OperationKind) {
-        self.counts.issued += 1;
-        self.counts.failed += 1;
-        self.metrics.ended(None, kind, OpStatus::Failed, Time(0));
-    }
-
-    /// Whether `node` coordinates an operation that waits for its answer.
-    pub(super) fn has_coordinator(&self, node: NodeId) -> bool {
-        self.open.values().any(|client| client.coordinator == node)
-    }
-
-    /// The operations whose client waits for `node`, with their deadlines.
-    pub(super) fn of_coordinator(&self, node: NodeId) -> Vec<(OperationId, Time)> {
-        let waiting = self.open.iter().filter(|(_, client)| client.coordinator == node);
-        waiting.map(|(id, client)| (*id, client.deadline)).collect()
+    /// Returns the open operations of a coordinator, with their start times.
+    pub(super) fn of(&self, node: NodeId) -> impl Iterator<Item = (OperationId, Time)> {
+        self.open.iter().filter(move |(_, client)| client.coordinator == node).map(|(id, client)| (*id, client.started))
     }
 }
 
 impl Cluster {
-    /// Writes and waits for the answer.
+    /// Writes a value and waits for the answer.
     pub fn put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
-        let id = self.start_put(key, value, options)?;
-        self.wait_for_write(id)
+        self.start_put(key, value, options).and_then(|id| self.wait_for_write(id))
     }
 
-    /// Deletes and waits for the answer. `WriteReport::existed` says whether a value was there: a read at the same
-    /// level goes first.
+    /// Deletes a key and waits for the answer. A read at the same level goes first, to set [`WriteReport::existed`].
     pub fn delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<WriteReport, Error> {
-        let id = self.start_delete(key, options)?;
-        self.wait_for_write(id)
+        self.start_delete(key, options).and_then(|id| self.wait_for_write(id))
     }
 
-    /// Reads and waits for the answer.
+    /// Reads a key and waits for the answer.
     pub fn get(&mut self, key: &[u8], options: &RequestOptions) -> Result<ReadReport, Error> {
-        let id = self.start_get(key, options)?;
-        match self.wait(id)? {
-            OpReport::Read(report) => Ok(report),
-            OpReport::Written(_) => unreachable!("a get is answered by what was read"),
-        }
+        let answer = self.start_get(key, options).and_then(|id| self.wait(id))?;
+        if let OpReport::Read(report) = answer { Ok(report) } else { unreachable!("a get ends with a read report") }
     }
 
     /// Starts a put without waiting.
     pub fn start_put(&mut self, key: &[u8], value: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        let max = self.simulation.config.max_value;
-        if value.len() > max {
-            return Err(LimitError::Value { len: value.len(), max }.into());
+        if value.len() > self.config.max_value {
+            return Err(LimitError::Value { len: value.len(), max: self.config.max_value }.into());
         }
-        let expires = options.ttl.map(PutExpiry::After);
-        self.start(Key::new(key)?, ClientIntent::Put { value: Arc::from(value), expires }, options)
+        self.start(Key::new(key)?, ClientOp::Put { value: Some(value.into()), expires: None }, options)
     }
 
     /// Starts a delete without waiting.
     pub fn start_delete(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        self.start(Key::new(key)?, ClientIntent::Delete { asks: true }, options)
+        self.start(Key::new(key)?, ClientOp::Delete, options)
     }
 
     /// Starts a get without waiting.
     pub fn start_get(&mut self, key: &[u8], options: &RequestOptions) -> Result<OperationId, Error> {
-        self.start(Key::new(key)?, ClientIntent::Get, options)
+        self.start(Key::new(key)?, ClientOp::Get, options)
     }
 
-    /// Starts a put of what expires `at` a moment of virtual time, or, of nothing, a delete that asks not what was there.
+    /// Starts a put that expires `at` a virtual time. Without a value, it writes a tombstone and does not read first.
     pub(crate) fn start_put_until(
         &mut self,
         key: &Key,
-        value: Option<&crate::types::Value>,
+        value: Option<&Value>,
         at: Option<Time>,
     ) -> Result<OperationId, Error> {
-        let wish = match value {
-            Some(value) => ClientIntent::Put { value: Arc::clone(value), expires: at.map(PutExpiry::At) },
-            None => ClientIntent::Delete { asks: false },
-        };
-        self.start(key.clone(), wish, &RequestOptions::default())
+        let op = ClientOp::Put { value: value.cloned(), expires: value.and(at) };
+        self.start(key.clone(), op, &RequestOptions::default())
     }
 
-    /// The answer of an operation that was started, once it is there.
+    /// Takes the answer of a started operation, if it has one.
     pub fn take_answer(&mut self, id: OperationId) -> Option<Result<OpReport, Error>> {
         self.clients.answers.remove(&id)
     }
 
-    /// The answers that are there of some operations.
+    /// Takes the answers of the operations that `of` selects.
     pub fn take_answers(&mut self, of: impl Fn(OperationId) -> bool) -> BTreeMap<OperationId, Result<OpReport, Error>> {
         self.clients.answers.extract_if(.., |id, _| of(*id)).collect()
     }
 
-    /// Plays events until an operation that was started has its answer.
+    /// Plays events until a started operation has its answer.
     pub(crate) fn wait(&mut self, id: OperationId) -> Result<OpReport, Error> {
-        loop {
-            if let Some(answer) = self.take_answer(id) {
-                return answer;
-            }
-            assert!(self.step(), "an operation without an answer has a timer in the queue");
-        }
+        self.run_until(|cluster| cluster.take_answer(id).map_or(Poll::Pending, Poll::Ready))
     }
 
     fn wait_for_write(&mut self, id: OperationId) -> Result<WriteReport, Error> {
-        match self.wait(id)? {
-            OpReport::Written(report) => Ok(report),
-            OpReport::Read(_) => unreachable!("a put is answered by what was written"),
-        }
+        let OpReport::Written(report) = self.wait(id)? else { unreachable!("a write ends with a write report") };
+        Ok(report)
     }
 
-    fn start(&mut self, key: Key, wish: ClientIntent, options: &RequestOptions) -> Result<OperationId, Error> {
+    fn start(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
         let id = OperationId(self.clients.next_operation);
         self.with_branch(|branch, _| branch.on_request(id, &key));
-        let started = self.admit(key, wish, options);
+        let started = self.admit(id, key, op, options).map(|()| id);
         started.inspect_err(|error| self.with_branch(|branch, simulation| branch.on_error(id, error, simulation.now)))
     }
 
-    fn admit(&mut self, key: Key, wish: ClientIntent, options: &RequestOptions) -> Result<OperationId, Error> {
-        let levels = self.simulation.config.levels;
-        let level = options.level.unwrap_or(if matches!(wish, ClientIntent::Get) { levels.read } else { levels.write });
-        let in_flight = self.clients.open.len();
-        let admitted = match wish {
-            _ if in_flight >= MAX_IN_FLIGHT => Err(Error::Busy { in_flight }),
-            ClientIntent::Get => Ok(()),
-            ClientIntent::Put { .. } | ClientIntent::Delete { .. } => self.check_room(),
-        };
-        if admitted.is_err() {
-            self.clients.refused(wish.kind());
+    /// Hands an operation to its coordinator. Returns an error if it fails before anything is sent.
+    fn admit(&mut self, id: OperationId, key: Key, op: ClientOp, options: &RequestOptions) -> Result<(), Error> {
+        let (kind, levels) = (kind_of(&op), self.config.levels);
+        let level = options.level.unwrap_or(if kind == OperationKind::Get { levels.read } else { levels.write });
+        let coordinator = self.choose_coordinator(&key, kind != OperationKind::Get, level, options.via.as_deref());
+        // A wrong name or an empty cluster is the user's mistake, and does not count as a failed operation.
+        if let Err(Error::Busy { .. } | Error::DiskFull { .. } | Error::NoQuorum { .. }) = coordinator {
+            self.clients.counts.issued += 1;
+            self.clients.counts.failed += 1;
+            self.clients.metrics.ended(None, kind, OpStatus::Failed, Time(0));
             self.record(Recorder::on_refused);
         }
-        admitted?;
-        let coordinator = match &options.via {
-            Some(label) => self.named_coordinator(label)?,
-            None => self.first_coordinator(&key, level, wish.kind())?,
-        };
-        let id = OperationId(self.clients.next_operation);
+        let (coordinator, what) = (coordinator?, kind.name());
         self.clients.next_operation += 1;
         self.clients.counts.issued += 1;
-        let what = wish.name();
-        self.note(TraceEvent {
-            node: Some(coordinator),
-            what,
-            key: Some(key.clone()),
-            number: id.0,
-            ..self.event("start")
-        });
-        let value = if let ClientIntent::Put { value, .. } = &wish { Some(value) } else { None };
+        self.note(TraceEvent { what, key: Some(key.clone()), number: id.0, ..self.event_at(coordinator, "start") });
+        let value = if let ClientOp::Put { value, .. } = &op { value.as_ref() } else { None };
         self.record(|recorder, simulation| recorder.on_start(simulation, id, coordinator, (what, &key, value), level));
-        let deadline = self.simulation.now.plus(self.simulation.config.timeout);
-        let epoch = self.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
         let is_foreign = options.via.is_some() && !self.topology.is_replica(coordinator, key.token());
         self.checkers.hit(Probe::ForeignCoordinator, u64::from(is_foreign));
-        let client = PendingClient { coordinator, key, wish, level, started: self.simulation.now, epoch, deadline };
-        self.checkers.on_request(&self.simulation, id, &client.key, client.level);
+        self.checkers.on_request(&self.simulation, id, &key, level);
+        let epoch = self.process(coordinator).map(|process| process.replica().topology_epoch()).unwrap_or_default();
+        let request = ClientRequest { key, op, level, deadline: self.monotonic().plus(self.config.timeout) };
+        let client = PendingClient { coordinator, request, ttl: options.ttl, started: self.now, epoch };
         self.clients.open.insert(id, Box::new(client));
-        self.ask(id, coordinator, deadline);
-        // What cannot even begin is answered at once: nothing was sent.
-        let refused = self.clients.answers.get(&id).is_some_and(Result::is_err);
-        match refused.then(|| self.clients.answers.remove(&id)).flatten() {
-            Some(Err(error)) => Err(error),
-            _ => Ok(id),
-        }
-    }
-
-    /// The client's wish comes to its coordinator. One that stands still finds it when it goes on; if that is too late,
-    /// the client has given up.
-    fn ask(&mut self, operation: OperationId, node: NodeId, deadline: Time) {
-        let asked = SimEvent::ClientRequest { node, operation };
-        if self.has_to_wait(&asked) {
-            self.keep_waiting(asked);
-            self.queue.schedule(deadline, SimEvent::ClientTimeout(operation));
+        if self.faults.is_paused(coordinator) {
+            // The coordinator gets the request when it resumes, unless the client has given up by then.
+            self.defer(SimEvent::ClientRequest { node: coordinator, operation: id });
+            self.queue.schedule(self.now.plus(self.config.timeout), SimEvent::ClientTimeout(id));
         } else {
-            self.on_asked(operation);
+            self.on_client_request(id);
+        }
+        let has_failed = self.clients.answers.get(&id).is_some_and(Result::is_err);
+        if has_failed { self.take_answer(id).transpose().map(drop) } else { Ok(()) }
+    }
+
+    /// Returns the node named by `via`, or else the first replica in the preference list that serves.
+    fn choose_coordinator(&self, key: &Key, is_write: bool, level: Level, via: Option<&str>) -> Result<NodeId, Error> {
+        if self.clients.open.len() >= MAX_IN_FLIGHT {
+            return Err(Error::Busy { in_flight: self.clients.open.len() });
+        } else if is_write {
+            self.check_room()?;
+        }
+        if let Some(label) = via {
+            return self.find_coordinator(label);
+        }
+        let replicas = self.topology.replicas(key.token()).as_slice();
+        match replicas.iter().find(|id| self.nodes.get(id).is_some_and(|host| host.is_serving())) {
+            Some(first) => Ok(*first),
+            None if replicas.is_empty() => Err(Error::NoNodes),
+            None => {
+                let missing = replicas.iter().map(|&id| (self.label(id), self.why_silent(id, None, "down".into())));
+                let needed = level.need(replicas.len());
+                Err(Error::NoQuorum { is_write, needed, reachable: 0, missing: missing.collect() })
+            }
         }
     }
 
-    /// Starts what a client wants, unless it has given up.
-    pub(super) fn on_asked(&mut self, id: OperationId) {
+    /// Gives a request to its coordinator, unless the client has given up.
+    pub(super) fn on_client_request(&mut self, id: OperationId) {
         let Some(client) = self.clients.open.get_mut(&id) else { return };
-        let now = self.simulation.clients_now_at(client.coordinator);
-        let op = match &mut client.wish {
-            ClientIntent::Put { value, expires } => {
-                *expires = expires.map(|expires| PutExpiry::At(expires.after(now)));
-                ClientOp::Put { value: Some(Arc::clone(value)), expires: expires.map(|expires| expires.after(now)) }
-            }
-            ClientIntent::Delete { asks: false } => ClientOp::Put { value: None, expires: None },
-            ClientIntent::Delete { asks: true } => ClientOp::Delete,
-            ClientIntent::Get => ClientOp::Get,
-        };
-        let (key, level, deadline, node) = (client.key.clone(), client.level, client.deadline, client.coordinator);
-        let request =
-            ClientRequest { key, op, level, deadline: self.monotonic().plus(deadline.since(self.simulation.now)) };
-        if self.with_node(node, |node, now| node.request(now, id, request)).is_none() {
+        if let (ClientOp::Put { expires, .. }, Some(ttl)) = (&mut client.request.op, client.ttl) {
+            *expires = Some(self.simulation.clients_now_at(client.coordinator).plus(ttl));
+        }
+        let (coordinator, request) = (client.coordinator, client.request.clone());
+        if self.with_node(coordinator, |node, now| node.request(now, id, request)).is_none() {
             self.finish(id, Err(Error::NoNodes));
         }
     }
 
-    /// The first replica in preference order whose process is up.
-    fn first_coordinator(&mut self, key: &Key, level: Level, kind: OperationKind) -> Result<NodeId, Error> {
-        let replicas = *self.simulation.topology.replicas(key.token());
-        if replicas.is_empty() {
-            return Err(Error::NoNodes);
-        }
-        let serving = |node: &NodeId| self.simulation.nodes.get(node).is_some_and(|node| node.is_serving());
-        if let Some(first) = replicas.as_slice().iter().copied().find(serving) {
-            return Ok(first);
-        }
-        self.clients.refused(kind);
-        self.record(Recorder::on_refused);
-        let missing = replicas
-            .as_slice()
-            .iter()
-            .map(|node| (self.label(*node), self.silence(*node, None, DOWN.into())))
-            .collect();
-        Err(Error::NoQuorum {
-            is_write: !matches!(kind, OperationKind::Get),
-            needed: level.need(replicas.len()),
-            reachable: 0,
-            missing,
-        })
-    }
-
-    /// A coordinator gives a write its version.
-    pub(super) fn on_versioned(
-        &mut self,
-        node: NodeId,
-        operation: OperationId,
-        key: &Key,
-        entry: &Entry,
-        replicas: NodeList,
-    ) {
-        self.simulation.newest = self.simulation.newest.max(entry.version);
+    /// Records the version that a coordinator has given to a write.
+    pub(super) fn on_version(&mut self, node: NodeId, id: OperationId, key: &Key, entry: &Entry, replicas: NodeList) {
+        self.simulation.newest = self.newest.max(entry.version);
         self.check_new_version(node, key, entry.version);
-        // Only the version is the node's business.
-        let (value, expires) = match self.clients.open.get(&operation).map(|client| &client.wish) {
-            Some(ClientIntent::Put { value, expires }) => {
-                (Some(Arc::clone(value)), expires.map(|at| at.after(self.now)))
-            }
-            Some(ClientIntent::Delete { .. } | ClientIntent::Get) => (None, None),
+        // The history trusts the node for the version only: the value comes from the client.
+        let (value, expires) = match self.clients.open.get(&id).map(|client| &client.request.op) {
+            Some(ClientOp::Put { value, expires }) => (value.clone(), *expires),
+            Some(ClientOp::Delete | ClientOp::Get) => (None, None),
             None => (entry.value.clone(), entry.expires),
         };
         self.checkers.acks.on_write(key, &Entry { value, version: entry.version, expires });
-        let is_known = |process: &HostProcess| process.beginnings.contains_key(&operation);
-        if self.simulation.nodes.get(&node).and_then(|host| host.process.as_ref()).is_none_or(is_known) {
+        if self.process(node).is_none_or(|process| process.write_starts.contains_key(&id)) {
             return;
         }
-        let holds = |node: NodeId, version: Version| self.held_of(node, key).is_some_and(|(held, _)| held >= version);
-        let beginning = self.checkers.acks.start_write(key, replicas, self.simulation.now, holds);
+        let holds = |node, version| self.held_of(node, key).is_some_and(|(held, _)| held >= version);
+        let start = self.checkers.acks.start_write(key, replicas, self.now, holds);
         if let Some(process) = self.simulation.process_mut(node) {
-            process.beginnings.insert(operation, beginning);
+            process.write_starts.insert(id, start);
         }
     }
 
-    /// A coordinator answers a client.
-    pub(super) fn on_outcome(&mut self, node: NodeId, answer: node::ClientAnswer) {
+    /// Shows a coordinator's answer to the checkers, and passes it to the client.
+    pub(super) fn on_outcome(&mut self, node: NodeId, answer: &ClientAnswer) {
         match &answer.outcome {
             Ok(Outcome::Stored { .. }) => {
-                self.checkers.on_acknowledged(&self.simulation, node, &answer);
-                // One confirmation less would have been too few.
+                self.checkers.on_acknowledged(&self.simulation, node, answer);
                 let is_exact = answer.confirmed.len() == usize::from(answer.planned.needed);
                 self.checkers.hit(Probe::ExactQuorum, u64::from(is_exact));
-                self.checkers.on_stored(&self.simulation, node, &answer);
+                self.checkers.on_stored(&self.simulation, node, answer);
             }
             Ok(Outcome::Found { .. }) => self.checkers.hit(Probe::ThreeVersions, u64::from(answer.versions_seen > 2)),
-            Ok(Outcome::Failed(_)) => self.check_failed_put(node, &answer),
+            Ok(Outcome::Failed(_)) => self.check_failed_put(node, answer),
             Ok(Outcome::Indeterminate(_)) | Err(_) => {}
         }
-        self.enter_in_ledger(node, &answer);
-        let id = answer.operation;
-        let Some(client) = self.clients.open.get(&id) else { return };
-        self.checkers.check_available(&self.simulation, node, &answer, (client.started, client.epoch));
-        let answered = match &answer.outcome {
-            Ok(Outcome::Stored { .. }) => self.write_report(node, &answer).map(OpReport::Written).ok_or(Error::NoNodes),
-            Ok(Outcome::Found { .. }) => self.read_report(node, &answer).map(OpReport::Read).ok_or(Error::NoNodes),
+        self.record_write(node, answer);
+        let Some(client) = self.clients.open.get(&answer.operation) else { return };
+        let started = client.started;
+        self.checkers.check_available(&self.simulation, node, answer, (started, client.epoch));
+        let report = match &answer.outcome {
+            Ok(Outcome::Stored { version, acks, newer }) => {
+                let replicas = answer.planned.replicas.as_slice();
+                let silent = replicas.iter().copied().filter(|id| !acks.contains(*id));
+                let reasons = silent.map(|id| (id, self.why_silent(id, Some(node), self.log_state(id).into())));
+                let unreachable = reasons.filter(|(_, why)| !why.is_empty()).map(|(id, why)| (self.label(id), why));
+                Ok(OpReport::Written(WriteReport {
+                    key: answer.key.bytes().to_vec(),
+                    replicas: self.labels_of(replicas),
+                    acks: self.labels_of(acks.as_slice()),
+                    unreachable: unreachable.collect(),
+                    needed: usize::from(answer.planned.needed),
+                    version: *version,
+                    newer: *newer,
+                    existed: answer.existed,
+                    hinted: self.labels_of(answer.hinted.as_slice()),
+                    took: self.now.since(started),
+                }))
+            }
+            Ok(Outcome::Found { .. }) => self.read_report(node, answer, started).ok_or(Error::NoNodes),
             failed => {
                 let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
                 Err(outcome::error(failed, attempt, node, &CoordinatorFacts { cluster: self, coordinator: node }))
             }
         };
-        self.finish(id, answered);
+        self.finish(answer.operation, report);
     }
 
-    fn enter_in_ledger(&mut self, node: NodeId, answer: &node::ClientAnswer) {
-        let Some(entry) = &answer.written else { return };
-        let beginnings = self.simulation.process_mut(node).map(|process| &mut process.beginnings);
-        let Some(beginning) = beginnings.and_then(|beginnings| beginnings.remove(&answer.operation)) else { return };
-        let key = &answer.key;
+    /// Enters an acknowledged or indeterminate write in the ack history.
+    fn record_write(&mut self, node: NodeId, answer: &ClientAnswer) {
+        let (Some(entry), Some(process)) = (&answer.written, self.simulation.process_mut(node)) else { return };
+        let Some(start) = process.write_starts.remove(&answer.operation) else { return };
+        let (key, topology, now) = (&answer.key, &self.simulation.topology, self.simulation.now);
         match &answer.outcome {
             Ok(Outcome::Stored { newer, .. }) => {
-                // Who was to gain the key has dropped it if the change was called off meanwhile.
-                let is_settled = self.simulation.topology.stage().is_none();
-                let holds = |node: &NodeId| !is_settled || self.simulation.topology.is_replica(*node, key.token());
+                // If a change has aborted meanwhile, the node that was to gain the key has dropped it.
+                let holds = |node: &NodeId| topology.stage().is_some() || topology.is_replica(*node, key.token());
                 let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
-                let mut acknowledged = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
-                acknowledged.guarantee = Some((answer.planned.epoch, answer.level));
-                self.checkers.acks.on_stored(key, acknowledged, beginning, *newer, self.simulation.now);
+                let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
+                write.guarantee = Some((answer.planned.epoch, answer.level));
+                self.checkers.acks.on_stored(key, write, start, *newer, now);
             }
-            Ok(Outcome::Indeterminate(_)) => {
-                self.checkers.acks.on_indeterminate(key, entry, &beginning, self.simulation.now)
-            }
+            Ok(Outcome::Indeterminate(_)) => self.checkers.acks.on_indeterminate(key, entry, &start, now),
             Ok(Outcome::Found { .. } | Outcome::Failed(_)) | Err(_) => {}
         }
     }
 
-    /// The coordinator died with the operation, or stands still. The client has waited until its deadline and knows
-    /// nothing.
-    pub(super) fn on_orphaned(&mut self, id: OperationId) {
+    fn read_report(&mut self, node: NodeId, answer: &ClientAnswer, started: Time) -> Option<OpReport> {
+        let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { return None };
+        let (key, entry) = (&answer.key, entry.as_ref());
+        entry.inspect(|entry| self.checkers.acks.on_read(key, entry));
+        let version = entry.map(|entry| entry.version);
+        self.checkers.on_found(&self.simulation, answer.operation, node, key, version);
+        version.inspect(|version| self.checkers.on_returned(&self.simulation, node, answer, *version));
+        // A conflict is reported only once, so it must go to a report that a person sees.
+        let is_seen = !self.is_served && !self.workload.waits_for(answer.operation);
+        let winner = version.filter(|_| is_seen && answer.versions_seen > 1);
+        let lost = winner.map(|version| self.checkers.acks.report_conflicts(Some((key, version))));
+        let value = entry.and_then(|entry| entry.visible(self.clients_now_at(node))).cloned();
+        let is_expired = value.is_none() && entry.is_some_and(|entry| entry.value.is_some());
+        self.checkers.hit(Probe::ExpiredValue, u64::from(is_expired));
+        let missed = self.checkers.acks.missed(key, (version, value.is_some()), started);
+        let missed =
+            missed.map(|it| MissedWrite { write: self.write_summary(it), before: started.since(it.acknowledged) });
+        Some(OpReport::Read(ReadReport {
+            key: key.bytes().to_vec(),
+            value,
+            replicas: self.labels_of(answer.planned.replicas.as_slice()),
+            acks: self.labels_of(acks.as_slice()),
+            needed: usize::from(answer.planned.needed),
+            version,
+            expires: entry.and_then(|entry| entry.expires),
+            repaired: self.labels_of(repaired.as_slice()),
+            missed,
+            lost: self.lost_writes(lost.iter().flatten()),
+            took: self.now.since(started),
+        }))
+    }
+
+    /// Schedules timeouts for the clients of a coordinator that has died or is paused.
+    pub(super) fn orphan_clients_of(&mut self, node: NodeId) {
+        for (id, started) in self.clients.of(node) {
+            let deadline = started.plus(self.simulation.config.timeout);
+            self.queue.schedule(deadline.max(self.simulation.now), SimEvent::ClientTimeout(id));
+        }
+    }
+
+    /// Ends an operation whose coordinator has not answered by the deadline. Its effect is unknown.
+    pub(super) fn on_client_timeout(&mut self, id: OperationId) {
         let Some(client) = self.clients.open.get(&id) else { return };
-        let why = match self.simulation.nodes.get(&client.coordinator).and_then(|node| node.process.as_ref()) {
-            _ if self.simulation.faults.is_paused(client.coordinator) => "paused while it coordinated this",
-            // It has gone on since, and its machine answers at the deadline.
+        let why = match self.process(client.coordinator) {
+            _ if self.faults.is_paused(client.coordinator) => "paused while it coordinated this",
+            // The coordinator has resumed, and answers at the deadline itself.
             Some(process) if process.node.tasks().any(|task| task.operation() == id && !task.is_answered()) => return,
             _ => "died while it coordinated this",
         };
-        let needed = client.level.need(self.simulation.topology.replicas(client.key.token()).len());
-        let missing = vec![(self.label(client.coordinator), why.into())];
-        let error = match client.wish {
-            ClientIntent::Get => Error::ReadTimeout { needed, acks: Vec::new(), missing },
-            ClientIntent::Put { .. } | ClientIntent::Delete { .. } => {
-                Error::WriteTimeout { needed, acks: Vec::new(), missing }
-            }
-        };
-        self.finish(id, Err(error));
+        let needed = client.request.level.need(self.topology.replicas(client.request.key.token()).len());
+        let (acks, missing) = (Vec::new(), vec![(self.label(client.coordinator), why.into())]);
+        match client.request.op {
+            ClientOp::Get => self.finish(id, Err(Error::ReadTimeout { needed, acks, missing })),
+            _ => self.finish(id, Err(Error::WriteTimeout { needed, acks, missing })),
+        }
     }
 
-    /// Answers the client.
+    /// Counts and records an answer, and delivers it to the client.
     fn finish(&mut self, id: OperationId, answer: Result<OpReport, Error>) {
         let Some(client) = self.clients.open.remove(&id) else { return };
-        let counts = &mut self.clients.counts;
-        let (count, ending, what) = match &answer {
-            Ok(_) => (&mut counts.ok, OpStatus::Ok, "ok"),
-            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. }) => {
-                (&mut counts.indeterminate, OpStatus::Indeterminate, "indeterminate")
-            }
-            Err(_) => (&mut counts.failed, OpStatus::Failed, "failed"),
+        let PendingClient { coordinator, request: ClientRequest { key, op, .. }, started, .. } = *client;
+        let (took, counts) = (self.now.since(started), &mut self.clients.counts);
+        let status = OpStatus::of(&answer);
+        let (count, what) = match status {
+            OpStatus::Ok => (&mut counts.ok, "ok"),
+            OpStatus::Indeterminate => (&mut counts.indeterminate, "indeterminate"),
+            OpStatus::Failed => (&mut counts.failed, "failed"),
         };
         *count += 1;
-        let took = self.simulation.now.since(client.started);
-        self.checkers.on_answered(&self.simulation, id, client.coordinator, took);
-        self.clients.metrics.ended(Some(client.coordinator), client.wish.kind(), ending, took);
-        self.note_mishaps(id, &client.key, &answer);
+        self.checkers.on_answered(&self.simulation, id, coordinator, took);
+        self.clients.metrics.ended(Some(coordinator), kind_of(&op), status, took);
+        self.note_mishaps(id, &key, &answer);
         if let Some(recorder) = &mut self.recorder {
-            recorder.on_end(&self.simulation, id, &client.key, what, &answer);
+            recorder.on_end(&self.simulation, id, &key, what, &answer);
             recorder.on_losses(&self.simulation, id, &self.checkers.acks);
         }
-        self.note(TraceEvent {
-            node: Some(client.coordinator),
-            what,
-            key: Some(client.key),
-            number: id.0,
-            ..self.event("answer")
-        });
-        if !self.on_simulated_answer(id, &answer, ending, took) {
+        self.note(TraceEvent { what, key: Some(key), number: id.0, ..self.event_at(coordinator, "answer") });
+        if !self.on_workload_answer(id, &answer, took) {
             self.clients.answers.insert(id, answer);
         }
         self.finish_retirement();
     }
 
-    /// Clients of a coordinator that has died, or stands still, give up at their deadlines.
-    pub(super) fn orphan_clients_of(&mut self, node: NodeId) {
-        for (id, deadline) in self.clients.of_coordinator(node) {
-            self.queue.schedule(deadline.max(self.simulation.now), SimEvent::ClientTimeout(id));
+    /// Describes why the log of a node takes no writes. The text is empty if it takes them.
+    pub(super) fn log_state(&self, id: NodeId) -> &'static str {
+        let describe = |code| if code == "KV-E120" { "read-only, its disk is full" } else { FLUSH_FAILED };
+        self.log_error(id).map_or("", |error| describe(error.code()))
+    }
+
+    /// Returns the true reason why a node does not answer a coordinator, or else `otherwise`.
+    fn why_silent(&self, id: NodeId, coordinator: Option<NodeId>, otherwise: Cow<'static, str>) -> Cow<'static, str> {
+        let cut_off = coordinator.filter(|from| self.are_partitioned(*from, id));
+        match self.nodes.get(&id) {
+            Some(host) if host.process.is_none() => "down".into(),
+            Some(host) if !host.is_serving() => "starting".into(),
+            Some(_) if self.faults.is_paused(id) => "paused".into(),
+            _ => cut_off.map_or(otherwise, |from| format!("partitioned from {}", self.label(from)).into()),
         }
     }
 }
 
-impl ClientIntent {
-    fn name(&self) -> &'static str {
-        match self {
-            ClientIntent::Put { .. } => "put",
-            ClientIntent::Delete { .. } => "del",
-            ClientIntent::Get => "get",
-        }
+/// Adds the simulator's knowledge of the nodes to the errors of one coordinator.
+struct CoordinatorFacts<'a> {
+    cluster: &'a Cluster,
+    coordinator: NodeId,
+}
+
+impl NodeFacts for CoordinatorFacts<'_> {
+    fn name(&self, node: NodeId) -> String {
+        self.cluster.label(node)
     }
 
-    fn kind(&self) -> OperationKind {
-        match self {
-            ClientIntent::Put { .. } => OperationKind::Put,
-            ClientIntent::Delete { .. } => OperationKind::Delete,
-            ClientIntent::Get => OperationKind::Get,
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.cluster.is_believed_alive(self.coordinator, node)
+    }
+
+    fn why(&self, node: NodeId, reason: FailureReason, mut known: Cow<'static, str>) -> Cow<'static, str> {
+        let ahead = self.cluster.now_at(self.coordinator).since(self.cluster.now_at(node));
+        if matches!(reason, FailureReason::Future) && ahead > MAX_AHEAD {
+            known = format!("refused, its clock is {} ms behind", ahead.0 / 1_000).into();
         }
+        self.cluster.why_silent(node, Some(self.coordinator), known)
     }
 }
 
-/// Operations that may wait for their answer at once: far more than a person starts, few enough to bound memory.
-pub const MAX_IN_FLIGHT: usize = 4_096;
+fn kind_of(op: &ClientOp) -> OperationKind {
+    match op {
+        ClientOp::Put { value: Some(_), .. } => OperationKind::Put,
+        ClientOp::Put { value: None, .. } | ClientOp::Delete => OperationKind::Delete,
+        ClientOp::Get => OperationKind::Get,
+    }
+}

@@ -1,132 +1,111 @@
-//! A cluster with one entrance: a process through which all its clients come, which paces virtual time and goes on for as
-//! long as it likes (`kvsim serve`).
+//! The mode of `kvsim serve`: all clients come through one long-running process, which paces virtual time.
 //!
-//! # Promise
-//! - All versions come from one clock: each is above every one that was given before it, whoever coordinates, and also where
-//!   the put before has failed or nobody knows. So whoever has a key to himself while he reads and writes it at a quorum has
-//!   it linearizable, whatever `skew` does to the clocks of nodes: what those change is which versions a replica takes for
-//!   versions of the future, and refuses. When a value expires is told by that one clock, too.
-//! - Memory grows with the keys that have a value and not with the operations.
+//! # Guarantees
+//! - All versions come from one clock. Each is above all earlier ones, whichever node coordinates, and even if the
+//!   previous put failed or timed out. So quorum reads and writes under a lock on the key are linearizable. Clock skew
+//!   only changes which versions a replica refuses as coming from the future. Expiry uses the same clock.
+//! - Memory grows with the number of keys that have a value, and not with the number of operations.
 //!
 //! # Caveats
-//! What judges would have to remember of every operation is not there: a [check](Cluster::check) knows what is owed to
-//! clients, and not what was read before or written once.
+//! The checkers keep no history of operations. A [check](Cluster::check) knows the acknowledged writes that must
+//! still be readable, but not earlier reads and writes.
 
-use super::{Cluster, Simulation};
+use super::Cluster;
 use crate::storage::store::KeyListing;
 use crate::types::{Key, KeyCounts, Time, Token, TokenRange};
 
-/// Figures that cost nothing to know.
+/// Statistics that need no scan of the keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct QuickStats {
-    /// Members, and those that join or leave.
+    /// The members, including those that are joining or leaving.
     pub(crate) nodes: usize,
-    /// Those whose process is up.
     pub(crate) nodes_up: usize,
-    /// Keys with a value on each node that is up, expired ones included until they are dropped.
+    /// The keys with a value, summed over the nodes that are up. Expired keys count until they are dropped.
     pub(crate) held: KeyCounts,
-    /// Bytes of the logs of those that are up.
+    /// The size of the logs of the nodes that are up.
     pub(crate) log_bytes: u64,
-    /// Whether the logs are real files.
+    /// True if the logs are real files.
     pub(crate) is_on_disk: bool,
 }
 
 impl Cluster {
-    /// From here on this process is the only entrance: see the module's page.
+    /// Switches to the mode that this module describes.
     pub(crate) fn serve_exclusively(&mut self) {
         self.simulation.is_served = true;
         self.checkers.acks.limit_memory();
     }
 
-    /// Counts what nodes do with their disks: where it is as it was, there is nothing new to be synced.
+    /// Returns a count of the nodes' disk operations. While it stays the same, there is nothing new to sync.
     pub(crate) fn disk_work(&self) -> u64 {
         self.disk_work
     }
 
-    /// When the next event falls due.
+    /// Returns the time of the next event.
     pub(crate) fn next_event_at(&self) -> Option<Time> {
         self.queue.next_at()
     }
 
-    /// Plays the next event, if it falls due by `until`; else moves time there. Whether there was one.
+    /// Plays the next event if it is due by `until`, and returns true. Otherwise it moves time to `until`.
     pub(crate) fn play_next(&mut self, until: Time) -> bool {
-        if self.queue.next_at().is_some_and(|at| at <= until) {
+        if self.has_event_by(until) {
             return self.step();
         }
-        self.simulation.now = self.simulation.now.max(until);
-        self.note_clock();
+        self.simulation.now = self.now.max(until);
+        self.log_clock();
         false
     }
-}
 
-impl Simulation {
-    /// Keys with a visible value, in (token, key) order from `from` on, all of a token or none: about `limit` of them, and
-    /// where to go on, if not all are told. Of the nodes that are up the newest version decides.
+    /// Returns about `limit` visible keys from token `from` on, and the token at which to continue.
+    ///
+    /// The keys are in (token, key) order. A page holds all keys of a token, or none of them.
     pub(crate) fn keys_from(&self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
-        let mut limit = limit.max(1);
-        loop {
-            let (keys, next) = self.page_from(from, limit);
-            if next != Some(from) {
-                return (keys, next);
-            }
-            // There are more of this one token.
-            limit = limit.saturating_mul(2);
+        let (merged, next) = self.merge_pages(TokenRange { first: from, ..TokenRange::ALL }, None, limit.max(1));
+        if next == Some(from) {
+            // This one token has more keys than fit into the page.
+            return self.keys_from(from, limit.max(1).saturating_mul(2));
         }
+        let is_wanted = |listed: &KeyListing| listed.visible && next.is_none_or(|next| listed.key.token() < next);
+        (merged.into_iter().filter(is_wanted).map(|listed| listed.key).collect(), next)
     }
 
-    fn page_from(&self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
-        let ranges = [TokenRange { first: from, ..TokenRange::ALL }];
-        let mut found = Vec::new();
-        let mut next: Option<Token> = None;
-        for node in self.nodes.values() {
-            let (page, has_more) = self.list_node(node, &ranges, None, limit);
-            let last = page.last().filter(|_| has_more).map(|listed| listed.key.token());
-            next = next.into_iter().chain(last).min();
-            found.extend(page);
-        }
-        found.retain(|listed| next.is_none_or(|next| listed.key.token() < next));
-        keep_newest(&mut found);
-        (found.into_iter().filter(|listed| listed.visible).map(|listed| listed.key).collect(), next)
-    }
-
-    /// At most `limit` keys behind `after`, in (token, key) order, with their newest versions on the nodes that are up; and
-    /// whether there are more.
+    /// Returns at most `limit` keys after `after` with their newest versions, and true if there are more.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
-        let (mut found, mut has_more) = (Vec::new(), false);
-        for node in self.nodes.values() {
-            let (page, more) = self.list_node(node, &[TokenRange::ALL], after, limit);
-            found.extend(page);
-            has_more |= more;
-        }
-        // Who has more has told of as many as are kept.
-        keep_newest(&mut found);
-        has_more |= found.len() > limit;
-        found.truncate(limit);
-        (found, has_more)
+        let (mut merged, next) = self.merge_pages(TokenRange::ALL, after, limit.max(1));
+        let has_more = next.is_some() || merged.len() > limit;
+        merged.truncate(limit);
+        (merged, has_more)
     }
 
-    /// Figures that cost nothing to know.
+    /// Merges one page of each node that is up, keeping the newest version of each key. Also returns the first token
+    /// at which some node's page was cut off.
+    fn merge_pages(&self, range: TokenRange, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, Option<Token>) {
+        let (mut merged, mut next) = (Vec::new(), None);
+        for id in self.nodes.keys() {
+            let (page, has_more) = self.list_node(*id, range, after, limit);
+            next = page.last().filter(|_| has_more).map(|listed| listed.key.token()).into_iter().chain(next).min();
+            merged.extend(page);
+        }
+        let age = |listed: &KeyListing| (listed.version, listed.visible);
+        merged.sort_unstable_by(|one, other| one.key.cmp(&other.key).then_with(|| age(other).cmp(&age(one))));
+        merged.dedup_by(|later, first| later.key == first.key);
+        (merged, next)
+    }
+
+    /// Returns the statistics that need no scan of the keys.
     pub(crate) fn quick_stats(&self) -> QuickStats {
-        let (nodes, is_on_disk) = (self.nodes.values().count(), self.dir.is_on_disk());
-        let mut glance = QuickStats { nodes, is_on_disk, ..QuickStats::default() };
-        for process in self.nodes.values().filter_map(|node| node.process.as_ref()) {
+        let (nodes, is_on_disk) = (self.nodes.len(), self.dir.directory.is_locked());
+        let mut total = QuickStats { nodes, is_on_disk, ..QuickStats::default() };
+        for (_, process) in self.processes() {
             let stats = process.replica().store().stats();
-            glance.nodes_up += 1;
-            // One that has not heard yet that all data was cleared still has it.
+            total.nodes_up += 1;
+            // A node that has not heard of a clearing yet still holds the cleared keys.
             if process.replica().topology().record().cleared_before >= self.topology.record().cleared_before {
-                glance.held.add(&stats.databases);
+                total.held.add(&stats.databases);
             }
-            glance.log_bytes += stats.log_bytes;
+            total.log_bytes += stats.log_bytes;
         }
-        glance
+        total
     }
-}
-
-/// Of each key the newest version, in (token, key) order.
-fn keep_newest(found: &mut Vec<KeyListing>) {
-    let version = |listed: &KeyListing| (listed.version, listed.visible);
-    found.sort_unstable_by(|one, other| one.key.cmp(&other.key).then_with(|| version(other).cmp(&version(one))));
-    found.dedup_by(|later, first| later.key == first.key);
 }
 
 #[cfg(test)]

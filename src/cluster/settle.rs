@@ -1,182 +1,133 @@
-//! What a started node has to do until all is as before: hear of the ring, hand over what is no longer its own, get back
-//! what it lost. Its agent and the leader's see to that by themselves; here an operator waits for it, and is told what
-//! came of it.
+//! Waits for started nodes to settle, and explains why one has not.
+//!
+//! A node is settled when it has the current topology, has handed over the ranges that it no longer owns, and has
+//! restored the data that it lost. The node and the leader do this by themselves; the operator only waits.
 
-use super::change::LEADER_TIMEOUT;
-use super::host::Host;
+use std::task::{Poll, ready};
+
+use super::admin::{LEADER_TIMEOUT, WaitTimer};
 use super::observer::believed;
-use super::{Cluster, NodeId, Simulation};
+use super::{Cluster, NodeId};
 use crate::error::Error;
 use crate::protocol::agent::{Agent, LeaderTask};
 use crate::protocol::ring_change::ChangeOutcome;
-use crate::types::Time;
 
 impl Cluster {
-    /// Plays events until the nodes that were `started` are settled, and those that waited for them, as far as that can be
-    /// now. What cannot be had now the leader tries again later.
-    pub(super) fn settle(&mut self, started: &[NodeId], notes: &mut Vec<String>) -> Result<(), Error> {
-        let give_up = self.begin_to_settle();
-        let settled = self.play_until(|cluster| !cluster.has_to_settle(started, give_up));
-        self.settled(started, settled, notes)
-    }
-
-    /// Nodes have just started. Until when they may stay unheard.
-    pub(super) fn begin_to_settle(&mut self) -> Time {
-        self.changes.errands.clear();
-        self.simulation.now.plus(LEADER_TIMEOUT)
-    }
-
-    /// The nodes that were `started` are settled, or that cannot be now: what is to be told of it.
-    pub(super) fn settled(
+    /// Waits until the `started` nodes have settled as far as they can now. Returns notes for the operator.
+    ///
+    /// A missing leader or a blocked change is no error here: the leader tries again later.
+    pub(super) fn poll_settled(
         &mut self,
         started: &[NodeId],
-        settled: Result<(), Error>,
-        notes: &mut Vec<String>,
-    ) -> Result<(), Error> {
-        let errands = std::mem::take(&mut self.changes.errands);
-        notes.extend(errands.iter().filter_map(|(errand, ended)| self.errand_note(*errand, ended)));
-        let unsettled = || started.iter().copied().filter(|node| !self.is_settled(*node));
-        match settled {
+        timer: &mut WaitTimer,
+    ) -> Poll<Result<Vec<String>, Error>> {
+        let is_over = !self.is_settling(started, self.now.since(timer.since) < LEADER_TIMEOUT);
+        let result = ready!(self.poll_change(timer, is_over));
+        let tasks = std::mem::take(&mut self.changes.tasks);
+        let mut notes: Vec<_> = tasks.iter().filter_map(|(task, outcome)| self.task_note(*task, outcome)).collect();
+        let unsettled = started.iter().copied().filter(|id| !self.is_settled(*id));
+        let blocker = match result {
             Ok(()) => {
-                let waits = unsettled().filter(|node| !errands.keys().any(|errand| errand.is_for(*node)));
-                notes.extend(waits.map(|node| self.waiting_note(node)));
-                Ok(())
-            }
-            Err(error @ (Error::ChangeBlocked { .. } | Error::ChangePaused { .. } | Error::ChangeNeeds { .. })) => {
-                notes.extend(unsettled().map(|node| behind_note(&self.label(node), &error)));
-                Ok(())
+                let ignored = unsettled.clone().filter(|id| !tasks.keys().any(|task| task.is_for(*id)));
+                notes.extend(ignored.map(|id| self.waiting_note(id)));
+                None
             }
             Err(Error::NoLeader { .. } | Error::ChangeHasNoLeader { .. }) => {
-                notes.extend(started.iter().map(|node| self.waiting_note(*node)));
-                Ok(())
+                notes.extend(started.iter().map(|id| self.waiting_note(*id)));
+                None
             }
-            Err(error) => Err(error),
+            Err(Error::ChangeBlocked { label, percent }) => Some((percent, format!("{label}: restart {label}"))),
+            Err(Error::ChangePaused { label, percent }) => Some((percent, format!("{label}: resume {label}"))),
+            Err(Error::ChangeNeeds { nodes, percent, remedy }) => {
+                let nodes: Vec<String> = nodes.into_iter().map(|(label, _)| label).collect();
+                Some((percent, format!("{}: {remedy}", nodes.join(" and "))))
+            }
+            Err(error) => return Poll::Ready(Err(error)),
+        };
+        if let Some((percent, needs)) = blocker {
+            let behind = format!("the rest waits behind a ring change ({percent} %) that needs {needs}");
+            notes.extend(unsettled.map(|id| format!("{} serves; {behind}", self.label(id))));
         }
+        Poll::Ready(Ok(notes))
     }
 
-    /// Whether all is as it should be: no change is under way, no disk is at work on what it began while it was slow, and every
-    /// node is up, believed alive by all, at the topology in force, has handed over what is not its own, and lacks nothing.
-    pub fn is_at_rest(&self) -> bool {
-        let all = || self.simulation.nodes.keys().copied();
+    /// Returns true if no change or slow commit is in progress, and every node is up, settled and believed alive.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let all = || self.nodes.keys().copied();
         let is_believed = |node| all().all(|observer| observer == node || self.is_believed_alive(observer, node));
-        let is_quiet = self.ring_change().is_none() && self.simulation.faults.slow_until <= self.simulation.now;
+        let is_quiet = self.ring_change().is_none() && self.faults.slow_until <= self.now;
         is_quiet && all().all(|node| self.is_settled(node) && is_believed(node))
     }
 
-    /// Whether there is something to wait for: what a leader sees to, or has yet to hear of by `give_up`.
-    pub(super) fn has_to_settle(&self, started: &[NodeId], give_up: Time) -> bool {
-        if self.ring_change().is_some() {
-            return true;
-        }
-        if self.simulation.nodes.iter().all(|(id, node)| node.process.is_none() || self.is_settled(*id)) {
-            return false;
-        }
-        let Some(leader) = self.ready_leader().and_then(|leader| self.agent(leader)) else { return true };
-        let are_heard = started.iter().all(|node| self.is_heard_by(leader, *node));
-        leader.next_task(self.monotonic()).is_some() || (self.simulation.now < give_up && !are_heard)
-    }
-}
-
-impl Simulation {
-    /// Whether all that are up believe the same of everyone.
-    pub fn is_agreed(&self) -> bool {
+    /// Returns true if all nodes that are up have the same view of the membership.
+    pub(crate) fn is_agreed(&self) -> bool {
         let mut views = self.agents().map(|(_, agent)| believed(agent, self.monotonic()));
         views.next().is_none_or(|first| views.all(|view| view == first))
     }
 
-    /// Whether a node that is up is at the topology in force, has handed over, and lacks nothing.
-    fn is_settled(&self, node: NodeId) -> bool {
-        let Some(process) = self.nodes.get(&node).and_then(|node| node.process.as_ref()) else { return false };
-        let condition = process.replica().condition();
-        !condition.has_foreign_data
-            && !condition.recovering
-            && process.replica().topology().epoch() == self.topology.epoch()
+    /// Returns true if the leader has work left, or if it `may_hear` of a started node that it has not heard yet.
+    fn is_settling(&self, started: &[NodeId], may_hear: bool) -> bool {
+        let has_work = |leader: &Agent| {
+            let is_unheard = started.iter().any(|id| !self.is_heard_by(leader, *id));
+            leader.next_task(self.monotonic()).is_some() || (may_hear && is_unheard)
+        };
+        self.ring_change().is_some()
+            || (self.processes().any(|(id, _)| !self.is_settled(id)) && self.leader_agent().is_none_or(has_work))
     }
 
-    /// Whether the leader knows what the node says of itself, and the node knows the topology in force.
-    fn is_heard_by(&self, leader: &Agent, node: NodeId) -> bool {
-        let said = self.agent(node).map(|agent| agent.membership().self_report(node));
-        said.is_some_and(|said| said == leader.membership().self_report(node) && said.epoch == self.topology.epoch())
+    fn is_settled(&self, id: NodeId) -> bool {
+        let Some(replica) = self.process(id).map(|process| process.replica()) else { return false };
+        let condition = replica.condition();
+        !condition.has_foreign_data && !condition.recovering && replica.topology().epoch() == self.topology.epoch()
     }
 
-    /// What is told of something that the leader has seen to.
-    fn errand_note(&self, errand: LeaderTask, ended: &ChangeOutcome) -> Option<String> {
-        match (errand, ended) {
-            (LeaderTask::HandOff(node), ChangeOutcome::Aborted { silent }) => {
-                Some(self.could_not_hand_over(node, *silent))
-            }
-            (LeaderTask::Restore(node), ChangeOutcome::Complete(moved)) if moved.possible_loss => Some(format!(
-                "{} may have lost data, and has merged it from fewer replicas than a quorum needs: writes that only the \
-                 lost part held are gone",
-                self.label(node)
-            )),
-            (LeaderTask::Restore(node), ChangeOutcome::Complete(_)) => {
-                Some(format!("{} may have lost data, and has merged it from its replicas", self.label(node)))
-            }
-            (LeaderTask::Restore(node), ChangeOutcome::Aborted { silent }) if node == *silent => {
-                let label = self.label(node);
-                Some(format!("{label} may have lost data and takes only writes: it does not answer the leader"))
-            }
-            (LeaderTask::Restore(node), ChangeOutcome::Aborted { silent }) => {
-                let until = format!("{} answers", self.label(*silent));
-                Some(only_writes(&self.label(node), &until, "nobody else knows what it lacks"))
-            }
-            (LeaderTask::HandOff(_) | LeaderTask::ReplaceVoters | LeaderTask::Repair, _) => None,
-        }
+    /// Returns true if gossip has brought the node's own report to the leader, and the node has the current topology.
+    fn is_heard_by(&self, leader: &Agent, id: NodeId) -> bool {
+        let own = self.agent(id).map(|agent| agent.membership().self_report(id));
+        own.is_some_and(|own| own == leader.membership().self_report(id) && own.epoch == self.topology.epoch())
     }
 
-    fn could_not_hand_over(&self, node: NodeId, silent: NodeId) -> String {
-        let (label, needed) = (self.label(node), self.label(silent));
-        if node == silent {
-            return format!("{label} does not answer the leader: it has yet to hear of the ring from it");
-        }
-        format!("{label} holds keys that are no longer its own: {needed} does not answer")
+    /// Describes the outcome of a leader's task, if the operator should know it.
+    fn task_note(&self, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
+        let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
+        let (label, is_restore) = (self.label(id), matches!(task, LeaderTask::Restore(_)));
+        Some(match *outcome {
+            ChangeOutcome::Complete(_) if !is_restore => return None,
+            ChangeOutcome::Complete(ref moved) if moved.possible_loss => format!(
+                "{label} may have lost data, and has merged it from fewer replicas than a quorum needs: writes that \
+                 only the lost part held are gone"
+            ),
+            ChangeOutcome::Complete(_) => format!("{label} may have lost data, and has merged it from its replicas"),
+            ChangeOutcome::Aborted { silent } => match (is_restore, silent == id, self.label(silent)) {
+                (true, true, _) => format!("{label} {ONLY_WRITES}: it does not answer the leader"),
+                (true, false, other) => format!("{label} {ONLY_WRITES} until {other} answers: {NOBODY_KNOWS}"),
+                (false, true, _) => {
+                    format!("{label} does not answer the leader: it has yet to hear of the ring from it")
+                }
+                (false, false, other) => {
+                    format!("{label} holds keys that are no longer its own: {other} does not answer")
+                }
+            },
+        })
     }
 
-    /// What is told of a node for which a leader could do nothing, or could not be found. When there is one that hears the
-    /// node it goes on by itself.
-    fn waiting_note(&self, node: NodeId) -> String {
-        let label = self.label(node);
-        if !self.nodes.get(&node).is_some_and(Host::is_recovering) {
+    /// Describes a node that no leader has been able to help yet.
+    fn waiting_note(&self, id: NodeId) -> String {
+        let label = self.label(id);
+        if !self.is_recovering(id) {
             return format!("{label} serves, and no leader has heard it yet");
         }
-        let leader = self.ready_leader().and_then(|leader| self.agent(leader));
-        let awaited = leader.filter(|leader| self.is_heard_by(leader, node)).map(|leader| leader.awaited_by(node));
-        let voters: Vec<NodeId> = self.missing_voters().into_iter().collect();
-        match awaited {
-            Some(awaited) if !awaited.is_empty() => {
-                only_writes(&label, &self.are_up(&awaited), "nobody else knows what it lacks")
-            }
-            _ if voters.is_empty() => only_writes(&label, "a leader hears it", "the leader has it restored"),
-            _ => {
-                only_writes(&label, &self.are_up(&voters), "without a majority there is no leader to have it restored")
-            }
-        }
-    }
-
-    fn are_up(&self, nodes: &[NodeId]) -> String {
+        let leader = self.leader_agent().filter(|leader| self.is_heard_by(leader, id));
+        let awaited = self.labels_of(&leader.map(|leader| leader.awaited_by(id)).unwrap_or_default());
+        let (nodes, why) = match self.labels_of(&self.missing_voters()) {
+            _ if !awaited.is_empty() => (awaited, NOBODY_KNOWS),
+            voters if !voters.is_empty() => (voters, "without a majority there is no leader to have it restored"),
+            _ => return format!("{label} {ONLY_WRITES} until a leader hears it: the leader has it restored"),
+        };
         let verb = if nodes.len() == 1 { "is" } else { "are" };
-        format!("{} {verb} up", self.labels_of(nodes).join(" and "))
+        format!("{label} {ONLY_WRITES} until {} {verb} up: {why}", nodes.join(" and "))
     }
 }
 
-fn only_writes(label: &str, until: &str, why: &str) -> String {
-    format!("{label} may have lost data and takes only writes until {until}: {why}")
-}
-
-/// What is told of a node that was started behind a change which makes no headway.
-fn behind_note(label: &str, blocked: &Error) -> String {
-    let (needed, percent, remedy) = match blocked {
-        Error::ChangeBlocked { label, percent } => (label, *percent, "restart"),
-        Error::ChangePaused { label, percent } => (label, *percent, "resume"),
-        Error::ChangeNeeds { nodes, percent, remedy } => {
-            let nodes: Vec<&str> = nodes.iter().map(|(label, _)| label.as_str()).collect();
-            let nodes = nodes.join(" and ");
-            return format!(
-                "{label} serves; the rest waits behind a ring change ({percent} %) that needs {nodes}: {remedy}"
-            );
-        }
-        other => return other.to_string(),
-    };
-    format!("{label} serves; the rest waits behind a ring change ({percent} %) that needs {needed}: {remedy} {needed}")
-}
+const ONLY_WRITES: &str = "may have lost data and takes only writes";
+const NOBODY_KNOWS: &str = "nobody else knows what it lacks";

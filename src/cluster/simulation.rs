@@ -1,4 +1,4 @@
-//! What there is to look at in a simulated cluster.
+//! The state of a simulated cluster, with the lookups and clocks that all other files use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,101 +6,191 @@ use std::sync::Arc;
 use super::ClusterConfig;
 use super::data_dir::ClusterDir;
 use super::faults::Faults;
-use super::node_map::NodeMap;
+use super::host::{Host, HostProcess, NodeMap};
 use crate::error::Error;
+use crate::node::Now;
+use crate::sim::latency::Latency;
 use crate::sim::network::{Network, RandomFaults};
 use crate::sim::trace::TraceEvent;
+use crate::storage::StorageError;
+use crate::storage::store::Store;
 use crate::topology::Topology;
 use crate::types::{NodeId, Time, Version};
 
-/// The machines of a cluster at one moment: hosts with their disks and nodes, the network between them, and what is wrong with
-/// them. The [`Cluster`](super::Cluster) plays what happens; everybody may look.
+/// The lead of monotonic clocks over all other clocks. It exposes a node that confuses the two kinds.
+pub(super) const BOOTED_BEFORE: Time = Time(1_000 * Time::SECOND.0);
+
+/// The state of a cluster at one moment: hosts, network and faults. Only the [`Cluster`](super::Cluster) changes it.
 #[derive(Debug)]
 pub struct Simulation {
     pub(super) config: ClusterConfig,
     pub(super) dir: ClusterDir,
-    /// Virtual time.
     pub(super) now: Time,
     pub(super) network: Network,
     pub(super) nodes: NodeMap,
-    /// Of every node there ever was, for the trace.
+    /// The label of every node that ever existed, for the trace.
     pub(super) labels: BTreeMap<NodeId, Arc<str>>,
-    /// The incarnations that disks held which are damaged since or gone. The number of a node that came to nothing is given
-    /// again.
+    /// The highest incarnation on each disk that was later corrupted or removed. The id of a failed joiner is reused.
     pub(super) had_incarnations: BTreeMap<NodeId, u64>,
-    /// The newest topology that is committed, as an observer of all nodes knows it. Each node has its own replica's.
+    /// The newest committed topology. A node's own topology may be older.
     pub(super) topology: Arc<Topology>,
     pub(super) faults: Faults,
-    /// The newest version that was given or found.
+    /// The newest version that a node has issued or found.
     pub(super) newest: Version,
-    /// Whether one process is the only [entrance](super::serving).
+    /// True if all clients come through one process; see [`serving`](super::serving).
     pub(super) is_served: bool,
 }
 
 impl Simulation {
-    /// The configuration in force (copies and vnodes are the directory's).
+    /// Returns the configuration. In a recovered cluster, `copies` and `vnodes` come from the directory.
     pub fn config(&self) -> &ClusterConfig {
         &self.config
     }
 
-    /// Returns how long messages take now.
-    pub fn latency(&self) -> &crate::sim::latency::Latency {
+    /// Returns the current latency of messages.
+    pub fn latency(&self) -> &Latency {
         self.network.latency()
     }
 
-    /// Virtual time.
+    /// Returns the virtual time.
     pub fn now(&self) -> Time {
         self.now
     }
 
-    /// Returns the newest version that a node has given or found.
-    pub fn newest_version(&self) -> Version {
+    /// Returns the newest version that a node has issued or found.
+    pub(crate) fn newest_version(&self) -> Version {
         self.newest
     }
 
-    /// Messages between nodes so far.
-    pub fn messages_sent(&self) -> u64 {
+    /// Returns the number of messages sent between nodes.
+    pub(crate) fn messages_sent(&self) -> u64 {
         self.network.counts().sent
     }
 
-    /// What the network did to messages at random.
-    pub fn random_faults(&self) -> RandomFaults {
+    /// Returns the numbers of messages that the network has dropped, duplicated and corrupted at random.
+    pub(crate) fn random_faults(&self) -> RandomFaults {
         self.network.random_faults()
+    }
+
+    /// Returns the labels of all nodes, sorted.
+    pub fn members(&self) -> Vec<String> {
+        let mut labels = self.labels_of(self.nodes.keys());
+        labels.sort_unstable();
+        labels
     }
 
     pub(super) fn event(&self, kind: &'static str) -> TraceEvent {
         TraceEvent::new(self.now, kind)
     }
 
+    pub(super) fn event_at(&self, node: NodeId, kind: &'static str) -> TraceEvent {
+        TraceEvent { node: Some(node), ..self.event(kind) }
+    }
+
     pub(super) fn label(&self, node: NodeId) -> String {
         self.labels.get(&node).map_or_else(|| node.0.to_string(), |label| String::from(&**label))
     }
 
-    pub(super) fn labels_of(&self, nodes: &[NodeId]) -> Vec<String> {
-        nodes.iter().map(|node| self.label(*node)).collect()
+    pub(super) fn labels_of<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Vec<String> {
+        nodes.into_iter().map(|node| self.label(*node)).collect()
     }
 
-    /// The node that is called exactly `label`; E133 if there is none.
+    /// Returns the ids of the hosts that pass `filter`, ascending.
+    pub(super) fn ids_where(&self, filter: impl Fn(NodeId, &Host) -> bool) -> Vec<NodeId> {
+        self.nodes.iter().filter(|(id, host)| filter(**id, host)).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the node with exactly this label, or E133.
     pub(super) fn find(&self, label: &str) -> Result<NodeId, Error> {
-        let found = self.nodes.iter().find(|(_, node)| *node.label == *label).map(|(id, _)| *id);
-        found.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.known_labels() })
+        let found = self.nodes.iter().find(|(_, host)| *host.label == *label).map(|(id, _)| *id);
+        found.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.members() })
     }
 
-    /// `--via`: E133 for a name that is unknown or leaving, E136 for a node that is down.
-    pub(super) fn named_coordinator(&self, label: &str) -> Result<NodeId, Error> {
+    /// Like [`Simulation::find`], but returns E136 if the node is down.
+    pub(super) fn find_running(&self, label: &str) -> Result<NodeId, Error> {
+        let id = self.find(label)?;
+        if self.is_down(id) { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(id) }
+    }
+
+    /// Resolves `--via`. Returns E133 for a node that is unknown or has left, and E136 for one that does not serve.
+    pub(super) fn find_coordinator(&self, label: &str) -> Result<NodeId, Error> {
         let id = self.find(label)?;
         match self.nodes.get(&id) {
-            Some(node) if node.is_retiring => {
-                Err(Error::UnknownNode { label: label.to_owned(), known: self.known_labels() })
-            }
-            Some(node) if node.is_serving() => Ok(id),
+            Some(host) if host.is_retiring => Err(Error::UnknownNode { label: label.into(), known: self.members() }),
+            Some(host) if host.is_serving() => Ok(id),
             _ => Err(Error::NodeDown { label: label.to_owned() }),
         }
     }
 
-    pub(super) fn known_labels(&self) -> Vec<String> {
-        let mut labels: Vec<String> = self.nodes.values().map(|node| node.label.to_string()).collect();
-        labels.sort_unstable();
-        labels
+    pub(super) fn process(&self, id: NodeId) -> Option<&HostProcess> {
+        self.nodes.get(&id)?.process.as_ref()
+    }
+
+    pub(super) fn process_mut(&mut self, id: NodeId) -> Option<&mut HostProcess> {
+        self.nodes.get_mut(&id)?.process.as_mut()
+    }
+
+    /// Returns the processes of the nodes that are up.
+    pub(super) fn processes(&self) -> impl Iterator<Item = (NodeId, &HostProcess)> {
+        self.nodes.iter().filter_map(|(id, host)| Some((*id, host.process.as_ref()?)))
+    }
+
+    /// Returns the store of a node that is up.
+    pub(super) fn store(&self, id: NodeId) -> Option<&Store> {
+        Some(self.process(id)?.replica().store())
+    }
+
+    /// Returns the error that has stopped the log of a node that is up.
+    pub(super) fn log_error(&self, id: NodeId) -> Option<StorageError> {
+        self.store(id)?.failure()
+    }
+
+    pub(super) fn is_down(&self, id: NodeId) -> bool {
+        self.process(id).is_none()
+    }
+
+    /// Returns true if a node is up and not paused.
+    pub(super) fn is_responsive(&self, id: NodeId) -> bool {
+        !self.is_down(id) && !self.faults.is_paused(id)
+    }
+
+    /// Returns true if a node is up and has lost data that is not restored yet.
+    pub(super) fn is_recovering(&self, id: NodeId) -> bool {
+        self.nodes.get(&id).is_some_and(Host::is_recovering)
+    }
+
+    /// Returns true if a partition separates two nodes in at least one direction.
+    pub(super) fn are_partitioned(&self, one: NodeId, other: NodeId) -> bool {
+        self.network.is_cut(one, other) || self.network.is_cut(other, one)
+    }
+
+    /// Returns E120 if every node that is up has a full disk. Then no node can take a write or vote.
+    pub(super) fn check_room(&self) -> Result<(), Error> {
+        if self.nodes.values().any(|host| host.process.is_some() && host.full_disk().is_none()) {
+            return Ok(());
+        }
+        let nodes: Vec<String> = self.processes().map(|(id, _)| self.label(id)).collect();
+        if nodes.is_empty() { Ok(()) } else { Err(Error::DiskFull { nodes }) }
+    }
+
+    /// Returns the readings of all clocks of a node.
+    pub(super) fn time_at(&self, node: NodeId) -> Now {
+        let newest = if self.is_served { self.newest } else { Version::ZERO };
+        Now { monotonic: self.monotonic(), wall: self.now_at(node), shared: self.clients_now_at(node), newest }
+    }
+
+    /// Returns the monotonic time, which nodes use to measure durations. Skew does not affect it.
+    pub(super) fn monotonic(&self) -> Time {
+        self.now.plus(BOOTED_BEFORE)
+    }
+
+    /// Returns the wall clock of a node: virtual time plus its skew.
+    pub(super) fn now_at(&self, node: NodeId) -> Time {
+        Time(self.now.0.saturating_add_signed(self.faults.skew(node)))
+    }
+
+    /// Returns the time that a node uses for versions and expiry. In a served cluster all nodes share it.
+    pub(super) fn clients_now_at(&self, node: NodeId) -> Time {
+        if self.is_served { self.now } else { self.now_at(node) }
     }
 }

@@ -1,57 +1,64 @@
-//! Simulated clients that read and write at once while the next commands go on.
+//! Simulated clients that read and write in the background while other commands run.
 //!
-//! Each asks, waits for its answer and asks again until its time is over (a closed loop), reading and
-//! writing `client:0` to `client:999`, every write another value. Any node that is up coordinates, and the way to it and
-//! back takes the network's time. Whatever becomes of an operation is counted; an error is no end, the client tries the next
-//! key. Choices come from a random stream of their own, so the clients do not shift what the network draws.
+//! Each client runs a closed loop: it sends a request, waits for the answer, and sends the next, until its time is
+//! over. It uses the keys `client:0` to `client:999`, and every write has a new value. A random serving node
+//! coordinates, and the way there and back takes the network's time. Errors are counted, and the client goes on. The
+//! clients have their own random stream, so they do not shift the draws of the network.
 //!
-//! A client that waits does not ask, so a pause would show as one slow request among thousands. The latencies are therefore
-//! corrected for coordinated omission: a request that took longer than usual counts also for those that its client would
-//! have sent meanwhile (Gil Tene, HdrHistogram). Requests that timed out count with the time that their clients waited.
+//! A waiting client sends nothing, so a pause would show as one slow request among thousands. The latencies are
+//! therefore corrected for coordinated omission (Gil Tene, HdrHistogram): a slow request also counts for those that
+//! its client would have sent meanwhile. A request that timed out counts with the time that its client waited.
 //!
-//! A read is stale when it returns an older version than the newest that had been acknowledged before it began, by the
-//! observer's [ledger](super::ack_history). Where reads and writes ask a majority there are none; at ONE there can be.
+//! A read is stale if it misses a write that was acknowledged before the read began, according to the
+//! [ack history](super::ack_history). That cannot happen with quorum reads and writes, but it can at level ONE.
 //!
-//! Caveats: a read begins when its coordinator has it, and a write is acknowledged when its coordinator answers. Together
-//! the clients ask at most 100,000 times a virtual second, so that a thousand of them can be played in about the time that
-//! they are to take; up to about two hundred ask as fast as they are answered. What power losses have taken from everyone who
-//! had confirmed it is lost, and no read without it is stale.
+//! Caveats: a read begins when its coordinator has it, and a write is acknowledged when its coordinator answers. A
+//! write that power losses took from all its replicas is lost, and missing it is not stale. All clients together send
+//! at most 100,000 requests per virtual second, so that a thousand of them run in about real time.
 
 use std::collections::BTreeMap;
 
-use super::event::SimEvent;
 use super::metrics::{OpStats, OpStatus};
 use super::report::{ClientsOptions, ClientsReport, OpReport};
-use super::{Cluster, NodeId, OperationId, RequestOptions};
+use super::{Cluster, OperationId, RequestOptions, SimEvent};
 use crate::error::Error;
 use crate::types::rng::Rng;
 use crate::types::{Key, Time, Version};
 
-/// Simulated clients, and what they have done.
+/// The largest number of simulated clients.
+pub const MAX_CLIENTS: usize = 1_000;
+/// The number of keys that they share.
+const KEYS: u64 = 1_000;
+/// The least average time between two requests of all clients together.
+const PACE: Time = Time(10);
+/// The time after which a client that was refused at once tries again.
+const PAUSE_AFTER_REFUSAL: Time = Time(1_000);
+
+/// The simulated clients of a cluster.
 #[derive(Debug, Default)]
 pub(super) struct WorkloadState {
     pub(super) running: Option<SimulatedClients>,
-    /// The report of those that ended.
-    pub(super) ended: Option<ClientsReport>,
-    pub(super) started: u64,
+    /// The report of the last run, until it is taken.
+    ended: Option<ClientsReport>,
+    /// The number of runs so far.
+    runs: u64,
 }
 
 impl WorkloadState {
-    /// Whether one of the clients waits for this operation.
+    /// Returns true if a simulated client waits for this operation.
     pub(super) fn waits_for(&self, operation: OperationId) -> bool {
         self.running.as_ref().is_some_and(|clients| clients.waiting.contains_key(&operation))
     }
 }
 
-/// The clients at work.
+/// One run of simulated clients.
 #[derive(Debug)]
 pub(super) struct SimulatedClients {
     options: ClientsOptions,
     pub(super) rng: Rng,
     started: Time,
-    /// With the time that the way to the coordinator and back takes.
-    waiting: BTreeMap<OperationId, (WorkloadOp, Time)>,
-    /// Clients that have not ended.
+    waiting: BTreeMap<OperationId, WorkloadOp>,
+    /// The number of clients that have not ended.
     active: usize,
     writes_begun: u64,
     reads: OpStats,
@@ -59,36 +66,52 @@ pub(super) struct SimulatedClients {
     stale: u64,
 }
 
-/// What a client waits for.
+/// A request that a simulated client waits for.
 #[derive(Debug)]
-enum WorkloadOp {
-    Write,
-    /// The key, and its newest version acknowledged before the read began.
-    Read(Option<(Key, Version)>),
+struct WorkloadOp {
+    is_read: bool,
+    /// For a read, the key and its newest version that was acknowledged before the read began.
+    due: Option<(Key, Version)>,
+    /// The network time from the client to the coordinator and back.
+    travel: Time,
+}
+
+impl SimulatedClients {
+    /// Returns the least time between two requests of one client.
+    fn pace(&self) -> Time {
+        Time(PACE.0 * self.options.clients as u64)
+    }
+
+    fn stats(&mut self, is_read: bool) -> &mut OpStats {
+        if is_read { &mut self.reads } else { &mut self.writes }
+    }
+
+    fn report(self, now: Time) -> ClientsReport {
+        let usual = OpStats::sum([&self.reads, &self.writes]).report("all").p50.max(self.pace());
+        let operations = vec![self.writes.corrected(usual).report("put"), self.reads.corrected(usual).report("get")];
+        ClientsReport { clients: self.options.clients, took: now.since(self.started), operations, stale: self.stale }
+    }
 }
 
 impl Cluster {
-    /// Sets clients to work; returns at once. They go on in the time that commands take, and with
-    /// [`Cluster::advance`].
+    /// Starts simulated clients and returns at once. They run whenever virtual time moves.
     ///
-    /// E135 without nodes; E401 for no client or more than [`MAX_CLIENTS`]; E203 while others are at work.
+    /// # Errors
+    /// E135 without nodes, E401 for no clients or more than [`MAX_CLIENTS`], E203 while other clients run.
     pub fn start_clients(&mut self, options: ClientsOptions) -> Result<(), Error> {
-        if self.simulation.nodes.is_empty() {
+        if self.nodes.is_empty() {
             return Err(Error::NoNodes);
-        }
-        if !(1..=MAX_CLIENTS).contains(&options.clients) {
+        } else if !(1..=MAX_CLIENTS).contains(&options.clients) {
             return Err(Error::Setting { setting: "clients", given: options.clients, least: 1, most: MAX_CLIENTS });
-        }
-        if let Some(others) = &self.workload.running {
+        } else if let Some(others) = &self.workload.running {
             return Err(Error::ClientsRunning { clients: others.active });
         }
-        self.workload.started += 1;
-        self.with_branch(|branch, _| branch.on_clients_started());
-        let rng = self.streams.stream(&format!("clients {}", self.workload.started));
+        self.workload.runs += 1;
+        self.with_branch(|branch, _| branch.clients_command = branch.command);
         self.workload.running = Some(SimulatedClients {
             options,
-            rng,
-            started: self.simulation.now,
+            rng: self.streams.stream(&format!("clients {}", self.workload.runs)),
+            started: self.now,
             waiting: BTreeMap::new(),
             active: options.clients,
             writes_begun: 0,
@@ -97,147 +120,72 @@ impl Cluster {
             stale: 0,
         });
         for _ in 0..options.clients {
-            self.queue.schedule(self.simulation.now, SimEvent::ClientTurn);
+            self.queue.schedule(self.now, SimEvent::ClientTurn);
         }
         Ok(())
     }
 
-    /// The report of clients that have ended since this was last asked.
+    /// Takes the report of the simulated clients, if they have ended since the previous call.
     pub fn take_clients(&mut self) -> Option<ClientsReport> {
         self.workload.ended.take()
     }
 
-    /// Clients at work ask for nothing more: each ends with the answer that it waits for.
+    /// Makes each simulated client end after the answer that it waits for.
     pub(crate) fn stop_clients(&mut self) {
         if let Some(clients) = &mut self.workload.running {
             clients.options.duration = self.simulation.now.since(clients.started);
         }
     }
 
-    /// One client asks for the next thing, or ends.
+    /// Sends one client's next request, or ends the client.
     pub(super) fn on_client_turn(&mut self) {
-        let Some(clients) = &mut self.workload.running else { return };
-        if self.simulation.now >= clients.until() {
+        let (Some(clients), now) = (&mut self.workload.running, self.simulation.now) else { return };
+        if now.since(clients.started) >= clients.options.duration {
             clients.active -= 1;
-            if clients.active == 0 {
-                self.end_clients();
+            if let Some(clients) = self.workload.running.take_if(|clients| clients.active == 0) {
+                self.workload.ended = Some(clients.report(now));
             }
             return;
         }
-        let (key, value) = clients.choose();
-        let serving: Vec<NodeId> = self
-            .simulation
-            .nodes
-            .iter()
-            .filter(|(_, node)| node.is_serving() && !node.is_retiring)
-            .map(|(id, _)| *id)
-            .collect();
+        let key = format!("client:{}", clients.rng.below(KEYS));
+        let is_read = clients.rng.unit() < clients.options.reads;
+        let serving = self.simulation.ids_where(|_, host| host.is_serving() && !host.is_retiring);
         let node = serving.get(clients.rng.below(serving.len().max(1) as u64) as usize).copied();
         let travel = node.map_or(Time(0), |node| self.simulation.network.round_trip(node, &mut clients.rng));
-        let options = RequestOptions {
-            level: clients.options.level,
-            via: node.map(|node| self.label(node)),
-            ..RequestOptions::default()
-        };
-        let (asked, started) = match &value {
-            Some(value) => (WorkloadOp::Write, self.start_put(key.as_bytes(), value.as_bytes(), &options)),
-            None => {
-                let due = Key::new(&key).ok().and_then(|key| self.checkers.acks.due(&key).map(|newest| (key, newest)));
-                (WorkloadOp::Read(due), self.start_get(key.as_bytes(), &options))
-            }
+        let via = node.map(|node| self.simulation.label(node));
+        let options = RequestOptions { level: clients.options.level, via, ttl: None };
+        let (due, started) = if is_read {
+            let due = Key::new(&key).ok().and_then(|key| self.checkers.acks.due(&key).map(|newest| (key, newest)));
+            (due, self.start_get(key.as_bytes(), &options))
+        } else {
+            clients.writes_begun += 1;
+            let value = format!("{}.{}", clients.started.0, clients.writes_begun);
+            (None, self.start_put(key.as_bytes(), value.as_bytes(), &options))
         };
         let Some(clients) = &mut self.workload.running else { return };
-        match started {
-            Ok(id) => {
-                clients.waiting.insert(id, (asked, travel));
-            }
-            Err(_) => {
-                clients.account(&asked).ended(OpStatus::Failed, None);
-                self.queue.schedule(self.simulation.now.plus(PAUSE_AFTER_REFUSAL), SimEvent::ClientTurn);
-            }
+        if let Ok(id) = started {
+            clients.waiting.insert(id, WorkloadOp { is_read, due, travel });
+        } else {
+            clients.stats(is_read).ended(OpStatus::Failed, None);
+            self.queue.schedule(now.plus(PAUSE_AFTER_REFUSAL), SimEvent::ClientTurn);
         }
     }
 
-    /// Notes the end of a client's operation. False if it was none of theirs.
-    pub(super) fn on_simulated_answer(
-        &mut self,
-        id: OperationId,
-        answer: &Result<OpReport, Error>,
-        ending: OpStatus,
-        took: Time,
-    ) -> bool {
-        let Some(clients) = &mut self.workload.running else { return false };
-        let Some((asked, travel)) = clients.waiting.remove(&id) else { return false };
-        if let (WorkloadOp::Read(Some((key, newest))), Ok(OpReport::Read(report))) = (&asked, answer) {
-            // What has been deleted or lost with its nodes meanwhile is nothing that a read should return.
-            let is_due = self.checkers.acks.due(key).is_some_and(|due| due >= *newest);
-            clients.stale += u64::from(is_due && report.version.is_none_or(|version| version < *newest));
+    /// Gives an answer to the simulated client that waits for it. Returns false if there is none.
+    pub(super) fn on_workload_answer(&mut self, id: OperationId, answer: &Result<OpReport, Error>, took: Time) -> bool {
+        let (Some(clients), now) = (&mut self.workload.running, self.simulation.now) else { return false };
+        let Some(WorkloadOp { is_read, due, travel }) = clients.waiting.remove(&id) else { return false };
+        if let (Some((key, newest)), Ok(OpReport::Read(report))) = (due, answer) {
+            // The read need not return a write that has since been deleted, or lost with its nodes.
+            let is_due = self.checkers.acks.due(&key) >= Some(newest);
+            clients.stale += u64::from(is_due && report.version < Some(newest));
         }
-        let waited = Some(took.plus(travel)).filter(|_| ending != OpStatus::Failed);
-        clients.account(&asked).ended(ending, waited);
-        // The way back of this request and the way there of the next take as long as both ways of this one. Time must pass, or
-        // the clients would never let it.
-        let next = self.simulation.now.plus(travel.max(Time(1)));
-        self.queue.schedule(next.max(self.simulation.now.since(took).plus(clients.pace())), SimEvent::ClientTurn);
+        let status = OpStatus::of(answer);
+        clients.stats(is_read).ended(status, (status != OpStatus::Failed).then_some(took.plus(travel)));
+        // The way back of this request and the way there of the next take one round trip. Some time must pass, or the
+        // clients would keep the clock from ever moving.
+        let next = now.plus(travel.max(Time(1))).max(now.since(took).plus(clients.pace()));
+        self.queue.schedule(next, SimEvent::ClientTurn);
         true
     }
-
-    fn end_clients(&mut self) {
-        let Some(clients) = self.workload.running.take() else { return };
-        let usual = clients.usual_interval();
-        self.workload.ended = Some(ClientsReport {
-            clients: clients.options.clients,
-            took: self.simulation.now.since(clients.started),
-            operations: vec![
-                clients.writes.corrected(usual).report("put"),
-                clients.reads.corrected(usual).report("get"),
-            ],
-            stale: clients.stale,
-        });
-    }
 }
-
-impl SimulatedClients {
-    fn until(&self) -> Time {
-        self.started.plus(self.options.duration)
-    }
-
-    /// From one request of a client to its next, at least.
-    fn pace(&self) -> Time {
-        Time(PACE.0 * self.options.clients as u64)
-    }
-
-    /// From one request of a client to its next, where nothing is in the way.
-    fn usual_interval(&self) -> Time {
-        let mut all = OpStats::default();
-        all.add(&self.reads);
-        all.add(&self.writes);
-        all.report("all").p50.max(self.pace())
-    }
-
-    /// A key, and what to write there; nothing for a read.
-    fn choose(&mut self) -> (String, Option<String>) {
-        let key = format!("client:{}", self.rng.below(KEYS));
-        if self.rng.unit() < self.options.reads {
-            return (key, None);
-        }
-        self.writes_begun += 1;
-        (key, Some(format!("{}.{}", self.started.0, self.writes_begun)))
-    }
-
-    fn account(&mut self, asked: &WorkloadOp) -> &mut OpStats {
-        match asked {
-            WorkloadOp::Read(_) => &mut self.reads,
-            WorkloadOp::Write => &mut self.writes,
-        }
-    }
-}
-
-/// The most clients at once.
-pub const MAX_CLIENTS: usize = 1_000;
-/// The keys they share.
-const KEYS: u64 = 1_000;
-/// From one request of all clients to the next, on average, at least.
-const PACE: Time = Time(10);
-/// A client that was refused at once tries again after this.
-const PAUSE_AFTER_REFUSAL: Time = Time(1_000);

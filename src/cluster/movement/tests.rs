@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::types::{Entry, Epoch, Version};
+use crate::types::{Entry, Version};
 
 fn members(labels: &[&str]) -> Vec<Member> {
     let member =
@@ -15,6 +15,10 @@ fn id(label: &str) -> NodeId {
 
 fn keys(count: u32) -> Vec<Key> {
     (0..count).map(|number| Key::new(number.to_le_bytes()).unwrap()).collect()
+}
+
+fn track(before: &[Member], after: &[Member], copies: u8, keys: &[Key]) -> MoveTracker {
+    MoveTracker::new(before, after, copies, &StoredKeys { keys: keys.to_vec(), ..StoredKeys::default() })
 }
 
 fn absorb(keys: &[Key], value: Option<&[u8]>) -> Request {
@@ -31,47 +35,47 @@ fn absorb(keys: &[Key], value: Option<&[u8]>) -> Request {
 fn a_joiner_gets_what_it_gains_and_nothing_else_has_a_reason() {
     let (old, new) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "c", "d", "e"]));
     let keys = keys(500);
-    let mut account = ExpectedMoves::new(&old, &new, 3, &keys);
+    let mut tracker = track(&old, &new, 3, &keys);
     let ring = NaiveRing::new(&new, 3);
     let (gained, rest): (Vec<Key>, Vec<Key>) =
         keys.into_iter().partition(|key| ring.owners(key.token()).contains(id("e")));
-    assert_eq!((account.minimum, account.moved_keys), (gained.len() as u64, gained.len() as u64));
-    assert!(account.modulo_moved > account.minimum);
-    account.on_request(id("e"), &absorb(&gained, Some(b"v")), Time(0));
-    account.on_request(id("e"), &absorb(&gained, Some(b"v")), Time(0));
-    account.on_request(id("e"), &absorb(&rest, None), Time(0));
-    assert_eq!((account.between_others(), account.caught_up()), (0, 0));
-    account.on_request(id("e"), &absorb(&rest[..2], Some(b"v")), Time(0));
-    assert_eq!(account.between_others(), 2, "it is not to have them");
+    assert_eq!((tracker.expected.minimum, tracker.expected.moved_keys), (gained.len() as u64, gained.len() as u64));
+    assert!(tracker.expected.modulo_moved > tracker.expected.minimum);
+    tracker.on_request(id("e"), &absorb(&gained, Some(b"v")), Time(0));
+    tracker.on_request(id("e"), &absorb(&gained, Some(b"v")), Time(0));
+    tracker.on_request(id("e"), &absorb(&rest, None), Time(0));
+    assert_eq!((tracker.between_others.len(), tracker.caught_up.len()), (0, 0));
+    tracker.on_request(id("e"), &absorb(&rest[..2], Some(b"v")), Time(0));
+    assert_eq!(tracker.between_others.len(), 2, "it is not to have them");
     // Another node either had the key before, or has no business with it.
-    account.on_request(id("a"), &absorb(&rest, Some(b"v")), Time(0));
+    tracker.on_request(id("a"), &absorb(&rest, Some(b"v")), Time(0));
     let had = rest.iter().filter(|key| ring.owners(key.token()).contains(id("a"))).count();
-    assert_eq!(account.caught_up(), had as u64);
-    assert_eq!(account.between_others(), 2 + (rest.len() - had) as u64);
+    assert_eq!(tracker.caught_up.len(), had);
+    assert_eq!(tracker.between_others.len(), 2 + rest.len() - had);
 }
 
 #[test]
 fn heirs_get_what_the_leaver_had() {
     let (old, new) = (members(&["a", "b", "c", "d"]), members(&["a", "b", "c"]));
     let keys = keys(500);
-    let mut account = ExpectedMoves::new(&old, &new, 2, &keys);
+    let mut tracker = track(&old, &new, 2, &keys);
     let (before, after) = (NaiveRing::new(&old, 2), NaiveRing::new(&new, 2));
     let heir_of = |key: &Key| {
         let gained = after.owners(key.token()).without(&before.owners(key.token()));
         gained.as_slice().first().copied()
     };
-    assert_eq!(account.minimum, keys.iter().filter(|key| heir_of(key).is_some()).count() as u64);
+    assert_eq!(tracker.expected.minimum, keys.iter().filter(|key| heir_of(key).is_some()).count() as u64);
     for key in &keys {
         if let Some(heir) = heir_of(key) {
-            account.on_request(heir, &absorb(std::slice::from_ref(key), Some(b"v")), Time(0));
+            tracker.on_request(heir, &absorb(std::slice::from_ref(key), Some(b"v")), Time(0));
         }
     }
-    assert_eq!((account.between_others(), account.caught_up()), (0, 0));
+    assert_eq!((tracker.between_others.len(), tracker.caught_up.len()), (0, 0));
     let unmoved = keys.iter().find(|key| heir_of(key).is_none()).unwrap();
     let owners = before.owners(unmoved.token());
     let stranger = ["a", "b", "c"].map(id).into_iter().find(|node| !owners.contains(*node)).unwrap();
-    account.on_request(stranger, &absorb(std::slice::from_ref(unmoved), Some(b"v")), Time(0));
-    assert_eq!(account.between_others(), 1);
+    tracker.on_request(stranger, &absorb(std::slice::from_ref(unmoved), Some(b"v")), Time(0));
+    assert_eq!(tracker.between_others.len(), 1);
 }
 
 #[test]
@@ -88,17 +92,17 @@ fn new_primaries_are_those_of_a_plain_count() {
             on_ring: keys.iter().filter(is_moved).count() as u64,
             by_modulo: keys.iter().filter(would_move).count() as u64,
         };
-        assert_eq!(ExpectedMoves::new(&members(old), &members(new), 3, &keys).new_primaries, Some(expected));
+        assert_eq!(track(&members(old), &members(new), 3, &keys).expected.new_primaries, Some(expected));
     }
     // As in every textbook: of 4 to 5 nodes four keys of five, where a ring moves one.
-    let grown = ExpectedMoves::new(&members(&five[..4]), &members(&five), 3, &keys).new_primaries.unwrap();
+    let grown = track(&members(&five[..4]), &members(&five), 3, &keys).expected.new_primaries.unwrap();
     assert!((3_900..4_100).contains(&grown.by_modulo) && grown.on_ring < 1_500, "{grown:?}");
 }
 
 #[test]
 fn primaries_are_not_compared_where_it_says_nothing() {
     let compared = |old: &[&str], new: &[&str], copies, count| {
-        ExpectedMoves::new(&members(old), &members(new), copies, &keys(count)).new_primaries.is_some()
+        track(&members(old), &members(new), copies, &keys(count)).expected.new_primaries.is_some()
     };
     assert!(compared(&["a", "b"], &["a", "b", "c"], 2, 100));
     assert!(!compared(&["a", "b"], &["a", "b", "c"], 3, 100), "each has every key");
@@ -109,12 +113,12 @@ fn primaries_are_not_compared_where_it_says_nothing() {
 
 #[test]
 fn modulo_placement_takes_the_next_nodes_by_label() {
-    let modulo = ModuloPlacement::new(&members(&["c", "a", "b"]), 2);
+    let modulo = MemberSet::new(&members(&["c", "a", "b"]), 2);
     for key in keys(20) {
         let first = (key.token().0 % 3) as usize;
         let expected: Replicas = [["a", "b"], ["b", "c"], ["c", "a"]][first].map(id).into_iter().collect();
-        assert_eq!(modulo.owners(&key), expected);
+        assert_eq!(modulo.by_modulo(&key), expected);
     }
-    assert!(ModuloPlacement::new(&[], 2).owners(&keys(1)[0]).is_empty());
-    assert_eq!(ModuloPlacement::new(&members(&["a"]), 3).owners(&keys(1)[0]).len(), 1);
+    assert!(MemberSet::new(&[], 2).by_modulo(&keys(1)[0]).is_empty());
+    assert_eq!(MemberSet::new(&members(&["a"]), 3).by_modulo(&keys(1)[0]).len(), 1);
 }

@@ -154,12 +154,12 @@ impl Fault {
     /// Returns true if healing `scope` ends this fault.
     pub fn is_in(&self, scope: HealScope) -> bool {
         let own = match self {
-            Fault::Partition { .. } | Fault::Drop { .. } | Fault::Duplicate { .. } | Fault::Latency(_) => {
+            Self::Partition { .. } | Self::Drop { .. } | Self::Duplicate { .. } | Self::Latency(_) => {
                 HealScope::Network
             }
-            Fault::Skew { .. } => HealScope::Clock,
-            Fault::Disk { .. } => HealScope::Disk,
-            Fault::Slow { .. } | Fault::Pause { .. } | Fault::ScheduledKill { .. } => HealScope::All,
+            Self::Skew { .. } => HealScope::Clock,
+            Self::Disk { .. } => HealScope::Disk,
+            Self::Slow { .. } | Self::Pause { .. } | Self::ScheduledKill { .. } => HealScope::All,
         };
         scope == HealScope::All || scope == own
     }
@@ -179,12 +179,9 @@ impl Fault {
     /// Returns the affected node, or `None` for a network fault.
     pub fn node(&self) -> Option<&str> {
         match self {
-            Fault::Slow { node, .. }
-            | Fault::Skew { node, .. }
-            | Fault::Pause { node }
-            | Fault::ScheduledKill { node, .. }
-            | Fault::Disk { node, .. } => Some(node),
-            Fault::Partition { .. } | Fault::Drop { .. } | Fault::Duplicate { .. } | Fault::Latency(_) => None,
+            Self::Slow { node, .. } | Self::Skew { node, .. } | Self::Disk { node, .. } => Some(node),
+            Self::Pause { node } | Self::ScheduledKill { node, .. } => Some(node),
+            Self::Partition { .. } | Self::Drop { .. } | Self::Duplicate { .. } | Self::Latency(_) => None,
         }
     }
 }
@@ -213,13 +210,7 @@ impl fmt::Display for Fault {
 impl KillStage {
     /// Returns the words for the trace and for `status`.
     pub(in crate::cluster) fn description(self) -> &'static str {
-        match self {
-            KillStage::Fencing => "dies at fencing",
-            KillStage::Copying => "dies at copying",
-            KillStage::Reading => "dies at reading",
-            KillStage::Retiring => "dies at retiring",
-            KillStage::Settled => "dies at settled",
-        }
+        ["dies at fencing", "dies at copying", "dies at reading", "dies at retiring", "dies at settled"][self as usize]
     }
 
     /// Returns the stage of the topology, or `None` for `Settled`. Both enums list the stages in the same order.
