@@ -1,8 +1,7 @@
-//! Requests to a replica, its replies, and its refusals. For each: who sends it, why, and what its loss does.
+//! Requests to a replica, its replies, and its refusals. Each says who sends it and why.
 //!
-//! Every request can be sent again: applying one twice leaves what applying it once left. A refusal always means that
-//! nothing of the request was applied, but for [`Refusal::Stopped`] and [`Refusal::ReadOnly`], whose write may have
-//! reached the disk in part.
+//! Requests are idempotent, so the sender repeats one until it gets an answer. A refused request has not been applied,
+//! except after [`Refusal::Stopped`] and [`Refusal::ReadOnly`]: there a part of the write may have reached the disk.
 
 use std::sync::Arc;
 
@@ -12,244 +11,139 @@ use super::membership::DataHealth;
 use crate::topology::Topology;
 use crate::types::{Entry, Epoch, Key, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
 
-/// What a replica is asked.
+/// A request to a replica.
+///
+/// `epoch` is the epoch of the sender's topology, and must equal the replica's. Lists of ranges are ascending and
+/// disjoint. Lists of keys are at most one [page](crate::types::Limits::page_keys) long. A lost request is sent again;
+/// for a lost read, the coordinator also asks another replica.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request {
-    /// From a coordinator to every replica, for a client's put or delete, to those a read finds stale, and to those that
-    /// were out of reach: hold this version, unless a newer one is held. Lost: sent again until the deadline, a hint until
-    /// it expires.
-    Put {
-        /// The plan's epoch.
-        epoch: Epoch,
-        /// The key.
-        key: Key,
-        /// The version, tombstones included.
-        entry: Entry,
-        /// Where it comes from.
-        origin: Origin,
-    },
-    /// From a coordinator, for a client's get: the newest version held, with its value. Lost: another replica is asked.
-    Get {
-        /// The plan's epoch.
-        epoch: Epoch,
-        /// The key.
-        key: Key,
-    },
-    /// From a coordinator that has the value from elsewhere, to know whether it is the newest: only the version of the
-    /// newest version held. Lost: another replica is asked.
-    Version {
-        /// The plan's epoch.
-        epoch: Epoch,
-        /// The key.
-        key: Key,
-    },
-    /// From the leader at each stage, and from a coordinator that met a replica of an older epoch: adopt this topology
-    /// durably before answering anything else. A node that gains ranges at Fencing first discards what it still
-    /// holds of them. Lost: sent again; meanwhile the replica refuses newer requests as [`Refusal::Behind`].
-    Fence {
-        /// The topology to adopt.
-        topology: Arc<Topology>,
-    },
-    /// From the leader to a donor, to copy `ranges` page by page or to compare what is held: one
-    /// [page](crate::types::Limits::page_keys) of their versions after `after`. Lost: sent again.
-    Page {
-        /// The leader's epoch; the donor must be at it exactly.
-        epoch: Epoch,
-        /// Ascending, disjoint.
-        ranges: Arc<[TokenRange]>,
-        /// The last key of the page before.
-        after: Option<Key>,
-        /// Whether values are wanted, or only versions.
-        values: bool,
-    },
-    /// From the leader to a donor: these keys with their values (those a `Confirm` found missing). Lost: sent again.
-    Entries {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// At most a page of keys.
-        keys: Vec<Key>,
-    },
-    /// From the leader to a replica that was not there when they were deleted: drop the values of these keys at or below
-    /// these floors, which another, sound replica has. Lost: sent again.
-    Drop {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// At most a page of keys.
-        deleted: Vec<(Key, Version)>,
-    },
-    /// From the leader to a replica that gains or lacks them: merge these versions. Lost: sent again; merging twice is
-    /// harmless.
-    Absorb {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// With the first page of a range: what the donor has promised of it, which the receiver promises first.
-        floors: Vec<RangeFloor>,
-        /// A page.
-        entries: Vec<(Key, Entry)>,
-    },
-    /// From the leader to a new owner, before an old one drops what it holds: which of these does it not hold, at this
-    /// version or a newer? Lost: sent again.
-    Confirm {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// A page of versions.
-        versions: Vec<(Key, Version)>,
-    },
-    /// From the leader to a replica that has absorbed pages, before it relies on them: make everything durable. Lost:
-    /// sent again.
-    Sync {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// Of ranges that are complete now: the donors' floors. Before, they would have refused the donors' values.
-        floors: Vec<RangeFloor>,
-    },
-    /// From the leader to every owner, to compare them without their versions: the sums of what is held. Lost: sent again.
-    Digest {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// Lists of ranges, each ascending; no two share any. A digest of each is wanted.
-        groups: Vec<Arc<[TokenRange]>>,
-    },
-    /// From the leader to every owner, before it compares them to raise a floor: take nothing from a client, and no hint, at
-    /// or below this, unless it changes nothing. Lost: sent again. A promise without the floor is harmless: no clock is
-    /// behind it for long. Sent once more in place of `Sync`; a replica that has lost data refuses it.
-    Promise {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// Ascending, disjoint.
-        ranges: Arc<[TokenRange]>,
-        /// Up to where.
-        version: Version,
-    },
-    /// From the leader to every owner, once all of them have promised, are equal, and have synced: what is not held at or
-    /// below this was deleted, and tombstones may go. Lost: sent again; one owner without it is harmless, and gets the
-    /// next.
-    RaiseFloor {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// Ascending, disjoint.
-        ranges: Arc<[TokenRange]>,
-        /// The floor.
-        version: Version,
-    },
-    /// From the leader to a replica that was recovering, once its ranges are merged: answer reads again. Lost: sent
-    /// again.
-    Restored {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-    },
-    /// From the leader to a replica that lost these ranges and has handed over: drop what it holds of them. Lost:
-    /// sent again. A late duplicate is harmless: the epoch must be exactly this.
-    Discard {
-        /// The leader's epoch, exactly.
-        epoch: Epoch,
-        /// Ascending, disjoint.
-        ranges: Arc<[TokenRange]>,
-    },
+    /// From a coordinator, for a client's put or delete, a read repair or a hint: store `entry`, which may be a
+    /// tombstone, unless you have a newer one.
+    Put { epoch: Epoch, key: Key, entry: Entry, origin: Origin },
+    /// From a coordinator, for a client's get: return your entry for `key`, with its value.
+    Get { epoch: Epoch, key: Key },
+    /// From a coordinator that gets the value from another replica: return only the version of your entry.
+    Version { epoch: Epoch, key: Key },
+    /// From the leader at each stage of a ring change, and from a coordinator that got [`Refusal::Behind`]: adopt
+    /// `topology` durably before you answer anything else.
+    Fence { topology: Arc<Topology> },
+    /// From the leader to a donor, to copy or compare `ranges`: return the page of entries that follows the key
+    /// `after`. Without `values`, return only their versions.
+    Page { epoch: Epoch, ranges: Arc<[TokenRange]>, after: Option<Key>, values: bool },
+    /// From the leader to a donor: return the entries of `keys`, which a `Confirm` found missing elsewhere.
+    Entries { epoch: Epoch, keys: Vec<Key> },
+    /// From the leader to a replica that missed deletes: drop each key's value if it is at or below the given floor.
+    /// The floors come from a replica that is not recovering.
+    Drop { epoch: Epoch, deleted: Vec<(Key, Version)> },
+    /// From the leader to a replica that gains or lacks `entries`: merge them by version. The first page of a range
+    /// carries the donor's `floors` and promises; the receiver makes the same promises before it merges.
+    Absorb { epoch: Epoch, floors: Vec<RangeFloor>, entries: Vec<(Key, Entry)> },
+    /// From the leader to a new owner, before an old owner discards its data: name the keys that you lack or have in
+    /// an older version.
+    Confirm { epoch: Epoch, versions: Vec<(Key, Version)> },
+    /// From the leader to a replica that has absorbed pages: make them durable, and take the donors' `floors` for the
+    /// ranges that are now complete. Raised earlier, these floors would have refused the donors' values.
+    Sync { epoch: Epoch, floors: Vec<RangeFloor> },
+    /// From the leader to every owner, to compare them cheaply: return a digest for each group of ranges. The groups
+    /// do not overlap.
+    Digest { epoch: Epoch, groups: Vec<Arc<[TokenRange]>> },
+    /// From the leader to every owner, before it compares them to raise a floor: refuse puts and hints at or below
+    /// `version` from now on, unless they change nothing. If no floor follows, no harm is done: all clocks soon pass
+    /// `version`. The leader repeats it in place of `Sync`, because a replica that has lost data refuses it.
+    Promise { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
+    /// From the leader to every owner, after all have promised, are equal and have synced: raise the floor to
+    /// `version`. At or below it, a missing key is a deleted key, so tombstones may go. An owner that misses this gets
+    /// the next floor.
+    RaiseFloor { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
+    /// From the leader to a recovering replica whose ranges have been rebuilt: answer reads again.
+    Restored { epoch: Epoch },
+    /// From the leader to a replica that has handed `ranges` over: drop their data. A late duplicate is harmless,
+    /// because its epoch no longer matches.
+    Discard { epoch: Epoch, ranges: Arc<[TokenRange]> },
 }
 
-/// Where the version of a [`Request::Put`] comes from.
+impl Request {
+    /// Returns the epoch of the sender's topology.
+    pub fn epoch(&self) -> Epoch {
+        match self {
+            Request::Fence { topology } => topology.epoch(),
+            Request::Put { epoch, .. }
+            | Request::Get { epoch, .. }
+            | Request::Version { epoch, .. }
+            | Request::Page { epoch, .. }
+            | Request::Entries { epoch, .. }
+            | Request::Drop { epoch, .. }
+            | Request::Absorb { epoch, .. }
+            | Request::Confirm { epoch, .. }
+            | Request::Sync { epoch, .. }
+            | Request::Digest { epoch, .. }
+            | Request::Promise { epoch, .. }
+            | Request::RaiseFloor { epoch, .. }
+            | Request::Restored { epoch }
+            | Request::Discard { epoch, .. } => *epoch,
+        }
+    }
+}
+
+/// The source of the entry in a [`Request::Put`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Origin {
-    /// From a client: nobody may have it yet.
+    /// A client's write. No replica may have it yet.
     Client,
-    /// From a coordinator that kept it for a replica out of reach: nobody else may have it.
+    /// A hint that a coordinator kept for an unreachable replica. No other replica may have it.
     Hint,
-    /// From another replica, where a read met it.
+    /// Another replica, where a read found it.
     ReadRepair,
 }
 
-/// What a replica answers to whoever asked, once the log position it depends on is committed. What it has done stays
-/// done if the reply is lost: for the one who asked that is as if the request was, and it asks again.
+/// A replica's answer to a request that it has carried out.
+///
+/// A reply leaves only after the log position that it depends on is committed. If it is lost, the sender repeats the
+/// request. `token` is the token of the key that the replica served.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Reply {
-    /// To `Put`: this version or a newer one is held. Carries the newer version when there is one.
-    Stored {
-        /// The token of the key.
-        token: Token,
-        /// A newer version that made this one invisible.
-        newer: Option<Version>,
-    },
-    /// To `Get`.
-    Value {
-        /// The token of the key.
-        token: Token,
-        /// The newest version held.
-        entry: Option<Entry>,
-        /// Where none is held, the range's floor: what any replica has at or below it was deleted.
-        floor: Version,
-    },
-    /// To `Version`.
-    Version {
-        /// The token of the key.
-        token: Token,
-        /// The version of the newest version held.
-        version: Option<Version>,
-        /// As in `Value`.
-        floor: Version,
-    },
-    /// To `Fence`: durably at this epoch (or already at a newer one).
-    Fenced {
-        /// The replica's epoch now.
-        epoch: Epoch,
-        /// What its data is like.
-        condition: DataHealth,
-    },
-    /// To `Page` with values, and to `Entries`.
-    Page {
-        /// Versions in (token, key) order.
-        entries: Vec<(Key, Entry)>,
-        /// Whether more follow after the last.
-        more: bool,
-        /// With a first page: the floors of the ranges, without which nobody must be given them.
-        floors: Vec<RangeFloor>,
-    },
-    /// To `Page` without values.
-    Versions {
-        /// Versions in (token, key) order.
-        versions: Vec<(Key, Version)>,
-        /// Whether more follow after the last.
-        more: bool,
-    },
+    /// To `Put`: the replica has this version, or the `newer` one that hides it.
+    Stored { token: Token, newer: Option<Version> },
+    /// To `Get`: the replica's entry. If it has none, `floor` is the floor of the key's range: any entry at or below
+    /// it, on any replica, was deleted.
+    Value { token: Token, entry: Option<Entry>, floor: Version },
+    /// To `Version`: like `Value`, but with only the entry's version.
+    Version { token: Token, version: Option<Version>, floor: Version },
+    /// To `Fence`: the replica is durably at `epoch`, which may be newer than the request's.
+    Fenced { epoch: Epoch, condition: DataHealth },
+    /// To `Page` with values, and to `Entries`: entries in (token, key) order, and whether `more` follow. A first page
+    /// carries the `floors` of its ranges: no replica may get a range without its floor.
+    Page { entries: Vec<(Key, Entry)>, more: bool, floors: Vec<RangeFloor> },
+    /// To `Page` without values: versions in (token, key) order, and whether `more` follow.
+    Versions { versions: Vec<(Key, Version)>, more: bool },
     /// To `Absorb`.
     Absorbed {
-        /// Keys of the page that hold a visible value.
+        /// The keys of the page that have a value.
         arrived: u64,
-        /// Those of them that the replica did not hold at all before.
+        /// The arrived keys for which the replica had no entry before.
         fresh: u64,
-        /// Bytes of keys and values that arrived.
+        /// The size of the arrived keys and their values.
         bytes: u64,
-        /// Those of them that belong to fresh keys.
+        /// The size of the fresh keys and their values.
         fresh_bytes: u64,
-        /// Versions of the page, tombstones too, that were news to the replica.
+        /// The entries of the page that changed the replica, tombstones included.
         applied: u64,
     },
-    /// To `Confirm`.
-    Missing {
-        /// The keys that are missing or older here, in the order asked.
-        keys: Vec<Key>,
-        /// Those that are not held because they were deleted for good, with the floor that says so. A recovering replica
-        /// names none.
-        deleted: Vec<(Key, Version)>,
-    },
-    /// To `Drop`.
-    Dropped {
-        /// Values that were still held.
-        dropped: u64,
-    },
-    /// To `Digest`. What is counted has been committed.
-    Digests {
-        /// In the order asked.
-        digests: Vec<RangeDigest>,
-        /// What time it was there, by the clock that judges versions.
-        now: Time,
-    },
+    /// To `Confirm`: the `keys` that the replica lacks or has in an older version, in the order of the request.
+    /// `deleted` has the keys that it lacks because their tombstones were collected, each with the floor that proves
+    /// it. A recovering replica leaves `deleted` empty.
+    Missing { keys: Vec<Key>, deleted: Vec<(Key, Version)> },
+    /// To `Drop`: the number of values that the replica still had.
+    Dropped { dropped: u64 },
+    /// To `Digest`: digests of committed data, in the order of the request, and the replica's wall clock.
+    Digests { digests: Vec<RangeDigest>, now: Time },
     /// To `Sync`, `Restored`, `Discard`, `Promise` and `RaiseFloor`: done, durably.
     Done,
 }
 
 impl Reply {
-    /// The token of the key that the replica served, where the request was about one key.
+    /// Returns the token of the key that the replica served, if the request was about one key.
     pub fn token(&self) -> Option<Token> {
         match self {
             Reply::Stored { token, .. } | Reply::Value { token, .. } | Reply::Version { token, .. } => Some(*token),
@@ -258,36 +152,24 @@ impl Reply {
     }
 }
 
-/// Why a replica did not do what it was asked, told to whoever asked. Lost: as with a reply, it is asked again.
+/// The reason why a replica did not carry out a request. If it is lost, the sender repeats the request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Refusal {
-    /// The request is of an older epoch. Carries the topology to plan anew with.
-    Stale {
-        /// The replica's topology.
-        topology: Arc<Topology>,
-    },
-    /// The request is of a newer epoch than the replica's. The sender teaches it with `Fence` and asks again.
-    Behind {
-        /// The replica's epoch.
-        epoch: Epoch,
-    },
-    /// The replica is in no set that holds the key at this epoch (RING-6). Only a faulty sender meets this.
+    /// The request has an older epoch than the replica. The sender plans again with the replica's `topology`.
+    Stale { topology: Arc<Topology> },
+    /// The replica is still at the older `epoch`. The sender sends a `Fence`, then repeats the request.
+    Behind { epoch: Epoch },
+    /// The node is not a replica of the key in this epoch (RING-6). Only a faulty sender gets this.
     NotReplica,
-    /// The version is more than 500 ms ahead of the replica's clock.
-    FutureVersion {
-        /// By how many microseconds.
-        ahead_us: u64,
-    },
-    /// The version is at or below the range's floor and the key is not held: it may have been deleted since. Or it is new,
-    /// and at or below what the replica has promised to take. A put takes a new version above that.
-    BelowFloor {
-        /// The floor, or the promise.
-        floor: Version,
-    },
-    /// The node lost data it had acknowledged and has not merged it back: it takes writes, but answers no reads.
+    /// The version is `ahead_us` microseconds ahead of the replica's clock, which is more than 500 ms.
+    FutureVersion { ahead_us: u64 },
+    /// The version is at or below `floor`. Either that is the range's floor and the key is missing, so it may have been
+    /// deleted since; or it is a [promise](Request::Promise). The put needs a higher version.
+    BelowFloor { floor: Version },
+    /// The node has lost acknowledged data and is not rebuilt yet. It takes writes, but answers no reads.
     Recovering,
-    /// The disk is full: the node reads, and takes no write until restarted (E120).
+    /// The disk is full. The node answers reads, but takes no write until it restarts (E120).
     ReadOnly,
-    /// A write or flush failed: what is on disk is unknown, so the node acknowledges nothing more (E121).
+    /// A write or a sync failed. The state of the disk is unknown, so the node acknowledges nothing more (E121).
     Stopped,
 }

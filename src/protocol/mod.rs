@@ -1,4 +1,24 @@
-//! What nodes say to each other, and the machines that decide by it. Nothing here has a clock, a lock or a socket.
+//! The messages between nodes, and the state machines that decide what to send.
+//!
+//! Code belongs here if it decides something and needs no clock, lock, disk or socket. Time and randomness are
+//! arguments, and effects are returned. So the simulator, `kvsim node` and the embedded store run the same code.
+//!
+//! | to learn | see |
+//! |---|---|
+//! | how a put or a get runs, with retries and read repair | [`operation`] |
+//! | when enough replicas have answered | [`quorum`] |
+//! | how a write gets its version | [`hlc`] |
+//! | how a replica gets the writes that it missed | [`hints`], and anti-entropy in [`ring_change`] |
+//! | which nodes are up | [`membership`], [`detector`] |
+//! | which node leads, and which topology is committed | [`election`] |
+//! | how data moves when nodes join or leave | [`ring_change`] |
+//! | how one node combines the last three | [`agent`] |
+//! | the messages themselves | [`message`], [`envelope`] |
+//!
+//! Tests: each machine has golden scripts in its folder `scripts/` (see `src/protocol/testing.rs`), and property tests
+//! in its `tests.rs` and `tests/`. `tests/ring_change.rs` covers ring changes. Campaigns run all machines together.
+
+#![allow(missing_docs, reason = "the doc of an enum's variant describes its fields")]
 
 pub mod agent;
 pub mod detector;

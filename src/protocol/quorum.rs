@@ -2,11 +2,11 @@
 //!
 //! A [`Tally`] holds the replica sets of one operation and two bits per member: acknowledged, failed. While a ring
 //! change moves the key there are two sets, each with its own need, and both must be won (MOVE-1): a replica that is
-//! in both counts in both, one of the new set alone never stands in for the old. Nothing is allocated; a vote and a
-//! verdict cost a few instructions a replica.
+//! in both sets counts in both; a replica of the new set never stands in for one of the old. Nothing is allocated; a
+//! vote and a verdict cost a few instructions per replica.
 //!
-//! Caveat: the tally believes whoever votes. That a node was asked at all, and that its answer belongs to this
-//! operation, is checked by [`Operation`](super::operation::Operation).
+//! Caveat: the tally counts every vote that it is given. [`Operation`](super::operation::Operation) checks that a
+//! node was asked, and that its answer belongs to this operation.
 
 use crate::topology::Need;
 use crate::types::NodeId;
@@ -14,7 +14,7 @@ use crate::types::NodeId;
 #[cfg(test)]
 mod tests;
 
-/// What the votes so far mean.
+/// The result of the votes so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
     /// Not decided.
@@ -33,13 +33,13 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// No votes yet. With `next`, both sets must be won.
+    /// Creates a tally without votes. With `next`, both sets must be won.
     #[inline]
     pub fn joint(current: &Need, next: Option<&Need>) -> Tally {
         Tally { current: Votes::new(current), next: next.map(Votes::new) }
     }
 
-    /// `node` acknowledged. Counts once in each set it belongs to; withdraws an earlier failure.
+    /// Counts the acknowledgement of `node`, once in each set that it belongs to. Replaces an earlier failure.
     #[inline]
     pub fn ack(&mut self, node: NodeId) {
         for votes in self.sets_mut() {
@@ -49,14 +49,14 @@ impl Tally {
         }
     }
 
-    /// `node` will not acknowledge. Ignored if it has.
+    /// Records that `node` will not acknowledge. Does nothing if it already has.
     pub fn fail(&mut self, node: NodeId) {
         for votes in self.sets_mut() {
             votes.failed |= votes.bit(node) & !votes.acked;
         }
     }
 
-    /// What the votes mean. One lost set loses the whole, whatever the other says.
+    /// Returns the result so far. If one set is lost, the whole is lost.
     #[inline]
     pub fn verdict(&self) -> Verdict {
         let next = self.next.as_ref().map_or(Verdict::Won, Votes::verdict);
@@ -67,7 +67,7 @@ impl Tally {
         }
     }
 
-    /// Answers needed of the first set that lacks them; `None` when the tally is won.
+    /// Returns the quorum size of the first set that is not won, or `None` if all are.
     pub fn lacking(&self) -> Option<u8> {
         let sets = [Some(&self.current), self.next.as_ref()];
         sets.into_iter().flatten().find(|votes| votes.verdict() != Verdict::Won).map(|votes| votes.set.need)
@@ -79,7 +79,7 @@ impl Tally {
     }
 }
 
-/// Votes of one set. Bit i is the i-th replica's; no bit is in both masks.
+/// The votes of one set. Bit i belongs to the i-th replica; no bit is in both masks.
 #[derive(Clone, Debug)]
 struct Votes {
     set: Need,
@@ -96,7 +96,7 @@ impl Votes {
         Votes { set: *set, acked: 0, failed: 0 }
     }
 
-    /// The bit of `node`; none if it is not in the set.
+    /// Returns the bit of `node`, or 0 if it is not in the set.
     #[inline]
     fn bit(&self, node: NodeId) -> u8 {
         self.set.replicas.as_slice().iter().position(|replica| *replica == node).map_or(0, |index| 1 << index)
