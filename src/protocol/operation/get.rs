@@ -1,398 +1,313 @@
-//! A get: when it has read enough, which version wins, and what must be written back before it may be answered.
+//! A get with read repair: reads a quorum, picks the newest entry, and writes it back to stale replicas.
 //!
-//! Reading is the first half of an atomic register (Attiya, Bar-Noy, Dolev, "Sharing Memory Robustly in
-//! Message-Passing Systems", 1995): once the tally of answers is won, the newest version among them is at least the
-//! newest that was acknowledged before the get began (KV-3), because every reply was made after that moment by a
-//! replica the write quorum meets. Writing it back until the write plan's tally is won is the second half: whoever
-//! reads after this answer meets it too (KV-5). From the moment the write-back begins the winner stays what it is,
-//! unless a floor refuses it: a version that turns up later belongs to a write that had not been acknowledged when
-//! the get began, and may be ordered after it; and an answer to the write-back must not be taken for one about
-//! another version. A replica that says it holds a newer one holds "at least this", which is all that a later read
-//! relies on.
+//! The two halves are those of an atomic register (Attiya, Bar-Noy, Dolev, "Sharing Memory Robustly in Message-Passing
+//! Systems", 1995).
 //!
-//! Below a majority there is no such promise, and nobody waits: where the driver wants it, all other replicas are asked for
-//! their versions once the client has its answer, and the newest is sent to whoever lacks it (Dynamo, DeCandia et al.
-//! 2007, section 5).
+//! 1. **Read.** Every read quorum overlaps every write quorum. So the newest version among the answers, the *winner*,
+//!    is at least as new as every write acknowledged before the get began (KV-3).
+//! 2. **Write back** (`Get::read_repair`). The get answers only when a write quorum has the winner, so every later
+//!    read finds it too (KV-5). A replica that has a newer version counts as having it.
+//!
+//! Once the write-back has begun the winner is fixed, unless a floor refuses it. A version that turns up later was not
+//! acknowledged when the get began, so it may be ordered after the get. And acknowledgements of the write-back must not
+//! count for another version.
+//!
+//! Below a majority there is no such guarantee, and the client does not wait for repairs. If the driver wants it, the
+//! other replicas are asked for their versions after the answer, and the stale ones get the newest entry (DeCandia et
+//! al., "Dynamo", 2007, section 5).
 
 use std::collections::BTreeSet;
 
-use super::node_list::NodeList;
-use super::progress::PendingReplan;
+use super::progress::{PendingReplan, ProgressState};
 use super::read::QuorumRead;
-use super::write::QuorumWrite;
-use super::{Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
+use super::write::{QuorumWrite, is_done};
+use super::{MissingReplicas, NodeList, Operation, Outcome, RETRY_EVERY, Step, WIDEN_AFTER};
 use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
 use crate::topology::{ReadPlan, WritePlan};
 use crate::types::{Entry, Key, NodeId, Time, Version};
 
-/// See the module's page.
+/// The state of [`Operation::Get`].
 #[derive(Debug)]
-pub(super) struct Get {
-    pub(super) reading: QuorumRead,
-    /// The version that won, once one has.
+pub struct Get {
+    pub(super) read: QuorumRead,
+    /// The newest entry of the quorum, once it is known.
     winner: Option<Entry>,
     repair_plan: WritePlan,
-    /// The write-back of the winner. In a box, since agreement is the rule.
+    /// The write-back of the winner. Boxed, because replicas usually agree.
     repair: Option<Box<QuorumWrite>>,
-    /// Who is believed dead.
-    absent: NodeList,
-    /// Whether the others are compared after an answer below a majority.
+    /// Set if the answer waits until a write quorum has the winner.
+    is_blocking: bool,
+    /// See [`Operation::repair_in_background`].
     in_background: bool,
-    key: Key,
-    phase: GetState,
-    replans: PendingReplan,
-    /// The deadline has passed: nothing is sent.
-    ended: bool,
-    tick_at: Time,
+    state: GetState,
+    replan: PendingReplan,
+    /// Set at the deadline. Nothing is sent afterwards.
+    timed_out: bool,
+    retry_at: Time,
     deadline: Time,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum GetState {
-    /// Collecting versions, then the value of the newest.
-    Reading,
-    /// The winner is being written back.
-    Repairing,
-    /// To be answered.
-    Ending(GetResult),
-    /// Found, and said so; the replicas that were not asked are being asked for their versions.
+    /// The client has no answer yet: the get reads, or writes back if it has a `repair`.
+    Open,
+    /// The client has its answer. The other replicas are being asked for their versions.
     Comparing,
-    /// Found, and said so; replies still come.
+    /// The client has its answer. Replies may still arrive.
     Answered,
-    /// Nothing more will come of it.
     Closed,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum GetResult {
-    Found,
-    Failed,
-    Indeterminate,
+impl Operation {
+    /// Starts a get that reads by `plan` and repairs stale replicas by `repair`. Replicas that are `absent` (believed
+    /// dead) are asked last.
+    #[inline]
+    pub fn get(plan: ReadPlan, repair: WritePlan, key: Key, absent: NodeList, now: Time, deadline: Time) -> Operation {
+        Operation::Get(Get {
+            read: QuorumRead::new(plan, key, absent),
+            winner: None,
+            repair_plan: repair,
+            repair: None,
+            is_blocking: plan.blocking_repair,
+            in_background: false,
+            state: GetState::Open,
+            replan: PendingReplan::default(),
+            timed_out: false,
+            retry_at: now.plus(WIDEN_AFTER),
+            deadline,
+        })
+    }
+
+    /// Makes a get below a majority compare all replicas after its answer, and repair the stale ones. For drivers that
+    /// can do so without delaying the client.
+    pub fn repair_in_background(&mut self) {
+        self.as_get().in_background = true;
+    }
+
+    /// Makes a get ask all replicas for their values at once, and repair only after its answer.
+    pub fn ask_all(&mut self) {
+        self.as_get().is_blocking = false;
+        self.as_get().read.ask_all();
+    }
+
+    /// Like [`Operation::replan_put`], for a get. If it is already writing back, the winner stays.
+    pub fn replan_get(&mut self, plan: ReadPlan, repair_plan: WritePlan) {
+        let get = self.as_get();
+        if plan.epoch <= get.repair_plan.epoch || get.state != GetState::Open {
+            return;
+        }
+        get.replan.adopt(plan.epoch);
+        get.repair_plan = repair_plan;
+        if let Some(repair) = &mut get.repair {
+            get.read.progress.plan.epoch = plan.epoch;
+            repair.replan(repair_plan);
+        } else {
+            get.is_blocking = plan.blocking_repair;
+            get.read.replan(plan);
+        }
+    }
+
+    /// Returns the number of distinct versions that a get has seen; 0 for a put.
+    pub fn versions_seen(&self) -> usize {
+        let Operation::Get(get) = self else { return 0 };
+        get.read.versions().filter_map(|(_, version)| version).collect::<BTreeSet<_>>().len()
+    }
+
+    fn as_get(&mut self) -> &mut Get {
+        let Operation::Get(get) = self else { unreachable!("the driver treats a put as a get") };
+        get
+    }
 }
 
 impl Get {
     #[inline]
-    pub(super) fn new(
-        plan: ReadPlan,
-        repair_plan: WritePlan,
-        key: Key,
-        absent: NodeList,
-        now: Time,
-        deadline: Time,
-    ) -> Get {
-        Get {
-            replans: PendingReplan::new(plan.epoch),
-            reading: QuorumRead::new(plan, key.clone(), absent),
-            winner: None,
-            repair_plan,
-            repair: None,
-            absent,
-            in_background: false,
-            key,
-            phase: GetState::Reading,
-            ended: false,
-            tick_at: now.plus(WIDEN_AFTER),
-            deadline,
-        }
-    }
-
-    #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
-        self.advance();
-        match self.phase {
-            GetState::Ending(ending) => return self.answer(ending),
-            GetState::Closed => return Step::Drained,
-            GetState::Reading | GetState::Repairing => {
-                if let Some(topology) = self.replans.take() {
-                    return Step::Replan(topology);
-                }
-            }
-            GetState::Comparing | GetState::Answered => {}
-        }
-        if self.phase == GetState::Answered && self.is_quiet() {
-            self.phase = GetState::Closed;
-            return Step::Drained;
-        }
-        let errand = match (self.phase, &mut self.repair) {
-            (GetState::Reading | GetState::Comparing, _) => {
-                self.reading.contacts.errand(true).map(|errand| self.reading.step(errand))
-            }
-            (_, Some(repair)) => repair.contacts.errand(true).map(|errand| repair.step(errand)),
-            (_, None) => None,
-        };
-        errand.unwrap_or(Step::Wait)
-    }
-
-    /// Draws the conclusions of what is known.
-    #[inline]
-    fn advance(&mut self) {
-        match self.phase {
-            GetState::Reading => match self.reading.verdict() {
-                Verdict::Won => self.resolve(),
-                Verdict::Pending => self.reading.enlist(),
-                // Under the newer topology it may still win.
-                Verdict::Lost if self.replans.is_pending() => {}
-                Verdict::Lost => self.phase = GetState::Ending(GetResult::Failed),
+        match self.state {
+            GetState::Open => match self.advance() {
+                Verdict::Won => return self.answer(),
+                // Under a newer topology the get may still succeed.
+                Verdict::Lost if self.replan.topology.is_none() => return self.give_up(Outcome::Failed),
+                _ if self.timed_out => return self.give_up(Outcome::Indeterminate),
+                _ if let Some(topology) = self.replan.topology.take() => return Step::Replan(topology),
+                _ => {}
             },
-            GetState::Repairing => match self.repair.as_ref().map_or(Verdict::Won, |repair| repair.verdict()) {
-                Verdict::Won => self.phase = GetState::Ending(GetResult::Found),
-                Verdict::Lost if !self.replans.is_pending() => self.phase = GetState::Ending(GetResult::Failed),
-                Verdict::Lost | Verdict::Pending => {}
-            },
-            GetState::Comparing | GetState::Answered if self.ended => self.phase = GetState::Closed,
-            GetState::Comparing if self.reading.contacts.is_quiet() => self.compare(),
-            GetState::Ending(_) | GetState::Comparing | GetState::Answered | GetState::Closed => {}
+            GetState::Comparing if self.read.progress.is_quiet() => self.compare(),
+            _ => {}
         }
-        if self.ended && matches!(self.phase, GetState::Reading | GetState::Repairing) {
-            self.phase = GetState::Ending(GetResult::Indeterminate);
+        if self.timed_out || (self.state == GetState::Answered && self.is_quiet()) {
+            self.state = GetState::Closed;
+        }
+        match &mut self.repair {
+            _ if self.state == GetState::Closed => Step::Drained,
+            Some(repair) => repair.progress.next_send(true).map_or(Step::Wait, |to| to.step(&repair.request)),
+            None => self.read.poll(),
         }
     }
 
-    /// Enough have answered: the newest version wins, as soon as its value is here.
+    /// Moves an unanswered get forward. Returns `Won` when the client may have its answer.
     #[inline]
-    fn resolve(&mut self) {
-        let newest = self.reading.newest();
-        if newest > self.reading.best.as_ref().map(|best| best.version) {
-            return self.reading.want_value(newest);
+    fn advance(&mut self) -> Verdict {
+        if let Some(repair) = &self.repair {
+            return repair.progress.tally.verdict();
         }
-        self.winner = self.reading.best.clone();
-        self.reading.lead_with_sender();
-        self.reading.contacts.cancel();
-        self.phase = GetState::Ending(GetResult::Found);
-        if let Some(winner) = self.winner.clone().filter(|_| !self.compares()) {
-            self.write_back(winner);
+        match self.read.progress.tally.verdict() {
+            Verdict::Won if self.read.ensure_value() => return self.pick_winner(),
+            Verdict::Won => {}
+            Verdict::Pending => self.read.ask_quorum(),
+            Verdict::Lost => return Verdict::Lost,
         }
+        Verdict::Pending
     }
 
-    pub(super) fn key(&self) -> &Key {
-        &self.key
+    /// Ends the read, and starts a repair if one is needed. Returns `Pending` if the answer must wait for it.
+    #[inline]
+    fn pick_winner(&mut self) -> Verdict {
+        self.winner = self.read.finish();
+        let newest = self.winner.as_ref().map(|winner| winner.version);
+        // While the key moves, the replicas that were read may agree on an entry that the new owners lack.
+        let is_moving = self.is_blocking && self.repair_plan.next.is_some();
+        let needs_repair = is_moving || self.read.versions().any(|(_, version)| version != newest);
+        if needs_repair && !self.compares_later() { self.read_repair() } else { Verdict::Won }
     }
 
-    pub(super) fn repair_in_background(&mut self) {
-        self.in_background = true;
+    /// Sends the winner to stale replicas.
+    ///
+    /// If the level is a majority and no write quorum is known to have the winner, it goes to all replicas that may
+    /// lack it, and the answer must wait: returns `Pending`. Otherwise it goes only to those known to lack it.
+    fn read_repair(&mut self) -> Verdict {
+        let Some(winner) = &self.winner else { return Verdict::Won };
+        let mut repair = self.new_repair(winner);
+        let up_to_date = self.read.versions().filter(|(_, version)| *version >= Some(winner.version));
+        up_to_date.for_each(|(node, _)| repair.count(node));
+        let repair = self.repair.insert(repair);
+        if self.is_blocking && repair.progress.tally.verdict() != Verdict::Won && !planted!(B21) {
+            repair.send_to_alive();
+            return Verdict::Pending;
+        }
+        repair.send_to(|node| self.read.progress.acks.contains(node));
+        Verdict::Won
     }
 
-    /// Whether the answer is followed by a comparison of all replicas.
-    fn compares(&self) -> bool {
-        self.in_background && !self.reading.plan.blocking_repair
+    fn new_repair(&self, winner: &Entry) -> Box<QuorumWrite> {
+        let (key, absent) = (self.read.key.clone(), self.read.progress.absent);
+        Box::new(QuorumWrite::new(self.repair_plan, key, winner.clone(), Origin::ReadRepair, absent))
     }
 
-    /// All that will answer have: the newest version is sent to whoever lacks it, as soon as its value is here.
+    /// Returns `true` if all replicas are compared after the answer.
+    fn compares_later(&self) -> bool {
+        self.in_background && !self.is_blocking
+    }
+
+    /// Ends the comparison: repairs the stale replicas as soon as the newest value is here, or nobody can send it.
     fn compare(&mut self) {
-        let newest = self.reading.newest();
-        if newest > self.reading.best.as_ref().map(|best| best.version) {
-            self.reading.want_value(newest);
-            if !self.reading.contacts.is_quiet() {
-                return;
-            }
+        self.read.ensure_value();
+        if self.read.progress.is_quiet() {
+            (self.state, self.winner) = (GetState::Answered, self.read.finish());
+            self.read_repair();
         }
-        self.phase = GetState::Answered;
-        self.winner = self.reading.best.clone();
-        let Some(winner) = self.winner.clone() else { return };
-        let mut repair = Box::new(self.new_write(winner));
-        let stamp = repair.version;
-        let holders = self.reading.versions().filter(|(_, version)| *version >= Some(stamp));
-        holders.for_each(|(node, _)| repair.hold(node));
-        self.reading.versions().for_each(|(node, _)| repair.send_to(node));
-        self.repair = Some(repair);
     }
 
-    fn new_write(&self, winner: Entry) -> QuorumWrite {
-        QuorumWrite::new(self.repair_plan, self.key.clone(), winner, Origin::ReadRepair, self.absent)
+    fn answer(&mut self) -> Step<'static> {
+        self.state = GetState::Answered;
+        if self.compares_later() {
+            self.read.ask_rest();
+            (self.state, self.retry_at) = (GetState::Comparing, self.retry_at.plus(RETRY_EVERY));
+        }
+        let repaired = self.repair.as_ref().map_or(NodeList::NONE, |repair| repair.progress.acks);
+        Step::Answer(Outcome::Found { entry: self.winner.clone(), acks: self.read.progress.acks, repaired })
     }
 
-    /// Where some replica lacks the winner it is written back: before the answer if the level is a majority and no
-    /// write quorum is known to hold it, else behind the answer to those that are known to lack it.
-    fn write_back(&mut self, winner: Entry) {
-        let stamp = Some(winner.version);
-        // While the key moves, those asked may agree on what the next owners lack: then they are written to as well.
-        let may_be_short = self.reading.plan.blocking_repair && self.repair_plan.next.is_some();
-        if !may_be_short && self.reading.versions().all(|(_, version)| version == stamp) {
-            return;
-        }
-        let mut repair = Box::new(self.new_write(winner));
-        let holders = self.reading.versions().filter(|(_, version)| *version == stamp);
-        holders.for_each(|(node, _)| repair.hold(node));
-        if self.reading.plan.blocking_repair && repair.verdict() != Verdict::Won && !planted!(B21) {
-            repair.send_to_all();
-            self.phase = GetState::Repairing;
-        } else {
-            self.reading.versions().for_each(|(node, _)| repair.send_to(node));
-        }
-        self.repair = Some(repair);
-    }
-
-    /// Gives the outcome. Repairs go on after `Found`, and only after that.
-    fn answer(&mut self, ending: GetResult) -> Step<'static> {
-        self.phase = match ending {
-            GetResult::Found if self.compares() => {
-                self.reading.ask_the_rest();
-                // Those get as long as one who is to answer a client.
-                self.tick_at = self.tick_at.plus(RETRY_EVERY);
-                GetState::Comparing
-            }
-            GetResult::Found => GetState::Answered,
-            GetResult::Failed | GetResult::Indeterminate => GetState::Closed,
-        };
-        let shortfall = || match &self.repair {
-            Some(repair) => repair.shortfall(repair.contacts.done(), true),
-            None => self.reading.shortfall(),
-        };
-        Step::Answer(match ending {
-            GetResult::Found => Outcome::Found {
-                entry: self.winner.clone(),
-                acks: self.reading.responders,
-                repaired: self.repair.as_ref().map_or(NodeList::NONE, |repair| repair.acks),
-            },
-            GetResult::Failed => Outcome::Failed(shortfall()),
-            GetResult::Indeterminate => Outcome::Indeterminate(shortfall()),
-        })
+    /// Answers without a quorum. Repairs stop too.
+    fn give_up(&mut self, outcome: fn(MissingReplicas) -> Outcome) -> Step<'static> {
+        self.state = GetState::Closed;
+        Step::Answer(outcome(match &self.repair {
+            Some(repair) => MissingReplicas { acks: repair.progress.nodes(is_done), ..repair.missing(true) },
+            None => self.read.missing(),
+        }))
     }
 
     fn is_quiet(&self) -> bool {
-        self.reading.contacts.is_quiet() && self.repair.as_ref().is_none_or(|repair| repair.contacts.is_quiet())
+        self.read.progress.is_quiet() && self.repair.as_ref().is_none_or(|repair| repair.progress.is_quiet())
     }
 
     #[inline]
     pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        match answer {
-            Ok(Reply::Value { entry, floor, .. }) => {
-                let version = entry.as_ref().map(|entry| entry.version);
-                self.reading.on_value(from, entry, floor);
+        let was_asked = self.read.progress.asked(from).is_some();
+        match (answer, &mut self.repair) {
+            (Ok(Reply::Value { entry, floor, .. }), _) if was_asked => {
+                self.on_late_version(from, entry.as_ref().map(|entry| entry.version));
+                self.read.on_value(from, entry, floor);
+            }
+            (Ok(Reply::Version { version, floor, .. }), _) if was_asked => {
                 self.on_late_version(from, version);
+                self.read.on_version(from, version, floor, false);
             }
-            Ok(Reply::Version { version: stamp, floor, .. }) => {
-                self.reading.on_version(from, stamp, floor, false);
-                self.on_late_version(from, stamp);
+            (Ok(reply), Some(repair)) => repair.on_reply(from, Ok(reply), &mut self.replan),
+            (Ok(Reply::Fenced { epoch, .. }), None) => self.read.progress.on_fenced(from, epoch),
+            (Ok(_), None) => {}
+            (Err(refusal), None) if self.state != GetState::Answered => {
+                self.read.on_refusal(from, refusal, &mut self.replan);
             }
-            Ok(Reply::Stored { newer, .. }) => {
-                if let Some(repair) = &mut self.repair {
-                    repair.on_stored(from, newer);
-                }
-            }
-            Ok(Reply::Fenced { epoch, .. }) => {
-                self.reading.contacts.on_fenced(from, epoch, self.reading.plan.epoch);
-                if let Some(repair) = &mut self.repair {
-                    repair.contacts.on_fenced(from, epoch, repair.plan.epoch);
-                }
-            }
-            Ok(_) => {}
-            Err(refusal) => self.on_refusal(from, refusal),
+            (Err(refusal), _) => self.on_late_refusal(from, refusal),
         }
     }
 
-    /// An answer after the winner is known helps its write-back, or shows one more replica that lacks it.
+    /// Handles a version that arrives after the winner is known: it counts for the write-back, or reveals one more
+    /// stale replica.
     fn on_late_version(&mut self, from: NodeId, version: Option<Version>) {
-        let Some(winner) = self.winner.as_ref().filter(|_| self.reading.contacts.find_asked(from).is_some()) else {
-            return;
-        };
-        let holds = version >= Some(winner.version);
-        match self.phase {
-            GetState::Repairing if holds => {
-                if let Some(repair) = &mut self.repair {
-                    repair.hold(from);
-                }
-            }
-            GetState::Answered if !holds => {
-                let mut repair = self.repair.take().unwrap_or_else(|| Box::new(self.new_write(winner.clone())));
-                repair.send_to(from);
-                self.repair = Some(repair);
+        let Some(winner) = &self.winner else { return };
+        match (self.state, version >= Some(winner.version)) {
+            (GetState::Open, true) => self.repair.iter_mut().for_each(|repair| repair.count(from)),
+            (GetState::Answered, false) => {
+                let repair = self.repair.take().unwrap_or_else(|| self.new_repair(winner));
+                self.repair.insert(repair).send_to(|node| node == from);
             }
             _ => {}
         }
     }
 
-    /// A refusal does not say of what. Once there is a winner the node's answer to the read is not waited for any more,
-    /// and the refusal is taken as about its write-back; but for one that only reads meet.
-    fn on_refusal(&mut self, from: NodeId, refusal: Refusal) {
-        let newer = match (self.phase, &mut self.repair) {
-            (GetState::Reading | GetState::Comparing, _) => self.reading.on_refusal(from, refusal),
-            (_, Some(repair)) if repair.is_due_by_copy(from, &refusal) => {
-                repair.hold(from);
-                None
+    /// Handles a refusal that arrives after the read has ended. A refusal does not name its request, so it is taken to
+    /// be about the write-back, except for `Recovering`, which only reads get.
+    fn on_late_refusal(&mut self, from: NodeId, refusal: Refusal) {
+        match (&mut self.repair, refusal) {
+            // A future owner already has the range's floor. The current owners were equal when that floor was raised,
+            // so the copy from any of them will bring it the winner.
+            (Some(repair), Refusal::BelowFloor { floor })
+                if floor >= repair.version && !self.repair_plan.current.replicas.contains(from) =>
+            {
+                return repair.count(from);
             }
-            (_, repair) => {
-                self.reading.contacts.dismiss(from);
-                let repair = repair.as_mut().filter(|_| !matches!(refusal, Refusal::Recovering));
-                repair.and_then(|repair| repair.on_refusal(from, refusal))
-            }
-        };
-        if let Some(topology) = newer {
-            self.replans.learn(topology);
+            (None, _) | (_, Refusal::Recovering) => {}
+            (Some(repair), refusal) => repair.on_reply(from, Err(refusal), &mut self.replan),
         }
-        if self.phase == GetState::Repairing && self.repair.as_ref().is_some_and(|repair| repair.floor.is_some()) {
-            self.drop_winner();
+        self.read.progress.set_state(ProgressState::Idle, |replica| replica.node == from && replica.is_pending());
+        // A sound replica lacks the winner, and its floor refuses it. So the key was deleted everywhere, and the
+        // tombstone has been collected (KV-7). The get treats the winner as deleted, and looks at the rest again.
+        if let Some(refused) = self.repair.take_if(|repair| self.state == GetState::Open && repair.floor.is_some()) {
+            self.read.forget(refused.version);
+            self.winner = None;
         }
-    }
-
-    /// A sound replica lacks the newest version and its floor refuses it for good: that version was deleted everywhere
-    /// and its tombstone collected since (KV-7). A read counts it as absent, and what is below it is looked at anew.
-    fn drop_winner(&mut self) {
-        if let Some(winner) = self.winner.take() {
-            self.reading.forget(winner.version);
-        }
-        self.repair = None;
-        self.phase = GetState::Reading;
-    }
-
-    pub(super) fn versions_met(&self) -> usize {
-        self.reading.versions().filter_map(|(_, version)| version).collect::<BTreeSet<_>>().len()
     }
 
     pub(super) fn wake_at(&self) -> Time {
-        match self.phase {
-            GetState::Reading | GetState::Repairing | GetState::Comparing => self.tick_at.min(self.deadline),
-            _ => self.deadline,
-        }
+        let is_waiting = matches!(self.state, GetState::Open | GetState::Comparing);
+        if is_waiting { self.retry_at.min(self.deadline) } else { self.deadline }
     }
 
     pub(super) fn on_time(&mut self, now: Time) {
-        if now >= self.deadline {
-            self.ended = true;
+        self.timed_out |= now >= self.deadline;
+        if self.timed_out || now < self.retry_at {
             return;
         }
-        if now < self.tick_at {
-            return;
+        let mut widened = false;
+        match (self.state, &mut self.repair) {
+            (GetState::Open, None) if !planted!(L19) => widened = self.read.widen(),
+            (GetState::Open, Some(repair)) => repair.retry(),
+            (GetState::Comparing, _) => self.read.progress.set_state(ProgressState::Idle, |it| it.is_pending()),
+            _ => {}
         }
-        let widened = match (self.phase, &mut self.repair) {
-            (GetState::Reading, _) if !planted!(L19) => self.reading.widen(),
-            (GetState::Repairing, Some(repair)) => {
-                repair.widen();
-                false
-            }
-            (GetState::Comparing, _) => {
-                self.reading.contacts.dismiss_silent();
-                false
-            }
-            _ => false,
-        };
-        // Whoever was asked just now gets as long as the first did.
-        self.tick_at = now.plus(if widened { WIDEN_AFTER } else { RETRY_EVERY });
-    }
-
-    /// There is no plan any more. A read that finds no quorum has failed: it changed nothing.
-    pub(super) fn abandon(&mut self) {
-        match self.phase {
-            GetState::Reading | GetState::Repairing => self.phase = GetState::Ending(GetResult::Failed),
-            _ => self.ended = true,
-        }
-    }
-
-    /// Under a newer plan the winner stays, if there is one (see the module's page): only where it is written back to
-    /// is new.
-    pub(super) fn replan(&mut self, plan: ReadPlan, repair_plan: WritePlan) {
-        if plan.epoch <= self.reading.plan.epoch || !matches!(self.phase, GetState::Reading | GetState::Repairing) {
-            return;
-        }
-        self.replans.adopt(plan.epoch);
-        self.repair_plan = repair_plan;
-        match &mut self.repair {
-            Some(repair) => {
-                self.reading.plan.epoch = plan.epoch;
-                repair.replan(repair_plan);
-            }
-            None => self.reading.replan(plan),
-        }
+        // Replicas that were asked just now get as much time as the first ones.
+        self.retry_at = now.plus(if widened { WIDEN_AFTER } else { RETRY_EVERY });
     }
 }

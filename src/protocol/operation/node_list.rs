@@ -1,51 +1,58 @@
-//! The nodes of one operation, without a heap.
+//! The nodes of one operation, without a heap allocation.
 
 use std::fmt;
 
+use crate::topology::Need;
 use crate::types::{MAX_COPIES, NodeId};
 
-/// The most distinct nodes one plan names: an old and a new replica set without a common node.
-pub(super) const MAX_NODES: usize = 2 * MAX_COPIES;
+/// The most nodes in one plan: an old and a new replica set without a common node.
+pub const MAX_PLAN_NODES: usize = 2 * MAX_COPIES;
 
-/// Distinct nodes in order of arrival. At most two replica sets of [`MAX_COPIES`] each, on the stack.
-#[derive(Clone, Copy)]
+/// Distinct nodes in the order of insertion, on the stack. Has room for two replica sets.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct NodeList {
-    nodes: [NodeId; MAX_NODES],
+    /// Nodes are never removed, so the unused places of all lists are equal.
+    nodes: [NodeId; MAX_PLAN_NODES],
     len: u8,
 }
 
 impl NodeList {
-    /// No node at all.
-    pub const NONE: NodeList = NodeList { nodes: [NodeId(u32::MAX); MAX_NODES], len: 0 };
+    /// The empty list.
+    pub const NONE: NodeList = NodeList { nodes: [NodeId(u32::MAX); MAX_PLAN_NODES], len: 0 };
 
-    /// Adds `node` at the end. Returns false, changing nothing, when it is there already or the list is full.
+    /// Returns the replicas of `current`, followed by those that only `next` has.
     #[inline]
-    pub fn push(&mut self, node: NodeId) -> bool {
-        let free = self.len() < MAX_NODES && !self.contains(node);
-        if free {
+    pub fn union(current: &Need, next: Option<&Need>) -> NodeList {
+        std::iter::once(current).chain(next).flat_map(|set| set.replicas.as_slice()).copied().collect()
+    }
+
+    /// Appends `node`. Does nothing if the list has it already, or is full.
+    #[inline]
+    pub fn push(&mut self, node: NodeId) {
+        if self.len() < MAX_PLAN_NODES && !self.contains(node) {
             self.nodes[self.len()] = node;
             self.len += 1;
         }
-        free
     }
 
-    /// The nodes in order of arrival.
+    #[inline]
+    pub fn extend(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
+        nodes.into_iter().for_each(|node| self.push(node));
+    }
+
     #[inline]
     pub fn as_slice(&self) -> &[NodeId] {
         &self.nodes[..self.len()]
     }
 
-    /// Whether `node` is one of them.
     pub fn contains(&self, node: NodeId) -> bool {
         self.as_slice().contains(&node)
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         usize::from(self.len)
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -54,20 +61,10 @@ impl NodeList {
 impl FromIterator<NodeId> for NodeList {
     fn from_iter<I: IntoIterator<Item = NodeId>>(nodes: I) -> NodeList {
         let mut list = NodeList::NONE;
-        for node in nodes {
-            list.push(node);
-        }
+        list.extend(nodes);
         list
     }
 }
-
-impl PartialEq for NodeList {
-    fn eq(&self, other: &NodeList) -> bool {
-        self.as_slice() == other.as_slice()
-    }
-}
-
-impl Eq for NodeList {}
 
 impl fmt::Debug for NodeList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

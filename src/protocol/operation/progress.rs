@@ -1,270 +1,226 @@
-//! Where each replica stands with one request: sent, silent, behind, refused, done. And which newer topology the
-//! refusals told of.
+//! The progress of one request at each replica of a plan. Reads and writes both track it.
 
 use std::sync::Arc;
 
-use super::FailureReason;
-use super::node_list::{MAX_NODES, NodeList};
-use crate::topology::{Need, Topology};
+use self::ProgressState::{Due, Failed, Floored, Idle, Outdated, Sent, TopologyDue, TopologySent};
+use super::node_list::{MAX_PLAN_NODES, NodeList};
+use super::{FailureReason, MissingReplicas, Step};
+use crate::protocol::message::Request;
+use crate::protocol::quorum::Tally;
+use crate::topology::{Topology, WritePlan};
 use crate::types::{Epoch, NodeId};
 
-/// Where one replica stands.
+/// The state of a request at one replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum ProgressState {
-    /// Not to be asked, or not yet.
+pub enum ProgressState {
+    /// The replica is not being asked.
     Idle,
-    /// To be sent the request.
+    /// The request is to be sent.
     Due,
-    /// The request is under way.
+    /// The request is in flight.
     Sent,
-    /// It is of an older epoch and to be taught.
-    TeachDue,
-    /// It is being taught.
-    Taught,
-    /// It refused the plan's epoch: it is asked again after the next plan.
+    /// The replica is in an older epoch, and the topology is to be sent.
+    TopologyDue,
+    /// The topology is in flight.
+    TopologySent,
+    /// The replica is in a newer epoch. It is asked again under the next plan.
     Outdated,
-    /// It did what was asked.
+    /// The replica has carried out the request.
     Done,
-    /// It will not.
+    /// The replica will not carry it out.
     Failed(FailureReason),
-    /// It refused a put's version because of its floor: a higher one may be taken.
+    /// The replica's floor has refused the put. It may accept a higher version.
     Floored,
 }
 
-impl ProgressState {
-    /// Whether its answer can still come by itself.
-    pub(super) fn is_under_way(self) -> bool {
-        matches!(self, ProgressState::Due | ProgressState::Sent | ProgressState::TeachDue | ProgressState::Taught)
-    }
-}
-
-/// One replica.
+/// One replica of a plan. A read keeps the replica's answer in `vote`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReplicaProgress {
-    pub(super) node: NodeId,
-    pub(super) state: ProgressState,
-    /// Whether the request was sent to it at all: an answer from a node that was not asked is foreign.
-    pub(super) asked: bool,
-    /// Sends that have not provably come to nothing.
-    pub(super) open: u8,
-    /// Whether it was taught since the last [`ProgressTracker::nudge`].
-    taught: bool,
+pub struct ReplicaProgress<T = ()> {
+    pub node: NodeId,
+    pub state: ProgressState,
+    /// Set once the request has been sent. Answers of a replica that was not asked are ignored.
+    pub asked: bool,
+    /// The number of sent copies that the replica may have applied, or may still apply.
+    pub open_sends: u8,
+    /// Set when the replica says that it is behind, until the next retry.
+    pub was_behind: bool,
+    pub vote: T,
 }
 
-impl ReplicaProgress {
-    const fn new(node: NodeId) -> ReplicaProgress {
-        ReplicaProgress { node, state: ProgressState::Idle, asked: false, open: 0, taught: false }
+impl<T> ReplicaProgress<T> {
+    /// Returns `true` if a message to or from the replica is outstanding.
+    pub fn is_pending(&self) -> bool {
+        matches!(self.state, Due | Sent | TopologyDue | TopologySent)
     }
 
-    /// One send was refused before anything was applied. With several under way nobody knows which, so they stay open.
-    pub(super) fn close_send(&mut self) {
-        if self.open == 1 {
-            self.open = 0;
+    /// Handles `Refusal::Behind`. The topology is sent once per retry: otherwise a replica that never catches up would
+    /// keep the driver busy.
+    pub fn on_behind(&mut self) {
+        if self.state == Sent && !self.was_behind {
+            (self.state, self.was_behind) = (TopologyDue, true);
         }
     }
 
-    /// Why it did not count.
-    pub(super) fn silence(&self) -> FailureReason {
+    /// Returns the step for a replica that [`ProgressTracker::next_send`] has returned.
+    #[inline]
+    pub fn step(self, request: &Request) -> Step<'_> {
+        let to = self.node;
+        if self.state == TopologySent { Step::SendTopology { to } } else { Step::Send { to, request } }
+    }
+
+    fn failure_reason(&self) -> FailureReason {
         match self.state {
-            ProgressState::Failed(silence) => silence,
-            ProgressState::Outdated | ProgressState::Floored => FailureReason::Refused,
+            Failed(reason) => reason,
+            Outdated | Floored => FailureReason::Refused,
             _ => FailureReason::NoAnswer,
         }
     }
 }
 
-/// What a contact wants the driver to do.
-pub(super) enum NextSend {
-    Teach(NodeId),
-    /// Send the request to the contact of this index.
-    Send(usize),
+/// The progress of a request at all replicas of a plan, and the votes that follow from it.
+#[derive(Debug)]
+pub struct ProgressTracker<T = ()> {
+    /// The epoch and the replica sets. A read's plan has the same three parts.
+    pub plan: WritePlan,
+    pub tally: Tally,
+    /// The replicas that have answered, in the order of their replies.
+    pub acks: NodeList,
+    /// The replicas that are believed dead. They are asked last.
+    pub absent: NodeList,
+    /// Each replica once, the current set first.
+    replicas: [ReplicaProgress<T>; MAX_PLAN_NODES],
+    len: usize,
 }
 
-/// The replicas of a plan, those of the current set first, each once.
-#[derive(Clone, Debug)]
-pub(super) struct ProgressTracker {
-    list: [ReplicaProgress; MAX_NODES],
-    len: u8,
-}
-
-impl ProgressTracker {
+impl<T: Copy> ProgressTracker<T> {
+    /// Creates a tracker in which every replica is idle and has `vote`.
     #[inline]
-    pub(super) fn of(current: &Need, next: Option<&Need>) -> ProgressTracker {
-        let mut contacts = ProgressTracker { list: [ReplicaProgress::new(NodeId(u32::MAX)); MAX_NODES], len: 0 };
-        for set in std::iter::once(current).chain(next) {
-            for node in set.replicas.as_slice() {
-                if contacts.find(*node).is_none() {
-                    contacts.list[usize::from(contacts.len)] = ReplicaProgress::new(*node);
-                    contacts.len += 1;
-                }
-            }
+    pub fn new(plan: WritePlan, absent: NodeList, vote: T) -> ProgressTracker<T> {
+        let nodes = NodeList::union(&plan.current, plan.next.as_ref());
+        let idle = |node| ReplicaProgress { node, state: Idle, asked: false, open_sends: 0, was_behind: false, vote };
+        let mut replicas = [idle(NodeId(u32::MAX)); MAX_PLAN_NODES];
+        replicas.iter_mut().zip(nodes.as_slice()).for_each(|(replica, node)| replica.node = *node);
+        let tally = Tally::joint(&plan.current, plan.next.as_ref());
+        ProgressTracker { plan, tally, acks: NodeList::NONE, absent, replicas, len: nodes.len() }
+    }
+
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = &ReplicaProgress<T>> {
+        self.replicas[..self.len].iter()
+    }
+
+    #[inline]
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut ReplicaProgress<T>> {
+        self.replicas[..self.len].iter_mut()
+    }
+
+    #[inline]
+    pub fn get_mut(&mut self, node: NodeId) -> Option<&mut ReplicaProgress<T>> {
+        self.iter_mut().find(|replica| replica.node == node)
+    }
+
+    /// Returns the progress of `node`, if it was asked.
+    #[inline]
+    pub fn asked(&mut self, node: NodeId) -> Option<&mut ReplicaProgress<T>> {
+        self.get_mut(node).filter(|replica| replica.asked)
+    }
+
+    /// Returns the replicas that match `filter`, in the plan's order.
+    pub fn nodes(&self, filter: impl Fn(&ReplicaProgress<T>) -> bool) -> NodeList {
+        self.iter().filter(|replica| filter(replica)).map(|replica| replica.node).collect()
+    }
+
+    /// Sets the state of the replicas that match `filter`.
+    #[inline]
+    pub fn set_state(&mut self, state: ProgressState, filter: impl Fn(&ReplicaProgress<T>) -> bool) {
+        self.iter_mut().filter(|replica| filter(replica)).for_each(|replica| replica.state = state);
+    }
+
+    /// Returns `true` if nothing is to be sent, and no answer is awaited.
+    #[inline]
+    pub fn is_quiet(&self) -> bool {
+        !self.iter().any(ReplicaProgress::is_pending)
+    }
+
+    /// Returns the next replica that needs a message, and counts the message as sent. Topologies go first. Without
+    /// `first_sends`, the request goes only to replicas that were asked before.
+    #[inline]
+    pub fn next_send(&mut self, first_sends: bool) -> Option<ReplicaProgress<T>> {
+        if let Some(replica) = self.iter_mut().find(|replica| replica.state == TopologyDue) {
+            replica.state = TopologySent;
+            return Some(*replica);
         }
-        contacts
+        let replica = self.iter_mut().find(|replica| replica.state == Due && (first_sends || replica.asked))?;
+        (replica.state, replica.asked, replica.open_sends) = (Sent, true, replica.open_sends.saturating_add(1));
+        Some(*replica)
     }
 
-    #[inline]
-    pub(super) fn as_slice(&self) -> &[ReplicaProgress] {
-        &self.list[..usize::from(self.len)]
+    /// Treats every unanswered message as lost, so that it is sent again.
+    pub fn retry(&mut self) {
+        self.iter_mut().for_each(|replica| replica.was_behind = false);
+        self.set_state(Due, |replica| replica.state == Sent);
+        self.set_state(TopologyDue, |replica| replica.state == TopologySent);
     }
 
-    #[inline]
-    pub(super) fn as_mut_slice(&mut self) -> &mut [ReplicaProgress] {
-        &mut self.list[..usize::from(self.len)]
-    }
-
-    #[inline]
-    pub(super) fn find(&self, node: NodeId) -> Option<usize> {
-        self.as_slice().iter().position(|contact| contact.node == node)
-    }
-
-    /// The index of `node` if it was asked.
-    #[inline]
-    pub(super) fn find_asked(&self, node: NodeId) -> Option<usize> {
-        self.find(node).filter(|index| self.list[*index].asked)
-    }
-
-    #[inline]
-    pub(super) fn state(&self, index: usize) -> ProgressState {
-        self.as_slice()[index].state
-    }
-
-    #[inline]
-    pub(super) fn set(&mut self, index: usize, state: ProgressState) {
-        self.as_mut_slice()[index].state = state;
-    }
-
-    /// A new question for this contact: it may be behind for this one too.
-    #[inline]
-    pub(super) fn ask(&mut self, index: usize) {
-        let contact = &mut self.as_mut_slice()[index];
-        (contact.state, contact.taught) = (ProgressState::Due, false);
-    }
-
-    /// The next errand, teaching first; counted as done. Without `first_sends` only who was asked before is asked.
-    #[inline]
-    pub(super) fn errand(&mut self, first_sends: bool) -> Option<NextSend> {
-        if let Some(contact) = self.as_mut_slice().iter_mut().find(|contact| contact.state == ProgressState::TeachDue) {
-            contact.state = ProgressState::Taught;
-            return Some(NextSend::Teach(contact.node));
-        }
-        let due = |contact: &ReplicaProgress| contact.state == ProgressState::Due && (first_sends || contact.asked);
-        let index = self.as_slice().iter().position(due)?;
-        let contact = &mut self.as_mut_slice()[index];
-        contact.state = ProgressState::Sent;
-        contact.asked = true;
-        contact.open = contact.open.saturating_add(1);
-        Some(NextSend::Send(index))
-    }
-
-    /// Takes silence for loss: whatever has no answer is done again.
-    pub(super) fn nudge(&mut self) {
-        for contact in self.as_mut_slice() {
-            contact.taught = false;
-            contact.state = match contact.state {
-                ProgressState::Sent => ProgressState::Due,
-                ProgressState::Taught => ProgressState::TeachDue,
-                state => state,
-            };
+    /// Handles `Reply::Fenced`: a replica that has caught up with the plan is asked again.
+    pub fn on_fenced(&mut self, from: NodeId, epoch: Epoch) {
+        if epoch >= self.plan.epoch {
+            self.set_state(Due, |replica| replica.node == from && replica.state == TopologySent);
         }
     }
 
-    /// Forgets what was not sent yet.
-    pub(super) fn cancel(&mut self) {
-        for contact in self.as_mut_slice() {
-            if matches!(contact.state, ProgressState::Due | ProgressState::TeachDue | ProgressState::Taught) {
-                contact.state = ProgressState::Idle;
-            }
-        }
+    /// Returns a new tally in which the replicas in `acked` have acknowledged, and the failed ones have failed.
+    pub fn tally_of(&self, acked: NodeList) -> Tally {
+        let mut tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
+        acked.as_slice().iter().for_each(|node| tally.ack(*node));
+        self.iter().filter(|replica| matches!(replica.state, Failed(_))).for_each(|replica| tally.fail(replica.node));
+        tally
     }
 
-    /// Whoever was silent so far is not waited for any more.
-    pub(super) fn dismiss_silent(&mut self) {
-        for contact in self.as_mut_slice().iter_mut().filter(|contact| contact.state.is_under_way()) {
-            contact.state = ProgressState::Idle;
-        }
+    /// Counts the votes again. Only the replicas that match `has_acked` keep their acknowledgement.
+    pub fn recount(&mut self, has_acked: impl Fn(&ReplicaProgress<T>) -> bool) {
+        let acked = self.nodes(has_acked);
+        self.tally = self.tally_of(acked);
+        self.acks = self.acks.as_slice().iter().copied().filter(|node| acked.contains(*node)).collect();
     }
 
-    /// `node` is not waited for any more.
-    pub(super) fn dismiss(&mut self, node: NodeId) {
-        if let Some(contact) = self.as_mut_slice().iter_mut().find(|contact| contact.node == node)
-            && contact.state.is_under_way()
-        {
-            contact.state = ProgressState::Idle;
-        }
+    /// Switches to the newer `plan`, with every replica idle. Returns the old tracker, and `true` if the answers in it
+    /// still count. The caller copies those over, then calls [`ProgressTracker::recount`].
+    ///
+    /// Answers count if the epochs are adjacent: then a node that stays a replica still has what it acknowledged.
+    /// Across a wider gap it may have left the set, discarded the range, and gained it again.
+    pub fn replan(&mut self, plan: WritePlan, vote: T) -> (ProgressTracker<T>, bool) {
+        let is_adjacent = self.plan.epoch.0.checked_add(1) == Some(plan.epoch.0);
+        let new = ProgressTracker { acks: self.acks, ..ProgressTracker::new(plan, self.absent, vote) };
+        (std::mem::replace(self, new), is_adjacent)
     }
 
-    /// A replica refused as behind. Taught once until the next nudge: a repeated refusal, and a replica that never
-    /// learns, must not keep the driver busy.
-    pub(super) fn on_behind(&mut self, index: usize) {
-        let contact = &mut self.as_mut_slice()[index];
-        if contact.state == ProgressState::Sent && !contact.taught {
-            contact.state = ProgressState::TeachDue;
-            contact.taught = true;
-        }
-    }
-
-    /// A replica says that it has adopted `epoch`. It is asked again if that is enough for a plan of `wanted`.
-    pub(super) fn on_fenced(&mut self, node: NodeId, epoch: Epoch, wanted: Epoch) {
-        let learned = |contact: &&mut ReplicaProgress| contact.node == node && contact.state == ProgressState::Taught;
-        if let Some(contact) = self.as_mut_slice().iter_mut().find(learned).filter(|_| epoch >= wanted) {
-            contact.state = ProgressState::Due;
-        }
-    }
-
-    /// Whether no answer is awaited and nothing is to be sent.
-    #[inline]
-    pub(super) fn is_quiet(&self) -> bool {
-        !self.as_slice().iter().any(|contact| contact.state.is_under_way())
-    }
-
-    /// Who did what was asked, in the plan's order.
-    pub(super) fn done(&self) -> NodeList {
-        self.as_slice()
-            .iter()
-            .filter(|contact| contact.state == ProgressState::Done)
-            .map(|contact| contact.node)
-            .collect()
+    /// Describes a quorum that was not reached, and blames the replicas that match `is_missing`.
+    pub fn missing(&self, is_missing: impl Fn(&ReplicaProgress<T>) -> bool) -> MissingReplicas {
+        let missing = self.iter().filter(|replica| is_missing(replica));
+        let missing = missing.map(|replica| (replica.node, replica.failure_reason())).collect();
+        MissingReplicas { needed: self.tally.lacking().unwrap_or(self.plan.current.need), acks: self.acks, missing }
     }
 }
 
-/// Newer topologies met in refusals, each offered to the driver once.
-#[derive(Clone, Debug)]
-pub(super) struct PendingReplan {
+/// The newest topology seen in a refusal. The driver gets each one once.
+#[derive(Debug, Default)]
+pub struct PendingReplan {
     newest: Epoch,
-    pending: Option<Arc<Topology>>,
+    /// The topology that the driver has not got yet.
+    pub topology: Option<Arc<Topology>>,
 }
 
 impl PendingReplan {
-    /// Nothing newer than the plan of `epoch` was met.
-    pub(super) fn new(epoch: Epoch) -> PendingReplan {
-        PendingReplan { newest: epoch, pending: None }
-    }
-
-    pub(super) fn learn(&mut self, topology: Arc<Topology>) {
+    /// Records a topology that is newer than the refused plan.
+    pub fn learn(&mut self, topology: Arc<Topology>) {
         if topology.epoch() > self.newest {
-            self.newest = topology.epoch();
-            self.pending = Some(topology);
+            (self.newest, self.topology) = (topology.epoch(), Some(topology));
         }
     }
 
-    /// A plan of `epoch` is in force.
-    pub(super) fn adopt(&mut self, epoch: Epoch) {
-        self.newest = self.newest.max(epoch);
-        self.pending.take_if(|topology| topology.epoch() <= epoch);
+    /// Records that the operation now has a plan of `epoch`.
+    pub fn adopt(&mut self, epoch: Epoch) {
+        self.topology.take_if(|topology| topology.epoch() <= epoch);
     }
-
-    pub(super) fn take(&mut self) -> Option<Arc<Topology>> {
-        self.pending.take()
-    }
-
-    pub(super) fn is_pending(&self) -> bool {
-        self.pending.is_some()
-    }
-}
-
-/// Whether answers under the plan of epoch `old` still hold under that of `new`: between neighbouring epochs no
-/// replica discards what it acknowledged and stays a replica. Over a wider gap it may have left the set, discarded,
-/// and come back to gain the range anew.
-pub(super) fn answers_stay(old: Epoch, new: Epoch) -> bool {
-    old.0.checked_add(1) == Some(new.0)
 }

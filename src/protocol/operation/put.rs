@@ -1,212 +1,182 @@
-//! A put, or a delete: when to answer, and with what.
+//! A put or a delete: decides when to answer the client, and with what.
 
 use super::progress::PendingReplan;
 use super::write::QuorumWrite;
-use super::{NodeList, Outcome, RETRY_EVERY, Step};
-use crate::protocol::message::{Origin, Refusal, Reply};
+use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
+use crate::protocol::message::Origin;
 use crate::protocol::quorum::Verdict;
 use crate::topology::WritePlan;
-use crate::types::{Entry, Key, NodeId, Time, Version};
+use crate::types::{Entry, Key, Time, Version};
 
-/// See the module's page.
+/// The state of [`Operation::Put`].
 #[derive(Debug)]
-pub(super) struct Put {
-    write: QuorumWrite,
-    replans: PendingReplan,
-    phase: PutState,
-    /// The deadline has passed, or there is no plan any more: nothing is sent.
-    ended: bool,
-    restamps: u8,
+pub struct Put {
+    pub(super) write: QuorumWrite,
+    pub(super) replan: PendingReplan,
+    state: PutState,
+    /// Set at the deadline. Nothing is sent afterwards.
+    timed_out: bool,
+    new_versions: u8,
     retry_at: Time,
     deadline: Time,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum PutState {
-    /// Not answered.
+    /// The client has no answer yet.
     Open,
-    /// A new version was asked for.
-    Restamping,
-    /// Stored, and said so; replies still come.
+    /// The driver has been asked for a new version.
+    AwaitingVersion,
+    /// The client knows that the put is stored. Replies may still arrive.
     Answered,
-    /// Nothing more will come of it.
     Closed,
 }
 
-/// How many times one put may take a new version. Each version is above every floor met, so a second refusal needs a
-/// floor raised meanwhile, which takes a whole pass; a replica that refuses every version must not keep the driver busy.
-const MAX_RESTAMPS: u8 = 4;
+/// The most new versions that one put may take. Each is above all floors seen, so a second refusal needs a whole repair
+/// pass in between. The limit keeps a replica that refuses every version from occupying the driver.
+const MAX_NEW_VERSIONS: u8 = 4;
+
+impl Operation {
+    /// Starts a put, or with a tombstone a delete. Replicas that are `absent` (believed dead) are asked only if the
+    /// others are silent. Without a quorum at `deadline`, the put is indeterminate.
+    #[inline]
+    pub fn put(plan: WritePlan, key: Key, entry: Entry, absent: NodeList, now: Time, deadline: Time) -> Operation {
+        let mut write = QuorumWrite::new(plan, key, entry, Origin::Client, absent);
+        write.send_to_alive();
+        let (replan, state, retry_at) = (PendingReplan::default(), PutState::Open, now.plus(RETRY_EVERY));
+        Operation::Put(Put { write, replan, state, timed_out: false, new_versions: 0, retry_at, deadline })
+    }
+
+    /// Sends the put again with a new version. Does nothing unless [`Step::NewVersion`] has asked for it.
+    ///
+    /// If its network duplicates requests, the driver must from now on drop the answers to earlier sends. They would
+    /// count for the new version.
+    pub fn set_version(&mut self, version: Version) {
+        let put = self.as_put();
+        if put.state == PutState::AwaitingVersion {
+            put.write.restart(put.write.progress.plan, version);
+            (put.state, put.new_versions) = (PutState::Open, put.new_versions + 1);
+        }
+    }
+
+    /// Continues the put under a newer plan, with the same version. If the plan has the next epoch, the
+    /// acknowledgements of its replicas stay. An older plan is ignored.
+    pub fn replan_put(&mut self, plan: WritePlan) {
+        self.as_put().replan(plan, None);
+    }
+
+    /// Like [`Operation::replan_put`], for a topology that clears the put's version: the put starts over with
+    /// `version`. As after [`Operation::set_version`], the driver must drop the answers to earlier sends.
+    pub fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
+        self.as_put().replan(plan, Some(version));
+    }
+
+    fn as_put(&mut self) -> &mut Put {
+        let Operation::Put(put) = self else { unreachable!("the driver treats a get as a put") };
+        put
+    }
+}
 
 impl Put {
-    #[inline]
-    pub(super) fn new(plan: WritePlan, key: Key, entry: Entry, absent: NodeList, now: Time, deadline: Time) -> Put {
-        let mut write = QuorumWrite::new(plan, key, entry, Origin::Client, absent);
-        write.send_to_all();
-        Put {
-            replans: PendingReplan::new(plan.epoch),
-            write,
-            phase: PutState::Open,
-            ended: false,
-            restamps: 0,
-            retry_at: now.plus(RETRY_EVERY),
-            deadline,
-        }
-    }
-
-    pub(super) fn key(&self) -> &Key {
-        self.write.key()
-    }
-
-    /// The order matters: a newer topology comes before giving up, since under it the put may still win; giving up
-    /// comes before sending, since what was not sent cannot be applied; every replica is sent the version before the
-    /// answer, since a driver may be slow to come back after it.
+    /// The order matters. A newer topology comes before giving up, because the put may still succeed under it. Giving
+    /// up comes before sending, because an unsent put cannot be applied. Sending comes before the answer, because a
+    /// driver may be slow to poll again after it.
     #[inline]
     pub(super) fn poll(&mut self) -> Step<'_> {
-        if self.phase == PutState::Closed {
+        if self.state == PutState::Closed {
             return Step::Drained;
         }
-        let verdict = self.write.verdict();
+        let verdict = self.write.progress.tally.verdict();
         let won = verdict == Verdict::Won;
-        if !(won || self.ended)
-            && let Some(topology) = self.replans.take()
-        {
+        if let Some(topology) = self.replan.topology.take_if(|_| !won && !self.timed_out) {
             return Step::Replan(topology);
         }
-        if self.phase == PutState::Open
-            && (verdict == Verdict::Lost || (self.ended && !won))
-            && let Some(step) = self.give_up()
-        {
+        let is_hopeless = self.state == PutState::Open && (verdict == Verdict::Lost || (self.timed_out && !won));
+        if is_hopeless && let Some(step) = self.give_up() {
             return step;
         }
-        if !self.ended
-            && let Some(errand) = self.write.contacts.errand(verdict != Verdict::Lost)
+        if !self.timed_out
+            && let Some(replica) = self.write.progress.next_send(verdict != Verdict::Lost)
         {
-            return self.write.step(errand);
+            return replica.step(&self.write.request);
         }
-        if self.phase == PutState::Open && won {
-            if let Some(target) = self.write.next_hint(false) {
-                return Step::Hint { target };
-            }
-            self.phase = PutState::Answered;
-            return Step::Answer(Outcome::Stored {
-                version: self.write.version,
-                acks: self.write.acks,
-                newer: self.write.newer,
-            });
+        match self.state {
+            PutState::Open if won => self.answer(),
+            PutState::Answered => self.drain(),
+            _ => Step::Wait,
         }
-        self.linger()
     }
 
-    /// The step of a put that cannot be acknowledged any more; none while it may turn out that nobody has applied it.
+    /// Asks for hints for the replicas that are believed dead, then reports success.
+    #[inline]
+    fn answer(&mut self) -> Step<'static> {
+        if let Some(target) = self.write.next_hint(false) {
+            return Step::Hint { target };
+        }
+        self.state = PutState::Answered;
+        let QuorumWrite { version, newer, .. } = self.write;
+        Step::Answer(Outcome::Stored { version, acks: self.write.progress.acks, newer })
+    }
+
+    /// Returns the next step of a put that cannot reach its quorum, or `None` if outstanding answers may still improve
+    /// the outcome.
     fn give_up(&mut self) -> Option<Step<'static>> {
         let untouched = self.write.is_untouched();
-        if !untouched && !self.ended && (self.write.may_prove_untouched() || self.write.wins_above_floor()) {
+        if !untouched && !self.timed_out && (self.write.may_prove_untouched() || self.write.wins_above_floor()) {
             return None;
         }
-        if let Some(above) = self.write.floor.filter(|_| untouched && self.may_restamp()) {
-            self.phase = PutState::Restamping;
+        let may_retry = untouched && !self.timed_out && self.new_versions < MAX_NEW_VERSIONS;
+        if let Some(above) = self.write.floor.filter(|_| may_retry && self.write.wins_above_floor()) {
+            self.state = PutState::AwaitingVersion;
             return Some(Step::NewVersion { above });
         }
         if let Some(target) = self.write.next_hint(true).filter(|_| !untouched) {
             return Some(Step::Hint { target });
         }
-        // Nothing may be sent after this answer: a put that failed must never be seen (KV-6).
-        self.phase = PutState::Closed;
-        let shortfall = self.write.shortfall(self.write.acks, self.ended);
-        let outcome = if untouched { Outcome::Failed(shortfall) } else { Outcome::Indeterminate(shortfall) };
-        Some(Step::Answer(outcome))
+        // Nothing may be sent after this answer: a failed put must never become visible (KV-6).
+        self.state = PutState::Closed;
+        let missing = self.write.missing(self.timed_out);
+        Some(Step::Answer(if untouched { Outcome::Failed(missing) } else { Outcome::Indeterminate(missing) }))
     }
 
-    fn may_restamp(&self) -> bool {
-        !self.ended && self.restamps < MAX_RESTAMPS && self.write.wins_above_floor()
-    }
-
-    /// What is left to do when nothing is to be sent or said.
+    /// After the answer: waits for the remaining replicas, then asks for hints for those that lack the entry.
     #[inline]
-    fn linger(&mut self) -> Step<'static> {
-        if self.phase != PutState::Answered {
-            return Step::Wait;
+    fn drain(&mut self) -> Step<'static> {
+        if let Some(topology) = self.replan.topology.take_if(|_| !self.timed_out) {
+            Step::Replan(topology)
+        } else if !self.timed_out && !self.write.progress.is_quiet() {
+            Step::Wait
+        } else if let Some(target) = self.write.next_hint(true) {
+            Step::Hint { target }
+        } else {
+            self.state = PutState::Closed;
+            Step::Drained
         }
-        if !self.ended {
-            if let Some(topology) = self.replans.take() {
-                return Step::Replan(topology);
-            }
-            if !self.write.contacts.is_quiet() {
-                return Step::Wait;
-            }
-        }
-        if let Some(target) = self.write.next_hint(true) {
-            return Step::Hint { target };
-        }
-        self.phase = PutState::Closed;
-        Step::Drained
-    }
-
-    #[inline]
-    pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        match answer {
-            Ok(Reply::Stored { newer, .. }) => self.write.on_stored(from, newer),
-            Ok(Reply::Fenced { epoch, .. }) => self.write.contacts.on_fenced(from, epoch, self.write.plan.epoch),
-            Ok(_) => {}
-            Err(refusal) => {
-                if let Some(topology) = self.write.on_refusal(from, refusal) {
-                    self.replans.learn(topology);
-                }
-            }
-        }
-    }
-
-    #[cfg(test)]
-    pub(super) fn version(&self) -> Version {
-        self.write.version
     }
 
     pub(super) fn wake_at(&self) -> Time {
-        match self.phase {
-            PutState::Open => self.retry_at.min(self.deadline),
-            _ => self.deadline,
-        }
+        if self.state == PutState::Open { self.retry_at.min(self.deadline) } else { self.deadline }
     }
 
     pub(super) fn on_time(&mut self, now: Time) {
-        if now >= self.deadline {
-            self.end();
-        } else if self.phase == PutState::Open && now >= self.retry_at {
-            self.write.widen();
-            self.retry_at = now.plus(RETRY_EVERY);
+        self.timed_out |= now >= self.deadline;
+        match self.state {
+            PutState::AwaitingVersion if self.timed_out => self.state = PutState::Open,
+            PutState::Open if !self.timed_out && now >= self.retry_at => {
+                self.write.retry();
+                self.retry_at = now.plus(RETRY_EVERY);
+            }
+            _ => {}
         }
     }
 
-    /// Nothing is sent from here on.
-    pub(super) fn end(&mut self) {
-        self.ended = true;
-        if self.phase == PutState::Restamping {
-            self.phase = PutState::Open;
-        }
-    }
-
-    pub(super) fn restamp(&mut self, version: Version) {
-        if self.phase == PutState::Restamping {
-            self.write.restamp(version);
-            self.restamps += 1;
-            self.phase = PutState::Open;
-        }
-    }
-
-    pub(super) fn replan_above(&mut self, plan: WritePlan, version: Version) {
-        if self.phase != PutState::Open {
-            return self.replan(plan);
-        }
-        if plan.epoch > self.write.plan.epoch {
-            self.write.replan_above(plan, version);
-            self.replans.adopt(plan.epoch);
-        }
-    }
-
-    pub(super) fn replan(&mut self, plan: WritePlan) {
-        if plan.epoch > self.write.plan.epoch {
-            self.write.replan(plan);
-            self.replans.adopt(plan.epoch);
+    fn replan(&mut self, plan: WritePlan, version: Option<Version>) {
+        if plan.epoch > self.write.progress.plan.epoch {
+            self.replan.adopt(plan.epoch);
+            match version.filter(|_| self.state == PutState::Open) {
+                Some(version) => self.write.restart(plan, version),
+                None => self.write.replan(plan),
+            }
         }
     }
 }

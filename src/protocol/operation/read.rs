@@ -1,380 +1,265 @@
-//! The first half of a get: whom to ask for what, what each said, and which version is the newest. What follows from
-//! it is decided by [`Get`](super::get::Get).
+//! The first half of a get: asks a quorum for its versions, and one replica for the value of the newest.
+//!
+//! `get.rs` decides what follows from the answers.
 
-use std::sync::Arc;
-
-use super::node_list::{MAX_NODES, NodeList};
-use super::progress::{NextSend, ProgressState, ProgressTracker, ReplicaProgress, answers_stay};
-use super::{FailureReason, MissingReplicas, Step};
+use super::FailureReason::{ReadOnly, Recovering, Refused, Stopped};
+use super::progress::ProgressState::{Done, Due, Failed, Idle, Outdated, Sent};
+use super::progress::{PendingReplan, ProgressTracker, ReplicaProgress};
+use super::{MissingReplicas, NodeList, Step};
 use crate::protocol::message::{Refusal, Request};
-use crate::protocol::quorum::{Tally, Verdict};
-use crate::topology::{Need, ReadPlan, Topology};
+use crate::protocol::quorum::Verdict;
+use crate::topology::{ReadPlan, WritePlan};
 use crate::types::{Entry, Key, NodeId, Version};
 
-/// See the module's page.
+/// The answers of the replicas to one read.
 #[derive(Debug)]
-pub(super) struct QuorumRead {
-    pub(super) plan: ReadPlan,
-    pub(super) contacts: ProgressTracker,
-    /// Who answered, in order of arrival; once a version has won, its sender first.
-    pub(super) responders: NodeList,
-    /// The newest version met with its value.
-    pub(super) best: Option<Entry>,
-    /// Who sent that.
-    sender: NodeId,
-    /// By the index of the contact.
-    votes: [Vote; MAX_NODES],
-    tally: Tally,
-    /// The highest floor of a replica that holds no version: what others have at or below it counts as absent.
-    gone: Version,
-    /// Who is believed dead: asked last.
-    absent: NodeList,
-    /// Whether any replica has answered with its value.
-    value_met: bool,
-    /// What was sent last; made anew when the next replica is asked for something else.
-    request: Request,
-    key: Key,
+pub struct QuorumRead {
+    pub key: Key,
+    pub progress: ProgressTracker<Vote>,
+    /// The newest entry that has arrived with its value, and the replica that sent it.
+    best: Option<(Entry, NodeId)>,
+    /// The highest floor of a replica that has no entry. Versions at or below it count as deleted.
+    floor: Version,
+    /// Set once any replica has answered a request for the value.
+    has_value_reply: bool,
+    /// The request that the last [`Step::Send`] borrows.
+    request: Option<Request>,
 }
 
-/// What one replica said.
+/// The question to one replica, and its answer.
 #[derive(Clone, Copy, Debug)]
-struct Vote {
-    /// Whether it said anything.
+pub struct Vote {
+    /// Set if the replica is asked for the value, not only for the version.
+    wants_value: bool,
+    /// Set once the replica has answered.
     cast: bool,
-    /// Whether it is asked for the value, not only for the version.
-    value: bool,
-    /// The newest version it holds; [`Version::ZERO`], which is never given, where it holds none. (An `Option` here
-    /// would add a third to what an operation takes on the stack.)
+    /// The replica's version, or [`Version::ZERO`] if it has none. An `Option` would make a get a third larger.
     version: Version,
 }
 
-impl Vote {
-    const NONE: Vote = Vote { cast: false, value: false, version: Version::ZERO };
+const NO_VOTE: Vote = Vote { wants_value: false, cast: false, version: Version::ZERO };
 
-    fn version(&self) -> Option<Version> {
-        (self.version != Version::ZERO).then_some(self.version)
+impl ReplicaProgress<Vote> {
+    /// Schedules a new question. The replica may be behind for this one too.
+    #[inline]
+    fn ask(&mut self, wants_value: bool) {
+        (self.state, self.was_behind, self.vote.wants_value) = (Due, false, wants_value);
+    }
+
+    fn is_asked_for_value(&self) -> bool {
+        self.vote.wants_value && self.is_pending()
+    }
+
+    /// Returns `true` if the replica has answered with `version`.
+    fn has(&self, version: Option<Version>) -> bool {
+        self.vote.cast && self.vote.version == version.unwrap_or(Version::ZERO)
     }
 }
 
 impl QuorumRead {
-    /// Nobody is asked until [`QuorumRead::enlist`].
+    /// Creates a read that asks nobody yet.
     #[inline]
-    pub(super) fn new(plan: ReadPlan, key: Key, absent: NodeList) -> QuorumRead {
-        QuorumRead {
-            contacts: ProgressTracker::of(&plan.current, plan.next.as_ref()),
-            responders: NodeList::NONE,
-            best: None,
-            sender: NodeId(u32::MAX),
-            votes: [Vote::NONE; MAX_NODES],
-            tally: Tally::joint(&plan.current, plan.next.as_ref()),
-            gone: Version::ZERO,
-            absent,
-            value_met: false,
-            request: Request::Get { epoch: plan.epoch, key: key.clone() },
-            plan,
-            key,
-        }
+    pub fn new(ReadPlan { epoch, current, next, .. }: ReadPlan, key: Key, absent: NodeList) -> QuorumRead {
+        let progress = ProgressTracker::new(WritePlan { epoch, current, next }, absent, NO_VOTE);
+        QuorumRead { key, progress, best: None, floor: Version::ZERO, has_value_reply: false, request: None }
     }
 
-    pub(super) fn verdict(&self) -> Verdict {
-        self.tally.verdict()
-    }
-
-    /// What `errand` asks of the driver.
+    /// Returns the next message to send, or [`Step::Wait`].
     #[inline]
-    pub(super) fn step(&mut self, errand: NextSend) -> Step<'_> {
-        match errand {
-            NextSend::Teach(to) => Step::SendTopology { to },
-            NextSend::Send(index) => {
-                Step::Send { to: self.contacts.as_slice()[index].node, request: self.question(index) }
-            }
-        }
+    pub fn poll(&mut self) -> Step<'_> {
+        let Some(replica) = self.progress.next_send(true) else { return Step::Wait };
+        let (epoch, key, wants_value) = (self.progress.plan.epoch, self.key.clone(), replica.vote.wants_value);
+        let request = if wants_value { Request::Get { epoch, key } } else { Request::Version { epoch, key } };
+        replica.step(self.request.insert(request))
     }
 
-    /// The question for the contact of `index`.
-    #[inline]
-    fn question(&mut self, index: usize) -> &Request {
-        let (epoch, value) = (self.plan.epoch, self.votes[index].value);
-        let same = match &self.request {
-            Request::Get { epoch: at, .. } => value && *at == epoch,
-            Request::Version { epoch: at, .. } => !value && *at == epoch,
-            _ => false,
-        };
-        if !same {
-            let key = self.key.clone();
-            self.request = if value { Request::Get { epoch, key } } else { Request::Version { epoch, key } };
-        }
-        &self.request
-    }
-
-    /// Asks as many replicas as are needed and not yet asked, in preference order, those believed dead last. A node in
-    /// both sets counts in both.
-    pub(super) fn enlist(&mut self) {
-        let (current, next, absent) = (self.plan.current, self.plan.next, self.absent);
-        for set in std::iter::once(&current).chain(next.as_ref()) {
-            let mut missing = usize::from(set.need).saturating_sub(self.expected(set));
-            let present = set.replicas.as_slice().iter().filter(|node| !absent.contains(**node));
-            for node in present.chain(set.replicas.as_slice()) {
-                let idle = self.contacts.find(*node).filter(|index| self.contacts.state(*index) == ProgressState::Idle);
-                if let Some(index) = idle.filter(|_| missing > 0) {
-                    self.ask(index, !self.value_met && !self.value_comes());
+    /// Asks as many more replicas as each set needs, in preference order, those believed dead last. Only one of them is
+    /// asked for the value.
+    pub fn ask_quorum(&mut self) {
+        let ProgressTracker { plan, absent, .. } = self.progress;
+        for set in std::iter::once(&plan.current).chain(&plan.next) {
+            let members = self.progress.iter().filter(|replica| set.replicas.contains(replica.node));
+            let expected = members.filter(|it| it.vote.cast || it.is_pending() || it.state == Outdated).count();
+            let mut missing = usize::from(set.need).saturating_sub(expected);
+            let alive = set.replicas.as_slice().iter().filter(|node| !absent.contains(**node));
+            for node in alive.chain(set.replicas.as_slice()) {
+                if missing == 0 {
+                    break;
+                }
+                let wants_value = !self.has_value_reply && !self.progress.iter().any(|it| it.is_asked_for_value());
+                if let Some(replica) = self.progress.get_mut(*node).filter(|replica| replica.state == Idle) {
+                    replica.ask(wants_value);
                     missing -= 1;
                 }
             }
         }
     }
 
-    /// How many of `set` have answered or still may.
-    fn expected(&self, set: &Need) -> usize {
-        let counts = |node: &&NodeId| {
-            self.contacts.find(**node).is_some_and(|index| {
-                let state = self.contacts.state(index);
-                self.votes[index].cast || state.is_under_way() || state == ProgressState::Outdated
-            })
-        };
-        set.replicas.as_slice().iter().filter(counts).count()
+    /// Asks the idle replicas for their versions, except those believed dead.
+    pub fn ask_rest(&mut self) {
+        let absent = self.progress.absent;
+        let rest = self.progress.iter_mut().filter(|replica| replica.state == Idle && !absent.contains(replica.node));
+        rest.for_each(|replica| replica.ask(false));
     }
 
-    /// Asks who was not asked, and is not believed dead, for its version.
-    pub(super) fn ask_the_rest(&mut self) {
-        for index in 0..self.contacts.as_slice().len() {
-            if self.contacts.state(index) == ProgressState::Idle
-                && !self.absent.contains(self.contacts.as_slice()[index].node)
-            {
-                self.ask(index, false);
-            }
-        }
+    /// Asks all replicas for their values.
+    pub fn ask_all(&mut self) {
+        self.progress.iter_mut().for_each(|replica| replica.ask(true));
     }
 
-    pub(super) fn ask_all(&mut self) {
-        self.plan.blocking_repair = false;
-        (0..self.contacts.as_slice().len()).for_each(|index| self.ask(index, true));
-    }
-
-    /// Whether some replica is being asked for its value.
-    fn value_comes(&self) -> bool {
-        let asked = |index: usize| self.votes[index].value && self.contacts.state(index).is_under_way();
-        (0..self.contacts.as_slice().len()).any(asked)
-    }
-
-    #[inline]
-    fn ask(&mut self, index: usize, value: bool) {
-        self.votes[index].value = value;
-        self.contacts.ask(index);
-    }
-
-    /// Asks the silent again, and whoever was not asked. Returns whether there was anyone new to ask.
-    pub(super) fn widen(&mut self) -> bool {
-        self.contacts.nudge();
-        if self.verdict() == Verdict::Won && (self.fetch(self.newest()) || self.give_up_newest()) {
+    /// Asks the silent replicas again, and all idle ones. Returns `true` if the read tries something new.
+    pub fn widen(&mut self) -> bool {
+        self.progress.retry();
+        if self.progress.tally.verdict() == Verdict::Won && (self.fetch_newest() || self.give_up_newest()) {
             return true;
         }
-        // Whoever was asked for the value and is silent is not relied on for it.
-        let mut value = !self.value_met;
-        let mut widened = false;
-        for index in 0..self.contacts.as_slice().len() {
-            if self.contacts.state(index) == ProgressState::Idle {
-                self.ask(index, std::mem::take(&mut value));
-                widened = true;
-            }
+        // The replica that was asked for the value may be dead, so one more is asked for it.
+        let (mut wants_value, mut widened) = (!self.has_value_reply, false);
+        for replica in self.progress.iter_mut().filter(|replica| replica.state == Idle) {
+            replica.ask(wants_value);
+            (wants_value, widened) = (false, true);
         }
         widened
     }
 
-    /// The replicas that named the newest version do not send its value. Forgets their answers if the others are enough: any
-    /// quorum has all that was acknowledged. Returns whether they are.
+    /// Returns each replica that has answered, with its version. A version at or below the floor counts as none.
+    #[inline]
+    pub fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
+        let answered = self.progress.iter().filter(|replica| replica.vote.cast);
+        answered.map(|replica| (replica.node, Some(replica.vote.version).filter(|version| *version > self.floor)))
+    }
+
+    #[inline]
+    fn newest(&self) -> Option<Version> {
+        self.versions().filter_map(|(_, version)| version).max()
+    }
+
+    /// Returns `true` if the value of the newest version has arrived. Otherwise makes sure that a replica is being
+    /// asked for it.
+    #[inline]
+    pub fn ensure_value(&mut self) -> bool {
+        let newest = self.newest();
+        let has_value = newest <= self.best.as_ref().map(|(entry, _)| entry.version);
+        if !has_value && !self.progress.iter().any(|replica| replica.has(newest) && replica.is_asked_for_value()) {
+            self.fetch_newest();
+        }
+        has_value
+    }
+
+    /// Asks one more replica that has the newest version for its value. Returns `false` if there is none.
+    fn fetch_newest(&mut self) -> bool {
+        let newest = self.newest();
+        let holder = self.progress.iter_mut().find(|replica| replica.has(newest) && replica.state == Done);
+        holder.map(|replica| replica.ask(true)).is_some()
+    }
+
+    /// Forgets the replicas that named the newest version but do not send its value, if the others are a quorum. That
+    /// is safe, because every quorum has all acknowledged writes. Returns `false` if the others are too few.
     fn give_up_newest(&mut self) -> bool {
         let newest = self.newest();
-        let mut others = Tally::joint(&self.plan.current, self.plan.next.as_ref());
-        self.versions().filter(|(_, version)| *version < newest).for_each(|(node, _)| others.ack(node));
-        if others.verdict() != Verdict::Won {
-            return false;
+        let others = self.versions().filter(|(_, version)| *version < newest).map(|(node, _)| node).collect();
+        let is_quorum = self.progress.tally_of(others).verdict() == Verdict::Won;
+        if is_quorum {
+            let holders = self.progress.iter_mut().filter(|replica| replica.has(newest));
+            holders.for_each(|replica| replica.vote = Vote { wants_value: true, ..NO_VOTE });
+            self.recount();
         }
-        for vote in self.votes.iter_mut().filter(|vote| vote.version() == newest) {
-            *vote = Vote { value: true, ..Vote::NONE };
-        }
-        self.recount();
-        true
+        is_quorum
     }
 
-    /// The newest version among the answers.
+    /// Cancels the unsent requests, and returns the newest entry. Its sender moves to the front of the acks.
     #[inline]
-    pub(super) fn newest(&self) -> Option<Version> {
-        self.cast().filter_map(|(_, vote)| self.version_of(vote)).max()
-    }
-
-    /// What a replica has, unless it was deleted for good.
-    fn version_of(&self, vote: &Vote) -> Option<Version> {
-        vote.version().filter(|version| *version > self.gone)
-    }
-
-    /// Each node that answered, with the newest version it holds.
-    #[inline]
-    pub(super) fn versions(&self) -> impl Iterator<Item = (NodeId, Option<Version>)> {
-        self.cast().map(|(index, vote)| (self.contacts.as_slice()[index].node, self.version_of(vote)))
-    }
-
-    /// Sees to it that some replica that holds `newest` is being asked for its value.
-    pub(super) fn want_value(&mut self, newest: Option<Version>) {
-        let comes = self
-            .cast()
-            .any(|(index, vote)| vote.value && vote.version() == newest && self.contacts.state(index).is_under_way());
-        if !comes {
-            self.fetch(newest);
+    pub fn finish(&mut self) -> Option<Entry> {
+        self.progress.set_state(Idle, |replica| replica.is_pending() && replica.state != Sent);
+        let (entry, sender) = self.best.clone()?;
+        let acks = self.progress.acks.as_slice();
+        if acks.iter().skip(1).any(|node| *node == sender) {
+            self.progress.acks = std::iter::once(&sender).chain(acks).copied().collect();
         }
+        Some(entry)
     }
 
-    /// Asks one more replica that holds `newest` for its value. Returns whether there was one.
-    fn fetch(&mut self, newest: Option<Version>) -> bool {
-        let holds = |(index, vote): &(usize, &Vote)| {
-            vote.version() == newest && self.contacts.state(*index) == ProgressState::Done
-        };
-        let holder = self.cast().find(holds).map(|(index, _)| index);
-        if let Some(index) = holder {
-            self.ask(index, true);
-        }
-        holder.is_some()
-    }
-
-    /// Contacts that have answered, with what they said.
-    #[inline]
-    fn cast(&self) -> impl Iterator<Item = (usize, &Vote)> {
-        let votes = &self.votes[..self.contacts.as_slice().len()];
-        votes.iter().enumerate().filter(|(_, vote)| vote.cast)
-    }
-
-    /// The version found is that of the best's sender: it leads those that answered.
-    #[inline]
-    pub(super) fn lead_with_sender(&mut self) {
-        let responders = self.responders.as_slice();
-        if self.best.is_some() && responders.first() != Some(&self.sender) && responders.contains(&self.sender) {
-            self.responders = std::iter::once(&self.sender).chain(responders).copied().collect();
-        }
-    }
-
-    /// `from` answered with its value.
-    pub(super) fn on_value(&mut self, from: NodeId, entry: Option<Entry>, floor: Version) {
-        if self.contacts.find_asked(from).is_none() {
-            return;
-        }
+    /// Handles `Reply::Value` of a replica that was asked.
+    pub fn on_value(&mut self, from: NodeId, entry: Option<Entry>, floor: Version) {
         let version = entry.as_ref().map(|entry| entry.version);
-        if let Some(entry) = entry
-            && self.best.as_ref().is_none_or(|best| entry.supersedes(best))
-        {
-            self.best = Some(entry);
-            self.sender = from;
+        if let Some(entry) = entry.filter(|entry| self.best.as_ref().is_none_or(|(best, _)| entry.supersedes(best))) {
+            self.best = Some((entry, from));
         }
-        self.value_met = true;
+        self.has_value_reply = true;
         self.on_version(from, version, floor, true);
     }
 
-    /// `from` answered with its version, by itself or with the value.
+    /// Records the version of a replica that was asked.
     #[inline]
-    pub(super) fn on_version(&mut self, from: NodeId, version: Option<Version>, floor: Version, with_value: bool) {
-        let Some(index) = self.contacts.find_asked(from) else { return };
+    pub fn on_version(&mut self, from: NodeId, version: Option<Version>, floor: Version, with_value: bool) {
+        let Some(replica) = self.progress.get_mut(from) else { return };
         if version.is_none() {
-            self.gone = self.gone.max(floor);
+            self.floor = self.floor.max(floor);
         }
-        let gone = self.gone;
-        self.best.take_if(|best| best.version <= gone);
-        let vote = &mut self.votes[index];
-        // Asked for the value of a version it no longer holds, a replica is believed: this reply too was made after
-        // the get began. Otherwise an older reply is a late one.
-        let fetched = with_value && vote.cast && vote.value && self.contacts.state(index).is_under_way();
+        self.best.take_if(|(best, _)| best.version <= self.floor);
+        // Usually an older version is a late reply. But a replica that is asked for the value of a version may have
+        // dropped it since. It is believed, because this reply too was made after the get began.
+        let is_fetched = with_value && replica.is_asked_for_value();
         let version = version.unwrap_or(Version::ZERO);
-        vote.version = if fetched { version } else { vote.version.max(version) };
-        if !vote.cast {
-            vote.cast = true;
-            self.responders.push(from);
-            self.tally.ack(from);
+        replica.vote.version = if is_fetched { version } else { replica.vote.version.max(version) };
+        replica.vote.cast = true;
+        if with_value || !replica.vote.wants_value {
+            replica.state = Done;
         }
-        if with_value || !vote.value {
-            self.contacts.set(index, ProgressState::Done);
-        }
+        self.progress.acks.push(from);
+        self.progress.tally.ack(from);
     }
 
-    /// `from` refused. Returns the topology it told of, if that is newer than the plan.
-    pub(super) fn on_refusal(&mut self, from: NodeId, refusal: Refusal) -> Option<Arc<Topology>> {
-        let index = self.contacts.find_asked(from)?;
-        if self.contacts.state(index) == ProgressState::Done {
-            return None;
-        }
-        match refusal {
-            Refusal::Stale { topology } if topology.epoch() > self.plan.epoch => {
-                self.contacts.set(index, ProgressState::Outdated);
-                return Some(topology);
+    /// Handles a refusal. A newer topology in it goes to `replan`.
+    pub fn on_refusal(&mut self, from: NodeId, refusal: Refusal, replan: &mut PendingReplan) {
+        let planned = self.progress.plan.epoch;
+        let Some(replica) = self.progress.asked(from).filter(|replica| replica.state != Done) else { return };
+        let reason = match refusal {
+            Refusal::Behind { epoch } if epoch < planned => return replica.on_behind(),
+            Refusal::Stale { topology } if topology.epoch() > planned => {
+                replica.state = Outdated;
+                return replan.learn(topology);
             }
-            Refusal::Behind { epoch } if epoch < self.plan.epoch => self.contacts.on_behind(index),
-            Refusal::Recovering => self.withdraw(index, FailureReason::Recovering),
-            // Of this key it has a version that its full disk could not take.
-            Refusal::ReadOnly => self.withdraw(index, FailureReason::ReadOnly),
-            Refusal::Stopped => self.withdraw(index, FailureReason::Stopped),
-            Refusal::NotReplica => self.withdraw(index, FailureReason::Refused),
-            // Answers to an earlier plan, or to a write.
-            _ => {}
-        }
-        None
-    }
-
-    /// The contact of `index` does not answer reads. If it had (and then would not give the value), that no longer
-    /// counts: the value must come from a quorum without it.
-    fn withdraw(&mut self, index: usize, silence: FailureReason) {
-        self.contacts.set(index, ProgressState::Failed(silence));
-        self.votes[index] = Vote::NONE;
+            Refusal::Recovering => Recovering,
+            // The replica has an entry for this key that its full disk could not take.
+            Refusal::ReadOnly => ReadOnly,
+            Refusal::Stopped => Stopped,
+            Refusal::NotReplica => Refused,
+            // Late answers to an earlier plan, or to a write.
+            _ => return,
+        };
+        // If it has named a version before, that no longer counts: the value must come from a quorum without it.
+        (replica.state, replica.vote) = (Failed(reason), NO_VOTE);
         self.recount();
     }
 
-    /// The version `gone` counts as absent.
-    pub(super) fn forget(&mut self, gone: Version) {
-        for vote in self.votes.iter_mut().filter(|vote| vote.version == gone) {
-            vote.version = Version::ZERO;
-        }
-        self.best.take_if(|best| best.version == gone);
+    /// Treats `version` as deleted.
+    pub fn forget(&mut self, version: Version) {
+        let holders = self.progress.iter_mut().filter(|replica| replica.vote.version == version);
+        holders.for_each(|replica| replica.vote.version = Version::ZERO);
+        self.best.take_if(|(best, _)| best.version == version);
     }
 
     fn recount(&mut self) {
-        let cast: NodeList = self.versions().map(|(node, _)| node).collect();
-        self.responders = self.responders.as_slice().iter().filter(|node| cast.contains(**node)).copied().collect();
-        self.tally = Tally::joint(&self.plan.current, self.plan.next.as_ref());
-        cast.as_slice().iter().for_each(|node| self.tally.ack(*node));
-        for contact in self.contacts.as_slice() {
-            if matches!(contact.state, ProgressState::Failed(_)) {
-                self.tally.fail(contact.node);
-            }
-        }
+        self.progress.recount(|replica| replica.vote.cast);
     }
 
-    /// Goes on under `plan`, which is newer. Answers stay where that is sound ([`answers_stay`]).
-    pub(super) fn replan(&mut self, plan: ReadPlan) {
-        let keep = answers_stay(self.plan.epoch, plan.epoch);
-        let old = std::mem::replace(&mut self.contacts, ProgressTracker::of(&plan.current, plan.next.as_ref()));
-        let votes = std::mem::replace(&mut self.votes, [Vote::NONE; MAX_NODES]);
-        self.plan = plan;
-        if !keep {
-            self.best = None;
-            self.gone = Version::ZERO;
-            self.value_met = false;
+    /// Continues under a newer plan. Answers stay where [`ProgressTracker::replan`] allows it.
+    pub fn replan(&mut self, ReadPlan { epoch, current, next, .. }: ReadPlan) {
+        let (old, answers_stay) = self.progress.replan(WritePlan { epoch, current, next }, NO_VOTE);
+        if !answers_stay {
+            (self.best, self.floor, self.has_value_reply) = (None, Version::ZERO, false);
         }
-        for (before, vote) in old.as_slice().iter().zip(votes).filter(|_| keep) {
-            let Some(index) = self.contacts.find(before.node) else { continue };
-            self.contacts.as_mut_slice()[index].asked = before.asked;
-            if vote.cast {
-                self.votes[index] = Vote { value: false, ..vote };
-                self.contacts.set(index, ProgressState::Done);
-            }
+        for before in old.iter().filter(|_| answers_stay) {
+            let Some(replica) = self.progress.get_mut(before.node) else { continue };
+            (replica.asked, replica.vote) = (before.asked, Vote { wants_value: false, ..before.vote });
+            replica.state = if before.vote.cast { Done } else { Idle };
         }
         self.recount();
     }
 
-    /// Who is missing: who did not answer, or not with the value it was asked for.
-    pub(super) fn shortfall(&self) -> MissingReplicas {
-        let silent =
-            |(index, contact): &(usize, &ReplicaProgress)| contact.state.is_under_way() || !self.votes[*index].cast;
-        let missing = self.contacts.as_slice().iter().enumerate().filter(silent);
-        MissingReplicas {
-            needed: self.tally.lacking().unwrap_or(self.plan.current.need),
-            acks: self.responders,
-            missing: missing.map(|(_, contact)| (contact.node, contact.silence())).collect(),
-        }
+    /// Describes the missing quorum: the replicas that have not answered, or not with the value that they owe.
+    pub fn missing(&self) -> MissingReplicas {
+        self.progress.missing(|replica| replica.is_pending() || !replica.vote.cast)
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::protocol::membership::DataHealth;
-use crate::topology::{Need, TopologyRecord};
+use crate::topology::{ReadPlan, TopologyRecord, WritePlan};
 use crate::types::Epoch;
 
 const START: Time = Time(1_000_000);
@@ -165,7 +165,7 @@ fn reply(operation: &mut Operation, from: u32, answer: Result<Reply, Refusal>) -
 fn a_node_list_holds_each_node_once_in_order_of_arrival() {
     let mut list: NodeList = [3, 1, 3].into_iter().map(NodeId).collect();
     assert_eq!(list.as_slice(), [n(3), n(1)]);
-    assert!(!list.push(n(1)) && list.push(n(2)));
+    list.extend([n(1), n(2)]);
     assert!(list.contains(n(2)) && !list.contains(n(4)) && list.len() == 3 && !list.is_empty());
     assert_ne!(list, [1, 2, 3].into_iter().map(NodeId).collect());
 }

@@ -276,13 +276,13 @@ fn with_no_plan_left_it_failed_if_all_refused_and_is_indeterminate_if_not() {
         put.on_reply(n(node), stale(2));
     }
     assert_eq!(play(&mut put), ["replan e2", "wait"]);
-    put.abandon();
+    put.on_time(DEADLINE);
     assert_eq!(play(&mut put), ["failed 2 needed, have [], miss [1:Refused 2:Refused 3:Refused]", "drained"]);
 
     let mut put = put_sent();
     put.on_reply(n(1), stale(2));
     put.on_reply(n(2), stale(2));
-    put.abandon();
+    put.on_time(DEADLINE);
     let told = "indeterminate 2 needed, have [], miss [1:Refused 2:Refused 3:NoAnswer]";
     assert_eq!(play(&mut put), ["hint 1", "hint 2", "hint 3", told, "drained"]);
 }

@@ -2,6 +2,7 @@ use proptest::prelude::*;
 
 use super::world::{Dice, Faults, World, some_rings};
 use crate::types::Level;
+use crate::types::rng::Rng;
 
 fn choices(most: usize) -> impl Strategy<Value = Vec<u16>> {
     prop::collection::vec(any::<u16>(), 0..most)
@@ -54,13 +55,9 @@ proptest! {
 #[test]
 fn worlds_meet_every_outcome() {
     let mut met = std::collections::BTreeMap::<&str, u64>::new();
-    let mut random = 1u64;
+    let mut rng = Rng::from_seed(1);
     for world in 0..250 {
-        let choices = (0..600).map(|_| {
-            // Knuth's generator; the low bits are poor, the high ones good enough.
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (random >> 48) as u16
-        });
+        let choices = (0..600).map(|_| rng.next_u64() as u16);
         let rng = Dice::new(choices.collect());
         let mut world = World::new(rng, Faults::All, some_rings(world % 8), Level::Quorum, Level::Quorum);
         world.run();

@@ -214,14 +214,6 @@ fn a_repair_is_taught_and_planned_anew_and_keeps_its_winner() {
 }
 
 #[test]
-fn with_no_plan_left_it_has_failed() {
-    let mut get = get_sent();
-    reply(&mut get, 1, stale(2));
-    get.abandon();
-    assert_eq!(play(&mut get), ["failed 2 needed, have [], miss [1:Refused 2:NoAnswer 3:NoAnswer]", "drained"]);
-}
-
-#[test]
 fn a_refusal_of_the_read_that_comes_during_the_repair_is_not_one_of_it() {
     let mut get = get_sent();
     wake(&mut get);

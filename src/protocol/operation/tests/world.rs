@@ -342,9 +342,9 @@ impl World {
 impl Operation {
     /// The version of the put as it is now.
     fn version_of_put(&self) -> Version {
-        match &self.machine {
-            Machine::Put(put) => put.version(),
-            Machine::Get(_) => panic!("a get has no stamp"),
+        match self {
+            Operation::Put(put) => put.write.version,
+            Operation::Get(_) => panic!("a get has no version"),
         }
     }
 }

@@ -100,11 +100,12 @@ impl World {
         self.network.push(Message { operation: index, round, node: to.0, body });
     }
 
-    /// Plans anew, or finds that the level has no plan any more.
+    /// Plans again, or lets the operation time out instead.
     pub(super) fn replan(&mut self, index: usize, epoch: u64) {
         self.count("replan");
         if self.faults == Faults::All && self.rng.roll(12) == 1 {
-            return self.running[index].machine.abandon();
+            let running = &mut self.running[index];
+            return running.machine.on_time(running.deadline);
         }
         let (plan, repair) = (self.read_plan(epoch), self.write_plan(epoch));
         let running = &mut self.running[index];
