@@ -94,23 +94,6 @@ fn what_the_observer_slept_through_is_not_held_against_the_peer() {
     assert_eq!(arrivals.phi(now, &OPTIONS), 0.0);
 }
 
-#[test]
-fn options_hold_together() {
-    assert_eq!(DetectorOptions::default().validate(), Ok(()));
-    let base = DetectorOptions::default();
-    for broken in [
-        DetectorOptions { convict_at: 0.0, ..base },
-        DetectorOptions { convict_at: f64::NAN, ..base },
-        DetectorOptions { convict_at: f64::INFINITY, ..base },
-        DetectorOptions { least_mean: Time(0), ..base },
-        DetectorOptions { first_interval: Time(1), ..base },
-        DetectorOptions { longest_interval: Time(99_999), ..base },
-        DetectorOptions { longest_interval: Time(u64::MAX), ..base },
-    ] {
-        assert!(broken.validate().is_err(), "{broken:?}");
-    }
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(500) })]
 

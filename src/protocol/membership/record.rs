@@ -1,176 +1,137 @@
-//! What is said of a member, and which of two accounts is newer.
+//! The gossiped record of a member, and the rule that merges two records.
 //!
-//! Records merge as a lattice: a higher incarnation replaces all of a lower one; within one incarnation the graver
-//! standing and the later heartbeat stay (Das et al., "SWIM", 2002, section 4.2). So views that exchange everything
-//! agree, in whatever order the exchange goes, and only the member itself, by a new incarnation, gets better again.
-//! A removal is above every incarnation: it is never taken back (MEM-4).
+//! A higher incarnation replaces everything of a lower one. Within one incarnation, the worse state and the later
+//! heartbeat win (Das et al., "SWIM", 2002, section 4.2). So views that exchange everything agree, in any order, and a
+//! member's state improves only if the member itself takes a new incarnation. A removal wins over every incarnation,
+//! and is never undone (MEM-4).
 
 use serde::{Deserialize, Serialize};
 
 use crate::types::{Epoch, NodeId, named_enum};
 
 named_enum! {
-    /// What is believed of a member, from best to worst.
-    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+    /// The state of a member, from best to worst. Gossip encodes it by its place in this list.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
     pub enum MemberState {
         /// It answers, as far as is known.
+        #[default]
         Up = "up",
-        /// Some observer convicted its silence. It still counts as a member and may refute.
+        /// A failure detector has convicted it. It still counts as a member, and may refute.
         Suspect = "suspect",
-        /// It did not refute in time.
+        /// It has not refuted in time.
         Down = "down",
-        /// It said itself that it goes.
+        /// It has announced that it leaves.
         Left = "left",
     }
 }
 
-/// What a member says of its own data, and what its leader has to see to.
+/// The problems that a member reports about its own data. The leader acts on them.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct DataHealth {
-    /// It holds versions outside its own ranges, which nobody else may have: it has to hand them over.
+    /// It has entries outside its own ranges, perhaps the only copies, and must hand them over.
     pub has_foreign_data: bool,
-    /// It may have lost what it acknowledged, and has to get it back.
+    /// It may have lost acknowledged writes, and must be rebuilt.
     pub recovering: bool,
-    /// It no longer knows what it promised in elections, and does not vote.
+    /// It has lost its election state, and does not vote.
     pub lost_vote: bool,
 }
 
-/// What a member says of itself.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SelfReport {
-    /// In which incarnation it is; 0 while it is not heard.
+/// The gossiped record of one member. Other nodes can only make `state` worse, or set `removed`. The default is the
+/// record of a member that has never been heard of.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct MemberRecord {
+    /// It is 0 for a member that is known only by its id. Such a record is not gossiped.
     pub incarnation: u64,
-    /// The epoch of its topology.
+    pub heartbeat: u64,
+    pub state: MemberState,
+    pub removed: bool,
+    /// The epoch of the member's topology at that heartbeat.
     pub epoch: Epoch,
-    /// What its data is like.
+    /// The health of its data at that heartbeat.
     pub condition: DataHealth,
 }
 
-/// What is said of one member. Its owner alone chooses incarnation, heartbeat, epoch and condition; others make it graver.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct MemberRecord {
-    /// 0 for a member that is known by name only; such a record is not passed on.
-    pub(super) incarnation: u64,
-    pub(super) heartbeat: u64,
-    pub(super) standing: MemberState,
-    pub(super) removed: bool,
-    /// The epoch of the member's topology at that heartbeat.
-    pub(super) epoch: Epoch,
-    /// At that heartbeat, too.
-    pub(super) condition: DataHealth,
-}
-
 impl MemberRecord {
-    /// Of a member that was never heard of.
-    pub(super) const UNHEARD: MemberRecord = MemberRecord {
-        incarnation: 0,
-        heartbeat: 0,
-        standing: MemberState::Up,
-        removed: false,
-        epoch: Epoch(0),
-        condition: DataHealth { has_foreign_data: false, recovering: false, lost_vote: false },
-    };
-
-    /// Whether this says anything that `other` does not.
-    pub(super) fn has_news_for(&self, other: &MemberRecord) -> bool {
-        if self.removed || other.removed {
-            return self.removed && !other.removed;
-        }
-        let same_life = self.incarnation == other.incarnation;
-        let graver = self.standing > other.standing || self.heartbeat > other.heartbeat;
-        self.incarnation > other.incarnation || (same_life && graver)
+    /// Returns `true` if the member is up or a suspect, and not removed.
+    pub fn is_up(&self) -> bool {
+        !self.removed && self.state <= MemberState::Suspect
     }
 
-    /// Takes what `other` knows better. Commutative, associative, idempotent.
-    pub(super) fn merge(&mut self, other: &MemberRecord) -> MergeResult {
-        let before = *self;
+    /// Returns `true` if the member has left or was removed.
+    pub fn has_ended(&self) -> bool {
+        self.removed || self.state == MemberState::Left
+    }
+
+    /// Returns `true` if this record says anything that `other` does not.
+    pub fn has_news_for(&self, other: &MemberRecord) -> bool {
+        let is_later = self.state > other.state || self.heartbeat > other.heartbeat;
+        let is_newer = self.incarnation > other.incarnation || (self.incarnation == other.incarnation && is_later);
+        !other.removed && (self.removed || is_newer)
+    }
+
+    /// Takes over what `other` knows better. Commutative, associative and idempotent.
+    pub fn merge(&mut self, other: &MemberRecord) {
         if other.incarnation > self.incarnation {
             *self = MemberRecord { removed: self.removed, ..*other };
         } else if other.incarnation == self.incarnation {
-            self.standing = self.standing.max(other.standing);
+            self.state = self.state.max(other.state);
             if other.heartbeat > self.heartbeat {
                 (self.heartbeat, self.epoch, self.condition) = (other.heartbeat, other.epoch, other.condition);
             }
         }
         self.removed |= other.removed;
-        let reborn = self.incarnation > before.incarnation;
-        MergeResult { reborn, beat: reborn || self.heartbeat > before.heartbeat }
     }
 }
 
-/// What a merge brought.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct MergeResult {
-    /// A higher incarnation.
-    pub(super) reborn: bool,
-    /// A sign of life: a later heartbeat, or a higher incarnation.
-    pub(super) beat: bool,
-}
-
-/// A record on its way from one node to another.
+/// A member's record in a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(into = "EncodedUpdate", try_from = "EncodedUpdate")]
-pub(super) struct MemberUpdate {
-    pub(super) node: NodeId,
-    pub(super) record: MemberRecord,
-    /// The sender itself convicts the suspect: it does not merely repeat what it heard.
-    pub(super) first_hand: bool,
+pub struct MemberUpdate {
+    pub node: NodeId,
+    pub record: MemberRecord,
+    /// Set if the sender's own detector convicts the suspect, so that it does not only repeat an accusation.
+    pub first_hand: bool,
 }
 
-/// Node, incarnation, heartbeat, epoch; standing and condition in one byte.
+/// Node, incarnation, heartbeat, epoch, and one byte with the state and the flags of [`DataHealth`].
 type EncodedUpdate = (NodeId, u64, u64, Epoch, u8);
+
+/// The state codes that follow the four of [`MemberState`].
+const REMOVED: u8 = 4;
+const FIRST_HAND: u8 = 5;
+/// The bits for foreign data, recovering, and a lost vote.
+const FLAGS: [u8; 3] = [16, 32, 64];
 
 impl From<MemberUpdate> for EncodedUpdate {
     fn from(MemberUpdate { node, record, first_hand }: MemberUpdate) -> EncodedUpdate {
-        let standing = match record.standing {
+        let code = match record.state {
             _ if record.removed => REMOVED,
-            MemberState::Up => 0,
             MemberState::Suspect if first_hand => FIRST_HAND,
-            MemberState::Suspect => 1,
-            MemberState::Down => 2,
-            MemberState::Left => 3,
+            state => state as u8,
         };
-        let DataHealth { has_foreign_data: owing, recovering, lost_vote: forgetful } = record.condition;
-        let flags = [(owing, OWING), (recovering, RECOVERING), (forgetful, FORGETFUL)];
-        let condition: u8 = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum();
-        (node, record.incarnation, record.heartbeat, record.epoch, standing | condition)
+        let DataHealth { has_foreign_data, recovering, lost_vote } = record.condition;
+        let flags = [has_foreign_data, recovering, lost_vote].into_iter().zip(FLAGS);
+        let byte = flags.fold(code, |byte, (is_set, flag)| if is_set { byte | flag } else { byte });
+        (node, record.incarnation, record.heartbeat, record.epoch, byte)
     }
 }
 
 impl TryFrom<EncodedUpdate> for MemberUpdate {
-    type Error = UnknownMemberState;
+    type Error = &'static str;
 
-    fn try_from(
-        (node, incarnation, heartbeat, epoch, written): EncodedUpdate,
-    ) -> Result<MemberUpdate, UnknownMemberState> {
-        let has = |flag: u8| written & flag != 0;
-        let condition =
-            DataHealth { has_foreign_data: has(OWING), recovering: has(RECOVERING), lost_vote: has(FORGETFUL) };
-        let standing = written & !(OWING | RECOVERING | FORGETFUL);
-        let removed = standing == REMOVED;
-        let (standing, first_hand) = match standing {
-            0 => (MemberState::Up, false),
-            1 => (MemberState::Suspect, false),
-            FIRST_HAND => (MemberState::Suspect, true),
-            2 | REMOVED => (MemberState::Down, false),
-            3 => (MemberState::Left, false),
-            unknown => return Err(UnknownMemberState(unknown)),
+    fn try_from((node, incarnation, heartbeat, epoch, byte): EncodedUpdate) -> Result<MemberUpdate, &'static str> {
+        let [has_foreign_data, recovering, lost_vote] = FLAGS.map(|flag| byte & flag != 0);
+        let code = byte & !FLAGS.iter().sum::<u8>();
+        let state = match code {
+            REMOVED => MemberState::Down,
+            FIRST_HAND => MemberState::Suspect,
+            _ => *MemberState::ALL.get(usize::from(code)).ok_or("unknown member state")?,
         };
-        let record = MemberRecord { incarnation, heartbeat, standing, removed, epoch, condition };
-        Ok(MemberUpdate { node, record, first_hand })
+        let condition = DataHealth { has_foreign_data, recovering, lost_vote };
+        let record = MemberRecord { incarnation, heartbeat, state, removed: code == REMOVED, epoch, condition };
+        Ok(MemberUpdate { node, record, first_hand: code == FIRST_HAND })
     }
 }
-
-/// A standing that no version so far knows.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0} is no standing")]
-pub(super) struct UnknownMemberState(u8);
-
-const REMOVED: u8 = 4;
-const FIRST_HAND: u8 = 5;
-const OWING: u8 = 16;
-const RECOVERING: u8 = 32;
-const FORGETFUL: u8 = 64;
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 mod world;
 
 use self::world::{Dice, MS, SECOND, World};
+use super::wire::{Gossip, GossipKind};
 use super::*;
 
 fn accusations(world: &World) -> Vec<(u32, u64, MembershipEvent)> {
@@ -38,7 +39,7 @@ fn a_crash_is_seen_within_the_bound(seeds: std::ops::Range<u64>) {
         let victim = 1 + rng.below(u64::from(count)) as u32;
         world.kill(victim);
         let bound = world.options.detection_bound(count as usize).0;
-        let seen = |world: &World| world.hosts.keys().all(|n| world.standing(*n, victim) == Some(MemberState::Down));
+        let seen = |world: &World| world.hosts.keys().all(|n| world.state(*n, victim) == Some(MemberState::Down));
         assert!(
             world.run_until(bound, seen).is_some(),
             "seed {seed}: n{victim} of {count} is not seen dead in {bound} us"
@@ -103,9 +104,9 @@ fn a_deaf_observer_keeps_its_verdicts_to_itself() {
     world.cut.extend([1, 3, 4, 5].map(|other| (other, 2)));
     world.run(8 * SECOND);
     for other in [1, 3, 4, 5] {
-        assert_eq!(world.standing(2, other), Some(MemberState::Down));
+        assert_eq!(world.state(2, other), Some(MemberState::Down));
         assert!(!world.hosts[&2].membership.is_up(NodeId(other)));
-        assert_eq!(world.standing(other, 2), Some(MemberState::Up));
+        assert_eq!(world.state(other, 2), Some(MemberState::Up));
     }
     assert!(accusations(&world).iter().all(|(node, ..)| *node == 2));
     world.cut.clear();
@@ -121,8 +122,8 @@ fn a_mute_node_dies_and_raises_its_incarnation_once() {
     let mut world = World::settled(4, 4);
     world.cut.extend([1, 3, 4].map(|other| (2, other)));
     world.run(10 * SECOND);
-    assert_eq!(world.standing(1, 2), Some(MemberState::Down));
-    assert_eq!(world.disks[&2], 2, "one rumour, one refutation");
+    assert_eq!(world.state(1, 2), Some(MemberState::Down));
+    assert_eq!(world.disks[&2], 2, "one update, one refutation");
     world.cut.clear();
     assert!(world.run_until(world.options.healing_bound(4).0, World::all_agree).is_some());
 }
@@ -178,9 +179,9 @@ fn two_sides_see_each_other_dead() {
     world.partition(&[1, 2], &[3, 4, 5]);
     world.run(world.options.detection_bound(5).0);
     for (a, b) in [(1, 3), (2, 5), (4, 1)] {
-        assert_eq!(world.standing(a, b), Some(MemberState::Down), "n{b} at n{a}");
+        assert_eq!(world.state(a, b), Some(MemberState::Down), "n{b} at n{a}");
     }
-    assert_eq!(world.standing(4, 5), Some(MemberState::Up));
+    assert_eq!(world.state(4, 5), Some(MemberState::Up));
 }
 
 /// MEM-3 (B36): whatever its disk says, a node that returns rises above what is said of it.
@@ -197,7 +198,7 @@ fn a_node_with_an_old_or_empty_disk_rises_above_every_rumour() {
         assert_eq!(world.disks[&2], 5);
         world.kill(2);
         world.run(5 * SECOND);
-        assert_eq!(world.standing(4, 2), Some(MemberState::Down));
+        assert_eq!(world.state(4, 2), Some(MemberState::Down));
         world.disks.insert(2, restored);
         world.start(2, &[3]);
         assert!(world.run_until(SECOND, World::all_agree).is_some(), "restored at {restored}");
@@ -229,13 +230,13 @@ fn who_left_is_told_from_the_dead_and_forgotten_in_time() {
     world.kill(3);
     world.run(20 * SECOND);
     for node in [1, 2, 4, 5] {
-        assert_eq!(world.standing(node, 3), Some(MemberState::Left), "n{node}");
+        assert_eq!(world.state(node, 3), Some(MemberState::Left), "n{node}");
         assert!(!world.hosts[&node].membership.is_up(NodeId(3)));
         let of_3: Vec<_> = world.events(node).collect();
         assert_eq!(of_3, [MembershipEvent::Left { node: NodeId(3) }]);
     }
     world.run(world.options.forget_after.0);
-    assert_eq!(world.standing(1, 3), None);
+    assert_eq!(world.state(1, 3), None);
     world.start(3, &[5]);
     assert!(world.run_until(SECOND, World::all_agree).is_some(), "it may come back");
 }
@@ -250,7 +251,7 @@ fn a_removed_node_does_not_return() {
     world.call(1, |membership, now, _, out| membership.remove(NodeId(5), now, out));
     world.removed.insert(5);
     world.run(2 * SECOND);
-    assert_eq!(world.standing(4, 5), Some(MemberState::Suspect), "the fourth did not hear");
+    assert_eq!(world.state(4, 5), Some(MemberState::Suspect), "the fourth did not hear");
     world.cut.clear();
     world.start(5, &[2]);
     assert!(world.run_until(world.options.healing_bound(5).0, World::all_agree).is_some());
@@ -329,13 +330,14 @@ fn the_end_of_a_partition_kills_nobody_who_was_heard_all_the_time() {
 
 #[test]
 fn a_rumour_of_death_is_believed_of_a_life_that_is_silent_or_was_never_heard() {
-    let believed = |standing, incarnation, silence| {
+    let believed = |state, incarnation, silence| {
         let (node, known) =
-            (NodeId(1), MemberRecord { incarnation: 1, standing: MemberState::Up, ..MemberRecord::UNHEARD });
-        let mut member = member::RemoteMember::new(node, None, known, Time(0));
-        let rumour = MemberUpdate { node, record: MemberRecord { standing, incarnation, ..known }, first_hand: true };
-        member.hear(&rumour, Time(silence), &MembershipOptions::default());
-        member.standing()
+            (NodeId(1), MemberRecord { incarnation: 1, state: MemberState::Up, ..MemberRecord::default() });
+        let mut member = RemoteMember::new(node, Time(0));
+        member.record = known;
+        let update = MemberUpdate { node, record: MemberRecord { state, incarnation, ..known }, first_hand: true };
+        member.merge(&update, Time(silence), &MembershipOptions::default());
+        member.state()
     };
     assert_eq!(believed(MemberState::Down, 1, 0), MemberState::Suspect);
     assert_eq!(believed(MemberState::Down, 1, 2 * SECOND), MemberState::Down);
@@ -400,9 +402,9 @@ fn a_removed_node_gets_no_gossip() {
 fn a_suspect_begins_to_refute_without_waiting_for_its_next_round() {
     let world = World::settled(1, 2);
     let (mut suspect, mut out) = (world.hosts[&1].membership.clone(), MembershipOutbox::default());
-    let record = MemberRecord { standing: MemberState::Suspect, ..suspect.own.record };
-    let rumour = MemberUpdate { node: NodeId(1), record, first_hand: true };
-    let gossip = world.hosts[&2].membership.message(GossipKind::Digest, IdRange::ALL).encode(&[rumour]);
+    let record = MemberRecord { state: MemberState::Suspect, ..suspect.own };
+    let update = MemberUpdate { node: NodeId(1), record, first_hand: true };
+    let gossip = world.hosts[&2].membership.message(GossipKind::Digest).encode(&[update]);
     suspect.on_gossip(Time(world.now), NodeId(2), &gossip, &mut out);
     assert_eq!(out.persist_incarnation, Some(2));
 }
@@ -412,10 +414,10 @@ fn without_news_a_round_is_one_digest_and_an_empty_answer() {
     let mut world = World::settled(1, 2);
     world.run(SECOND);
     let [mut one, mut other] = [1, 2].map(|node| world.hosts[&node].membership.clone());
-    let (now, mut out, mut rumours) = (one.wake_at(), MembershipOutbox::default(), Vec::new());
+    let (now, mut out, mut updates) = (one.wake_at(), MembershipOutbox::default(), Vec::new());
     one.on_time(now, &mut || 0, &mut out);
     assert_eq!(out.messages.len(), 1);
     other.on_gossip(now, NodeId(1), &out.messages.remove(0).1, &mut out);
-    Gossip::decode(NodeId(2), &out.messages[0].1, &mut rumours).unwrap();
-    assert_eq!(rumours, []);
+    Gossip::decode(NodeId(2), &out.messages[0].1, &mut updates).unwrap();
+    assert_eq!(updates, []);
 }

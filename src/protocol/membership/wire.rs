@@ -1,8 +1,7 @@
-//! Gossip as bytes: a version, a checksum, then postcard.
+//! The encoding of gossip: a version byte, a checksum (xxh3-64 of all that follows it), then postcard.
 //!
-//! What comes in is checked whole before any of it is believed: size, version, checksum (xxh3-64 over all that follows
-//! it), counts before anything is kept for them, order, names, and that nothing is left over. Encoding copies records
-//! once; decoding keeps them in a list that the caller uses again.
+//! The whole message is checked before any of it is used: size, version, checksum, counts, order, labels, and that no
+//! bytes are left over. Decoding puts the updates into a list that the caller reuses.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
@@ -10,143 +9,114 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::record::MemberUpdate;
 use crate::types::{MAX_NODES, NodeId, check_label};
 
-/// The most members one message tells of. A thousand nodes fit; what does not waits for the next round.
+/// The most updates in one message. The rest wait for the next round.
 pub const MAX_UPDATES: usize = MAX_NODES;
-/// The most labels one message tells or asks for. They travel once in a member's life.
-pub(super) const MAX_LABELS: usize = 128;
-/// The longest message, in bytes: every number of every record at its longest, and all labels.
+/// The most labels that one message carries or asks for. Each node needs each label only once.
+pub const MAX_LABELS: usize = 128;
+/// The size of the longest message, in bytes: all updates and labels, with every number at its longest.
 pub const MAX_MESSAGE_BYTES: usize = 64 + MAX_UPDATES * 36 + MAX_LABELS * (5 + 64 + 5);
 
-/// What a message is for.
+const VERSION: u8 = 1;
+/// The size of version and checksum, in bytes.
+const PREFIX: usize = 9;
+
+/// The purpose of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) enum GossipKind {
-    /// From every node each round, to one member (and to a new suspect, so that it can refute): what the sender believes
-    /// of the members in a range of numbers. Lost: the next round says it again.
+pub enum GossipKind {
+    /// From every node each round, to one member and to new suspects: the sender's records for a range of ids. If it is
+    /// lost, the next round repeats it.
     Digest,
-    /// From who got a digest, to its sender: what the answerer knows better, and the labels the other cannot know. Lost:
-    /// the next digest of either side is answered with it.
+    /// The reply to a digest: newer records, and the labels that the other side cannot know. If it is lost, the next
+    /// digest of either side brings it.
     Answer,
-    /// From who got an answer that asks for labels, to its sender: those it knows. Lost: the next message asks again.
+    /// The reply to an answer that asks for labels. If it is lost, the next message asks again.
     Labels,
 }
 
-/// The part of a message that is of fixed shape.
+/// The fixed part of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct GossipHeader {
-    pub(super) kind: GossipKind,
-    /// The sender, of itself.
-    pub(super) sender: MemberUpdate,
-    /// The numbers a digest covers, both included: of those in between that it does not name, its sender knows nothing.
-    pub(super) first: NodeId,
-    pub(super) last: NodeId,
+pub struct GossipHeader {
+    pub kind: GossipKind,
+    /// The sender's own record.
+    pub sender: MemberUpdate,
+    /// A digest covers the ids `first..=last`. The sender knows nothing of those that it does not list.
+    pub first: NodeId,
+    pub last: NodeId,
 }
 
-/// A message apart from its records.
+/// A message without its updates.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Gossip<'a> {
-    pub(super) head: GossipHeader,
-    pub(super) labels: Vec<(NodeId, &'a str)>,
-    /// Whose labels the sender lacks.
-    pub(super) wants: Vec<NodeId>,
+pub struct Gossip<'a> {
+    pub head: GossipHeader,
+    pub labels: Vec<(NodeId, &'a str)>,
+    /// The members whose labels the sender lacks.
+    pub wants: Vec<NodeId>,
 }
 
-impl Gossip<'_> {
-    /// The message with these records.
-    pub(super) fn encode(&self, rumours: &[MemberUpdate]) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(PREFIX + 32 + rumours.len() * 12 + self.labels.len() * 24);
-        bytes.push(VERSION);
-        bytes.extend_from_slice(&[0; 8]);
-        let body = (&self.head, rumours, &self.labels, &self.wants);
+/// The reason why a message was dropped. Nothing of it was used, and the next round repeats it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum InvalidGossip {
+    TooLong,
+    Version,
+    Checksum,
+    Content,
+}
+
+impl<'a> Gossip<'a> {
+    /// Encodes the message with `updates`.
+    pub fn encode(&self, updates: &[MemberUpdate]) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(PREFIX + 32 + updates.len() * 12 + self.labels.len() * 24);
+        bytes.resize(PREFIX, VERSION);
         #[expect(clippy::expect_used, reason = "numbers, text and lists of known length always have a postcard form")]
-        let mut bytes = postcard::to_extend(&body, bytes).expect("a message of plain numbers and text");
+        let mut bytes = postcard::to_extend(&(&self.head, updates, &self.labels, &self.wants), bytes).expect("gossip");
         let checksum = xxh3_64(&bytes[PREFIX..]).to_le_bytes();
         bytes[1..PREFIX].copy_from_slice(&checksum);
         bytes
     }
-}
 
-impl<'a> Gossip<'a> {
-    /// Reads a message of `from`; its records are left in `rumours`, ascending by node.
-    pub(super) fn decode(
-        from: NodeId,
-        bytes: &'a [u8],
-        rumours: &mut Vec<MemberUpdate>,
-    ) -> Result<Gossip<'a>, InvalidGossip> {
-        let mut reader = GossipReader { rest: checked_body(bytes)? };
-        let head: GossipHeader = reader.take()?;
-        reader.list(MAX_UPDATES, rumours)?;
-        let (mut labels, mut wants): (Vec<(NodeId, &str)>, Vec<NodeId>) = (Vec::new(), Vec::new());
-        reader.list(MAX_LABELS, &mut labels)?;
-        reader.list(MAX_LABELS, &mut wants)?;
-        let in_range = |node: NodeId| head.first <= node && node <= head.last;
-        let ascending = rumours.windows(2).all(|pair| matches!(pair, [a, b] if a.node < b.node));
-        let named = labels.iter().all(|(_, label)| check_label(label).is_ok());
-        if !reader.rest.is_empty() || head.sender.node != from || !ascending || !named {
-            return Err(InvalidGossip::Content);
-        }
-        if !rumours.iter().all(|rumour| in_range(rumour.node) && rumour.node != from) {
-            return Err(InvalidGossip::Content);
-        }
-        Ok(Gossip { head, labels, wants })
+    /// Decodes and checks a message of `from`. Replaces the content of `updates` by the message's, ascending by id.
+    pub fn decode(from: NodeId, bytes: &'a [u8], updates: &mut Vec<MemberUpdate>) -> Result<Gossip<'a>, InvalidGossip> {
+        let mut rest = checked_body(bytes)?;
+        let mut gossip = Gossip { head: take(&mut rest)?, labels: Vec::new(), wants: Vec::new() };
+        take_list(&mut rest, MAX_UPDATES, updates)?;
+        take_list(&mut rest, MAX_LABELS, &mut gossip.labels)?;
+        take_list(&mut rest, MAX_LABELS, &mut gossip.wants)?;
+        let covered = gossip.head.first..=gossip.head.last;
+        let is_valid = rest.is_empty()
+            && gossip.head.sender.node == from
+            && updates.is_sorted_by(|one, next| one.node < next.node)
+            && updates.iter().all(|update| covered.contains(&update.node) && update.node != from)
+            && gossip.labels.iter().all(|(_, label)| check_label(label).is_ok());
+        is_valid.then_some(gossip).ok_or(InvalidGossip::Content)
     }
-}
-
-/// Why a message was dropped. Nothing of it was believed; the sender says it again in the next round.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum InvalidGossip {
-    #[error("longer than any message")]
-    TooLong,
-    #[error("not of this version")]
-    Version,
-    #[error("the checksum differs")]
-    Checksum,
-    #[error("the content is not that of gossip")]
-    Content,
 }
 
 fn checked_body(bytes: &[u8]) -> Result<&[u8], InvalidGossip> {
     if bytes.len() > MAX_MESSAGE_BYTES {
         return Err(InvalidGossip::TooLong);
     }
-    let (version, rest) = bytes.split_first().ok_or(InvalidGossip::Version)?;
-    if *version != VERSION {
-        return Err(InvalidGossip::Version);
-    }
+    let rest = bytes.strip_prefix(&[VERSION]).ok_or(InvalidGossip::Version)?;
     let (checksum, body) = rest.split_first_chunk().ok_or(InvalidGossip::Checksum)?;
-    if xxh3_64(body) != u64::from_le_bytes(*checksum) && !planted!(B34) {
-        return Err(InvalidGossip::Checksum);
-    }
-    Ok(body)
-}
-
-struct GossipReader<'a> {
-    rest: &'a [u8],
-}
-
-impl<'a> GossipReader<'a> {
-    fn take<T: Deserialize<'a>>(&mut self) -> Result<T, InvalidGossip> {
-        let (value, rest) = postcard::take_from_bytes(self.rest).map_err(|_| InvalidGossip::Content)?;
-        self.rest = rest;
-        Ok(value)
-    }
-
-    /// A counted list; a count above `most` is refused before room is made for it.
-    fn list<T: Deserialize<'a>>(&mut self, most: usize, into: &mut Vec<T>) -> Result<(), InvalidGossip> {
-        into.clear();
-        let count: usize = self.take()?;
-        if count > most {
-            return Err(InvalidGossip::Content);
-        }
-        for _ in 0..count {
-            into.push(self.take()?);
-        }
-        Ok(())
+    if xxh3_64(body) == u64::from_le_bytes(*checksum) || planted!(B34) {
+        Ok(body)
+    } else {
+        Err(InvalidGossip::Checksum)
     }
 }
 
-const VERSION: u8 = 1;
-/// Bytes of version and checksum.
-const PREFIX: usize = 9;
+/// Decodes one value from the start of `bytes`, and advances past it.
+fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Result<T, InvalidGossip> {
+    let (value, rest) = postcard::take_from_bytes(bytes).map_err(|_| InvalidGossip::Content)?;
+    *bytes = rest;
+    Ok(value)
+}
+
+/// Decodes a list into `into`. A count above `max` is refused before anything is allocated for it.
+fn take_list<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8], max: usize, into: &mut Vec<T>) -> Result<(), InvalidGossip> {
+    let count = Some(take::<usize>(bytes)?).filter(|count| *count <= max).ok_or(InvalidGossip::Content)?;
+    into.clear();
+    (0..count).try_for_each(|_| take(bytes).map(|item| into.push(item)))
+}
 
 #[cfg(test)]
 mod tests;

@@ -21,21 +21,15 @@ fn bounds_follow_the_options() {
     assert_eq!(patient.detection_bound(2).since(DEFAULT().detection_bound(2)), Time(400_000));
 }
 
+/// Otherwise no suspect could refute in time, or an isolated observer would accuse everybody.
 #[test]
-fn options_hold_together() {
-    assert_eq!(DEFAULT().validate(), Ok(()));
-    let deaf = DetectorOptions { convict_at: -1.0, ..DetectorOptions::default() };
-    for broken in [
-        MembershipOptions { interval: Time(0), ..DEFAULT() },
-        MembershipOptions { interval: Time(100_001), ..DEFAULT() },
-        MembershipOptions { interval: Time(u64::MAX), ..DEFAULT() },
-        MembershipOptions { suspicion: Time(399_999), ..DEFAULT() },
-        MembershipOptions { isolation: Time(199_999), ..DEFAULT() },
-        MembershipOptions { isolation: Time(2_000_000), ..DEFAULT() },
-        MembershipOptions { probe_one_in: 0, ..DEFAULT() },
-        MembershipOptions { forget_after: Time(1), ..DEFAULT() },
-        MembershipOptions { detector: deaf, ..DEFAULT() },
-    ] {
-        assert!(broken.validate().is_err(), "{broken:?}");
-    }
+fn the_default_options_are_consistent() {
+    let MembershipOptions { interval, detector, suspicion, isolation, probe_one_in, forget_after } = DEFAULT();
+    assert!(Time(1_000) <= interval && interval <= Time(60 * Time::SECOND.0));
+    assert!(suspicion.0 >= 4 * interval.0 && forget_after >= suspicion);
+    assert!(isolation.0 >= 2 * interval.0 && isolation < DEFAULT().conviction());
+    assert!(probe_one_in > 0);
+    let DetectorOptions { convict_at, first_interval, least_mean, longest_interval } = detector;
+    assert!(convict_at.is_finite() && convict_at > 0.0);
+    assert!([interval, least_mean, first_interval, longest_interval, Time(u32::MAX.into())].is_sorted());
 }

@@ -4,16 +4,16 @@ use super::*;
 
 /// Few values, so that incarnations and heartbeats often meet. One owner gives one epoch and one condition with each heartbeat.
 fn records() -> impl Strategy<Value = MemberRecord> {
-    let standing = prop_oneof![
+    let state = prop_oneof![
         Just(MemberState::Up),
         Just(MemberState::Suspect),
         Just(MemberState::Down),
         Just(MemberState::Left)
     ];
-    (0..3u64, 0..3u64, standing, any::<bool>()).prop_map(|(incarnation, heartbeat, standing, removed)| MemberRecord {
+    (0..3u64, 0..3u64, state, any::<bool>()).prop_map(|(incarnation, heartbeat, state, removed)| MemberRecord {
         incarnation,
         heartbeat,
-        standing,
+        state,
         removed,
         epoch: Epoch(heartbeat * 10 + incarnation),
         condition: DataHealth {
@@ -53,25 +53,25 @@ proptest! {
     }
 
     #[test]
-    fn a_rumour_is_read_as_it_was_written(record in records(), node: u32, first_hand: bool) {
-        let first_hand = first_hand && record.standing == MemberState::Suspect && !record.removed;
-        let standing = if record.removed { MemberState::Down } else { record.standing };
-        let rumour = MemberUpdate { node: NodeId(node), record: MemberRecord { standing, ..record }, first_hand };
-        let bytes = postcard::to_stdvec(&rumour).unwrap();
-        prop_assert_eq!(postcard::from_bytes::<MemberUpdate>(&bytes).unwrap(), rumour);
+    fn an_update_is_read_as_it_was_written(record in records(), node: u32, first_hand: bool) {
+        let first_hand = first_hand && record.state == MemberState::Suspect && !record.removed;
+        let state = if record.removed { MemberState::Down } else { record.state };
+        let update = MemberUpdate { node: NodeId(node), record: MemberRecord { state, ..record }, first_hand };
+        let bytes = postcard::to_stdvec(&update).unwrap();
+        prop_assert_eq!(postcard::from_bytes::<MemberUpdate>(&bytes).unwrap(), update);
     }
 }
 
 #[test]
 fn a_removal_is_above_every_incarnation() {
-    let removed = MemberRecord { removed: true, ..MemberRecord::UNHEARD };
-    let reborn = MemberRecord { incarnation: u64::MAX, ..MemberRecord::UNHEARD };
+    let removed = MemberRecord { removed: true, ..MemberRecord::default() };
+    let reborn = MemberRecord { incarnation: u64::MAX, ..MemberRecord::default() };
     assert!(merged(reborn, removed).removed && merged(removed, reborn).removed);
     assert!(removed.has_news_for(&reborn) && !reborn.has_news_for(&removed));
 }
 
 #[test]
-fn an_unknown_standing_is_refused() {
+fn an_unknown_state_is_refused() {
     let written: EncodedUpdate = (NodeId(1), 1, 1, Epoch(1), 6);
-    assert_eq!(MemberUpdate::try_from(written), Err(UnknownMemberState(6)));
+    assert_eq!(MemberUpdate::try_from(written), Err("unknown member state"));
 }

@@ -232,7 +232,7 @@ impl World {
     /// MEM-3 and the half of MEM-4 that holds at once, in the view of the node that just acted.
     fn check(&self, node: u32) {
         let membership = &self.hosts[&node].membership;
-        for member in membership.roster.iter() {
+        for member in &membership.members {
             let highest = self.highest.get(&member.node.0).copied().unwrap_or(0);
             assert!(member.record.incarnation <= highest, "n{node} has n{} above its own incarnation", member.node.0);
             assert!(!member.record.removed || !membership.is_up(member.node));
@@ -240,7 +240,7 @@ impl World {
         assert!(membership.incarnation() <= self.disks.get(&node).copied().unwrap_or(0), "told before it was durable");
     }
 
-    pub(super) fn standing(&self, observer: u32, node: u32) -> Option<MemberState> {
+    pub(super) fn state(&self, observer: u32, node: u32) -> Option<MemberState> {
         let view = self.hosts[&observer].membership.view(Time(self.now));
         view.iter().find(|member| member.node.0 == node).map(|member| member.state)
     }

@@ -4,25 +4,25 @@ use super::super::record::{MemberRecord, MemberState};
 use super::*;
 use crate::types::Epoch;
 
-fn rumour(node: u32) -> MemberUpdate {
+fn update(node: u32) -> MemberUpdate {
     let record = MemberRecord {
         incarnation: 3,
         heartbeat: 70_000,
-        standing: MemberState::Suspect,
+        state: MemberState::Suspect,
         epoch: Epoch(9),
-        ..MemberRecord::UNHEARD
+        ..MemberRecord::default()
     };
     MemberUpdate { node: NodeId(node), record, first_hand: true }
 }
 
 fn message() -> Gossip<'static> {
-    let head = GossipHeader { kind: GossipKind::Answer, sender: rumour(5), first: NodeId(0), last: NodeId(u32::MAX) };
+    let head = GossipHeader { kind: GossipKind::Answer, sender: update(5), first: NodeId(0), last: NodeId(u32::MAX) };
     Gossip { head, labels: vec![(NodeId(2), "n2"), (NodeId(9), "rack-1.a")], wants: vec![NodeId(7)] }
 }
 
 fn decode(bytes: &[u8]) -> Result<(Gossip<'_>, Vec<MemberUpdate>), InvalidGossip> {
-    let mut rumours = vec![rumour(99)];
-    Gossip::decode(NodeId(5), bytes, &mut rumours).map(|gossip| (gossip, rumours))
+    let mut updates = vec![update(99)];
+    Gossip::decode(NodeId(5), bytes, &mut updates).map(|gossip| (gossip, updates))
 }
 
 /// `body` with the right version and checksum.
@@ -32,13 +32,13 @@ fn sealed(body: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_message_is_read_as_it_was_written() {
-    let rumours: Vec<MemberUpdate> = [1, 2, 9].map(rumour).into();
-    assert_eq!(decode(&message().encode(&rumours)), Ok((message(), rumours)));
+    let updates: Vec<MemberUpdate> = [1, 2, 9].map(update).into();
+    assert_eq!(decode(&message().encode(&updates)), Ok((message(), updates)));
 }
 
 #[test]
 fn every_cut_and_every_flipped_bit_is_noticed() {
-    let bytes = message().encode(&[1, 2, 9].map(rumour));
+    let bytes = message().encode(&[1, 2, 9].map(update));
     for len in 0..bytes.len() {
         assert!(decode(&bytes[..len]).is_err(), "{len} of {} bytes", bytes.len());
     }
@@ -55,14 +55,14 @@ fn a_message_of_another_sender_or_out_of_order_is_refused() {
     let other = Gossip::decode(NodeId(6), &bytes, &mut Vec::new());
     assert_eq!(other, Err(InvalidGossip::Content));
     for nodes in [&[2, 1][..], &[1, 1], &[5]] {
-        let rumours: Vec<MemberUpdate> = nodes.iter().copied().map(rumour).collect();
-        assert_eq!(decode(&message().encode(&rumours)), Err(InvalidGossip::Content), "{nodes:?}");
+        let updates: Vec<MemberUpdate> = nodes.iter().copied().map(update).collect();
+        assert_eq!(decode(&message().encode(&updates)), Err(InvalidGossip::Content), "{nodes:?}");
     }
     let mut narrow = message();
     (narrow.head.first, narrow.head.last) = (NodeId(2), NodeId(8));
-    assert!(decode(&narrow.encode(&[2, 8].map(rumour))).is_ok());
-    assert_eq!(decode(&narrow.encode(&[rumour(1)])), Err(InvalidGossip::Content));
-    assert_eq!(decode(&narrow.encode(&[rumour(9)])), Err(InvalidGossip::Content));
+    assert!(decode(&narrow.encode(&[2, 8].map(update))).is_ok());
+    assert_eq!(decode(&narrow.encode(&[update(1)])), Err(InvalidGossip::Content));
+    assert_eq!(decode(&narrow.encode(&[update(9)])), Err(InvalidGossip::Content));
     let mut unprintable = message();
     unprintable.labels = vec![(NodeId(1), "\u{1b}[31m")];
     assert_eq!(decode(&unprintable.encode(&[])), Err(InvalidGossip::Content));
@@ -81,16 +81,16 @@ fn a_count_is_believed_only_up_to_its_limit() {
 fn the_longest_message_is_within_the_limit() {
     let most = |node: u32| {
         let record =
-            MemberRecord { incarnation: u64::MAX, heartbeat: u64::MAX, epoch: Epoch(u64::MAX), ..rumour(0).record };
+            MemberRecord { incarnation: u64::MAX, heartbeat: u64::MAX, epoch: Epoch(u64::MAX), ..update(0).record };
         MemberUpdate { node: NodeId(node), record, first_hand: true }
     };
-    let rumours: Vec<MemberUpdate> = (0..1_024).map(|n| most(u32::MAX - 2_000 + n)).collect();
+    let updates: Vec<MemberUpdate> = (0..1_024).map(|n| most(u32::MAX - 2_000 + n)).collect();
     let label: &'static str = "abcdefghijklmnopqrstuvwxyzabcdefghijklmnopqrstuvwxyzabcdefghijk";
     let mut message = message();
     message.head.sender = most(5);
     message.labels = vec![(NodeId(u32::MAX), label); MAX_LABELS];
     message.wants = vec![NodeId(u32::MAX); MAX_LABELS];
-    let bytes = message.encode(&rumours);
+    let bytes = message.encode(&updates);
     assert!(bytes.len() <= MAX_MESSAGE_BYTES, "{}", bytes.len());
     assert!(decode(&bytes).is_ok());
 }
