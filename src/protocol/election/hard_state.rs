@@ -1,155 +1,171 @@
-//! What a node promised, and whose promises are needed.
+//! The state that a voter must not forget, and the messages that wait until it is on disk.
 
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::{ElectionMessage, ElectionOutbox};
 use crate::protocol::quorum::Tally;
 use crate::topology::{MAX_VOTERS, Need, Topology, TopologyRecord};
 use crate::types::{Epoch, Level, NodeId};
 
-/// Which topology is newer: the one of the later term; within one term that of the higher epoch.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub struct TopologyOrder {
-    /// The term it was proposed in; 0 for a cluster's first, which nobody proposed.
-    pub term: u64,
-    /// Its number.
-    pub epoch: Epoch,
-}
+/// The record that a log has in place of a hard state that it has lost.
+pub const LOST_VOTE: &[u8] = &[];
 
-/// A topology that a node accepted, not knowing whether it is committed.
-#[derive(Clone, Debug)]
-pub struct AcceptedTopology {
-    /// The term it was proposed in.
-    pub term: u64,
-    /// The topology.
-    pub topology: Arc<Topology>,
-    /// The voters of the topology before, where they are others: their majority is needed too.
-    pub former: Vec<NodeId>,
-}
-
-/// What a node promised. Synced under every policy before any answer that rests on it: a node that forgets its vote
-/// votes twice, and one that forgets what it accepted undoes a commit.
+/// A voter's durable state. It is synced under every policy before any message that depends on it. A node that forgot
+/// its vote could vote twice; a node that forgot what it has accepted could undo a commit.
 #[derive(Clone, Debug, Default)]
 pub struct HardState {
-    /// The newest term it has entered. It takes nothing from older ones.
+    /// The newest term that the node has entered.
     pub term: u64,
-    /// Whom it voted for in this term.
+    /// The candidate that it has voted for in this term.
     pub vote: Option<NodeId>,
-    /// The newest topology it accepted.
+    /// The newest topology that it has accepted.
     pub accepted: Option<AcceptedTopology>,
 }
 
-/// As written to a log.
-#[derive(Serialize, Deserialize)]
-struct EncodedHardState {
-    term: u64,
-    vote: Option<NodeId>,
-    /// Term, topology, former voters.
-    accepted: Option<(u64, Vec<u8>, Vec<NodeId>)>,
-}
-
-impl HardState {
-    /// The ballot as bytes for a log (postcard).
-    #[expect(clippy::expect_used, reason = "numbers and bytes of known length always fit a growing vector")]
-    pub fn encode(&self) -> Vec<u8> {
-        let accepted = self.accepted.as_ref().map(|accepted| {
-            let AcceptedTopology { term, topology, former } = accepted;
-            (*term, topology.encode(), former.clone())
-        });
-        let encoded = EncodedHardState { term: self.term, vote: self.vote, accepted };
-        postcard::to_stdvec(&encoded).expect("a record of plain numbers and bytes")
-    }
-
-    /// The ballot in `bytes`; `None` when they are not exactly one.
-    pub fn decode(bytes: &[u8]) -> Option<HardState> {
-        let EncodedHardState { term, vote, accepted } = postcard::from_bytes(bytes).ok()?;
-        let accepted = match accepted {
-            None => None,
-            Some((accepted_in, topology, former)) => {
-                let topology = TopologyRecord::decode(&topology)?;
-                if accepted_in > term || former.len() > MAX_VOTERS {
-                    return None;
-                }
-                Some(AcceptedTopology { term: accepted_in, topology: Arc::new(Topology::new(topology)), former })
-            }
-        };
-        let ballot = HardState { term, vote, accepted };
-        // One ballot, one encoding: this refuses trailing bytes and padded numbers.
-        (ballot.encode() == bytes).then_some(ballot)
-    }
-
-    /// Term, vote and place of what was accepted, of a ballot that was written here: its rings are not built.
-    pub fn decode_positions(bytes: &[u8]) -> Option<(u64, Option<NodeId>, Option<TopologyOrder>)> {
-        let EncodedHardState { term, vote, accepted } = postcard::from_bytes(bytes).ok()?;
-        let accepted = match accepted {
-            None => None,
-            Some((term, topology, _)) => Some(TopologyOrder { term, epoch: TopologyRecord::decode(&topology)?.epoch }),
-        };
-        Some((term, vote, accepted))
-    }
-
-    /// The place of what was last accepted; where nothing was, the node stands with `committed`.
-    pub(super) fn newest(&self, committed: &Topology) -> TopologyOrder {
-        match &self.accepted {
-            Some(accepted) => accepted.position(),
-            None => TopologyOrder { term: 0, epoch: committed.epoch() },
-        }
-    }
-
-    /// Who decides, for a node that knows `committed` to be: its voters, or those of a newer topology that was accepted,
-    /// jointly with the voters before.
-    pub(super) fn electorate<'a>(&'a self, committed: &'a Topology) -> JointVoters<'a> {
-        match &self.accepted {
-            Some(accepted) if accepted.topology.epoch() > committed.epoch() => {
-                JointVoters { voters: &accepted.topology.record().voters, former: &accepted.former }
-            }
-            _ => JointVoters { voters: &committed.record().voters, former: &[] },
-        }
-    }
+/// A topology that a node has accepted. It may or may not be committed.
+#[derive(Clone, Debug)]
+pub struct AcceptedTopology {
+    /// The term in which it was proposed.
+    pub term: u64,
+    pub topology: Arc<Topology>,
+    /// The voters of the previous topology, if they differ. Their majority is needed too.
+    pub former: Vec<NodeId>,
 }
 
 impl AcceptedTopology {
-    /// Its place in the order.
     pub fn position(&self) -> TopologyOrder {
         TopologyOrder { term: self.term, epoch: self.topology.epoch() }
     }
 }
 
-/// Whose majority is needed: of the voters, and of the former ones if there are any.
+/// The order of proposed topologies, like Raft's order of log entries: by term, then by epoch.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub struct TopologyOrder {
+    /// The term of the proposal; 0 for a cluster's first topology, which nobody proposed.
+    pub term: u64,
+    pub epoch: Epoch,
+}
+
+/// A [`HardState`] in a log: term, vote, and the term, topology and former voters of what was accepted.
+type EncodedHardState = (u64, Option<NodeId>, Option<(u64, Vec<u8>, Vec<NodeId>)>);
+
+impl HardState {
+    /// Encodes the hard state for a log, with postcard.
+    #[expect(clippy::expect_used, reason = "numbers and bytes of known length always fit a growing vector")]
+    pub fn encode(&self) -> Vec<u8> {
+        let accepted = self.accepted.as_ref().map(|it| (it.term, it.topology.encode(), it.former.clone()));
+        postcard::to_stdvec::<EncodedHardState>(&(self.term, self.vote, accepted)).expect("plain numbers and bytes")
+    }
+
+    /// Decodes a hard state. Returns `None` unless `bytes` are exactly the encoding of a valid one.
+    pub fn decode(bytes: &[u8]) -> Option<HardState> {
+        let (term, vote, accepted): EncodedHardState = postcard::from_bytes(bytes).ok()?;
+        let mut state = HardState { term, vote, accepted: None };
+        if let Some((proposed_in, topology, former)) = accepted {
+            let is_valid = proposed_in <= term && former.len() <= MAX_VOTERS;
+            let topology = Arc::new(Topology::new(TopologyRecord::decode(&topology).filter(|_| is_valid)?));
+            state.accepted = Some(AcceptedTopology { term: proposed_in, topology, former });
+        }
+        // Each state has one encoding: this refuses trailing bytes and padded numbers.
+        (state.encode() == bytes).then_some(state)
+    }
+
+    /// Decodes only the term, the vote and the position of the accepted topology, without building its rings. Trusts
+    /// `bytes`.
+    pub fn decode_positions(bytes: &[u8]) -> Option<(u64, Option<NodeId>, Option<TopologyOrder>)> {
+        let (term, vote, accepted): EncodedHardState = postcard::from_bytes(bytes).ok()?;
+        let Some((proposed_in, topology, _)) = accepted else { return Some((term, vote, None)) };
+        Some((term, vote, Some(TopologyOrder { term: proposed_in, epoch: TopologyRecord::decode(&topology)?.epoch })))
+    }
+
+    /// Returns the hard state for a log's last record of it: the default if there is no record, and `None` if the vote
+    /// is [lost](LOST_VOTE).
+    pub fn from_log(record: Option<&[u8]>) -> Option<HardState> {
+        record.map_or(Some(HardState::default()), HardState::decode)
+    }
+
+    /// Returns the position of the accepted topology, or that of `committed` if none was accepted.
+    pub(super) fn newest(&self, committed: &Topology) -> TopologyOrder {
+        self.accepted.as_ref().map_or(TopologyOrder { term: 0, epoch: committed.epoch() }, AcceptedTopology::position)
+    }
+}
+
+/// Tracks which hard states are synced, and defers the messages that depend on them.
+#[derive(Clone, Debug)]
+pub struct PendingSync {
+    /// The serial number of the last hard state that was handed out, and of the last one that is synced.
+    pub serial: u64,
+    durable: u64,
+    /// The newest accepted topology that a restart would find.
+    pub newest: TopologyOrder,
+    /// The messages that wait, each with the serial number that it needs. At most one of each kind per node.
+    pub deferred: Vec<(u64, NodeId, ElectionMessage)>,
+}
+
+impl PendingSync {
+    /// Creates the state for a disk that has accepted `newest`.
+    pub fn new(newest: TopologyOrder) -> PendingSync {
+        PendingSync { serial: 0, durable: 0, newest, deferred: Vec::new() }
+    }
+
+    /// Hands `state` to the driver to be synced.
+    pub fn persist(&mut self, state: &HardState, out: &mut ElectionOutbox) {
+        self.serial += 1;
+        out.persist = Some((self.serial, state.clone()));
+    }
+
+    /// Returns `true` if every hard state is synced.
+    pub fn is_idle(&self) -> bool {
+        self.durable == self.serial
+    }
+
+    /// Sends `message` once all hard states so far are synced. It replaces a waiting message of its kind to that node.
+    pub fn send(&mut self, to: NodeId, message: ElectionMessage, out: &mut ElectionOutbox) {
+        if self.is_idle() {
+            return out.messages.push((to, message));
+        }
+        self.deferred.retain(|(_, node, other)| *node != to || discriminant(other) != discriminant(&message));
+        self.deferred.push((self.serial, to, message));
+    }
+
+    /// Releases the messages that waited for the hard states up to `serial`. `newest` is the last one's position.
+    pub fn on_durable(&mut self, serial: u64, newest: TopologyOrder, out: &mut ElectionOutbox) {
+        self.durable = self.durable.max(serial.min(self.serial));
+        if self.is_idle() {
+            self.newest = newest;
+        }
+        let released = self.deferred.extract_if(.., |(serial, ..)| *serial <= self.durable);
+        out.messages.extend(released.map(|(_, to, message)| (to, message)));
+    }
+}
+
+/// The voters whose majority is needed, and during a change of voters also the former ones.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct JointVoters<'a> {
-    voters: &'a [NodeId],
-    former: &'a [NodeId],
+pub struct JointVoters<'a> {
+    pub voters: &'a [NodeId],
+    pub former: &'a [NodeId],
 }
 
 impl JointVoters<'_> {
-    /// No votes yet.
-    pub(super) fn tally(&self) -> Tally {
-        let former = (!self.former.is_empty()).then(|| majority(self.former));
-        Tally::joint(&majority(self.voters), former.as_ref())
+    /// Returns a tally without votes. An empty set of voters has no majority.
+    pub fn tally(self) -> Tally {
+        // A set has at most `MAX_VOTERS` nodes, so the cast is exact.
+        let majority = |set: &[NodeId]| Need {
+            replicas: set.iter().copied().collect(),
+            need: Level::Quorum.need(set.len()) as u8,
+        };
+        Tally::joint(&majority(self.voters), (!self.former.is_empty()).then(|| majority(self.former)).as_ref())
     }
 
-    /// Every voter, each once.
-    pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> {
-        let only_former = self.former.iter().filter(|node| !self.voters.contains(node));
-        self.voters.iter().chain(only_former).copied()
+    /// Returns each voter once.
+    pub fn nodes(self) -> impl Iterator<Item = NodeId> {
+        self.voters.iter().chain(self.former.iter().filter(move |node| !self.voters.contains(node))).copied()
     }
 
-    /// Whether `node` votes.
-    pub(super) fn contains(&self, node: NodeId) -> bool {
-        self.nodes().any(|voter| voter == node)
+    pub fn contains(self, node: NodeId) -> bool {
+        self.voters.contains(&node) || self.former.contains(&node)
     }
-
-    /// Whether nobody but `node` votes.
-    pub(super) fn is_only(&self, node: NodeId) -> bool {
-        self.contains(node) && self.nodes().count() == 1
-    }
-}
-
-/// More than half of `voters`. Of none no majority can be had.
-fn majority(voters: &[NodeId]) -> Need {
-    let need = Level::Quorum.need(voters.len());
-    // At most [`MAX_VOTERS`].
-    Need { replicas: voters.iter().copied().collect(), need: need as u8 }
 }

@@ -1,92 +1,72 @@
-//! What voters say to each other. Every message may be lost, repeated, late or out of order.
+//! The messages between voters, and the other effects of an election step.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::TopologyOrder;
+use super::{HardState, TopologyOrder};
 use crate::topology::Topology;
 use crate::types::{Epoch, NodeId};
 
-/// One message. `term` is the sender's; a receiver in an older one enters it.
+/// A message between voters. Any message may be lost, repeated, late or reordered.
+///
+/// `term` is the sender's term; a receiver in an older term enters it. `newest` is the newest topology that the sender
+/// has accepted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ElectionMessage {
-    /// From a voter that has heard no leader for its timeout, to the others: would you vote for me in term
-    /// `prospective`? Nobody's term changes by it. Lost: the answer is missing; the voter asks all again after another
-    /// timeout.
-    PreVoteRequest {
-        /// The sender's term.
-        term: u64,
-        /// The term it would stand in.
-        prospective: u64,
-        /// The newest topology it has accepted.
-        newest: TopologyOrder,
-    },
-    /// The answer to a `PreVoteRequest`; it binds nobody. Lost: as if the request was.
-    PreVoteAnswer {
-        /// The sender's term: who asked from an older one catches up.
-        term: u64,
-        /// The term it was asked about.
-        prospective: u64,
-        /// Whether it would: it hears no live leader, and has accepted nothing newer.
-        granted: bool,
-    },
-    /// From a candidate that a majority would vote for, to the other voters: vote for me. Sent when its own vote is
-    /// durable. Lost: the vote is missing; without a majority the voters begin anew after a timeout.
-    VoteRequest {
-        /// The term to be led.
-        term: u64,
-        /// The newest topology the candidate has accepted.
-        newest: TopologyOrder,
-    },
-    /// The answer to a `VoteRequest`, from any node. A vote is durable before it leaves, and the only one of its sender in
-    /// this term. Lost: as if the request was.
-    VoteAnswer {
-        /// The sender's term.
-        term: u64,
-        /// Whether it voted for the candidate.
-        granted: bool,
-    },
-    /// From the leader to the other voters, every heartbeat and when something was committed: I lead; this is committed.
-    /// Lost: the next says the same. Without any, the voters elect another.
-    Heartbeat {
-        /// The leader's term.
-        term: u64,
-        /// The epoch that was last committed in this term.
-        committed: Option<Epoch>,
-    },
-    /// From the leader to the other voters, old and new: accept this. Also a heartbeat. Lost: the answer to the next
-    /// heartbeat shows that the voter lags, and it is sent again.
-    Propose {
-        /// The leader's term.
-        term: u64,
-        /// The topology.
-        topology: Arc<Topology>,
-        /// As in [`AcceptedTopology`](super::AcceptedTopology).
-        former: Vec<NodeId>,
-    },
-    /// From a voter to the leader, the answer to `Heartbeat` and `Propose`: so far am I. It says what is durable, so it is
-    /// the acceptance itself; after a `Propose` it is sent when the disk has it. To a leader of an older term it says
-    /// that its time is over. Lost: the next heartbeat is answered too. A leader without a majority of them steps down.
-    Progress {
-        /// The sender's term.
-        term: u64,
-        /// The newest topology it has durably accepted.
-        newest: TopologyOrder,
-    },
+    /// From a voter whose election timer has fired, to the others: would you vote for me in term `prospective`? Nobody
+    /// enters that term yet. If too many are lost, the voter asks again after its next timeout.
+    PreVoteRequest { term: u64, prospective: u64, newest: TopologyOrder },
+    /// The answer to a `PreVoteRequest`, which binds nobody. It is `granted` if the sender hears no live leader, and has
+    /// accepted nothing newer than the candidate.
+    PreVoteAnswer { term: u64, prospective: u64, granted: bool },
+    /// From a candidate whose own vote is durable, to the other voters: vote for me. If too many are lost, a new
+    /// campaign starts after a timeout.
+    VoteRequest { term: u64, newest: TopologyOrder },
+    /// The answer to a `VoteRequest`. A `granted` vote is durable, and is the sender's only one in this term.
+    VoteAnswer { term: u64, granted: bool },
+    /// From the leader to the other voters, periodically and after each commit. `committed` is the epoch of the last
+    /// proposal, if that is committed. If one is lost, the next says the same; if all are, the voters elect a new leader.
+    Heartbeat { term: u64, committed: Option<Epoch> },
+    /// From the leader to the old and the new voters: accept this [topology](super::AcceptedTopology). Also counts as a
+    /// heartbeat. If it is lost, the voter's next `Progress` shows that, and the leader sends it again.
+    Propose { term: u64, topology: Arc<Topology>, former: Vec<NodeId> },
+    /// The answer to `Heartbeat` and `Propose`. `newest` is durable, so this is the acceptance itself. A leader steps
+    /// down if it gets one of a newer term, or too few of them. If one is lost, the next heartbeat is answered too.
+    Progress { term: u64, newest: TopologyOrder },
 }
 
 impl ElectionMessage {
-    /// The sender's term.
+    /// Returns the sender's term.
     pub fn term(&self) -> u64 {
         match self {
-            ElectionMessage::PreVoteRequest { term, .. }
-            | ElectionMessage::PreVoteAnswer { term, .. }
-            | ElectionMessage::VoteRequest { term, .. }
-            | ElectionMessage::VoteAnswer { term, .. }
-            | ElectionMessage::Heartbeat { term, .. }
-            | ElectionMessage::Propose { term, .. }
-            | ElectionMessage::Progress { term, .. } => *term,
+            Self::PreVoteRequest { term, .. } | Self::PreVoteAnswer { term, .. } => *term,
+            Self::VoteRequest { term, .. } | Self::VoteAnswer { term, .. } => *term,
+            Self::Heartbeat { term, .. } | Self::Propose { term, .. } | Self::Progress { term, .. } => *term,
         }
     }
+}
+
+/// The effects of one or more steps. The driver empties it.
+#[derive(Debug, Default)]
+pub struct ElectionOutbox {
+    /// The messages to send, in any order.
+    pub messages: Vec<(NodeId, ElectionMessage)>,
+    /// A serial number and a hard state. Sync it under every policy, then call
+    /// [`on_durable`](super::Election::on_durable) with the number. It replaces all earlier ones. A crash may leave any
+    /// of them on the disk, but none older than the last one synced.
+    pub persist: Option<(u64, HardState)>,
+    /// The events, in order.
+    pub events: Vec<ElectionEvent>,
+}
+
+/// A change of leadership, or a commit.
+#[derive(Clone, Debug)]
+pub enum ElectionEvent {
+    /// This node now leads `term`. It may propose once its first topology is committed.
+    Elected { term: u64 },
+    /// This node no longer leads `term`. The next leader may still commit its open proposal.
+    Deposed { term: u64 },
+    /// This topology is committed for good. It may be more than one epoch ahead of the previous one.
+    Committed(Arc<Topology>),
 }

@@ -1,160 +1,123 @@
-//! The leader's side and the voters' side of agreeing on a topology, and the heartbeats that carry it.
+//! Replicates a proposed topology from the leader to the voters, and commits it. Heartbeats carry the progress.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::outbox::{ElectionEvent, ElectionOutbox};
-use super::{AcceptedTopology, Election, ElectionMessage, Leadership, Role, TopologyOrder};
+use super::ElectionMessage::{Heartbeat, Progress, Propose};
+use super::{AcceptedTopology, Election, ElectionEvent, ElectionOutbox, Leadership, Role, TopologyOrder};
 use crate::protocol::quorum::Verdict;
 use crate::topology::Topology;
 use crate::types::{Epoch, NodeId, Time};
 
+/// The leader's side.
 impl Election {
-    /// Takes office: proposes the newest topology again. One of an older term may be on a majority or not; only once a
-    /// majority has it under this term can no other follow.
+    /// Takes office, and proposes the newest topology again. A topology of an older term may or may not be on a
+    /// majority. Only once a majority has it under this term can no other take its place.
     pub(super) fn lead(&mut self, now: Time, out: &mut ElectionOutbox) {
-        self.leader = Some(self.me);
-        let (topology, former) = match &self.hard_state.accepted {
-            Some(accepted) if accepted.topology.epoch() > self.committed.epoch() => {
-                (Arc::clone(&accepted.topology), accepted.former.clone())
-            }
-            _ => (Arc::clone(&self.committed), Vec::new()),
-        };
-        self.start_proposal(now, topology, former, out);
+        out.events.push(ElectionEvent::Elected { term: self.state.term });
+        self.leader = Some((self.me, now));
+        match self.uncommitted().cloned() {
+            Some(accepted) => self.replicate(now, accepted.topology, accepted.former, out),
+            None => self.replicate(now, Arc::clone(&self.committed), Vec::new(), out),
+        }
     }
 
-    /// Accepts `topology` itself and asks the others to.
-    pub(super) fn start_proposal(
-        &mut self,
-        now: Time,
-        topology: Arc<Topology>,
-        former: Vec<NodeId>,
-        out: &mut ElectionOutbox,
-    ) {
-        let term = self.hard_state.term;
-        self.hard_state.accepted = Some(AcceptedTopology { term, topology, former });
-        self.persist(out);
-        let acks = self.electorate().tally();
-        let mut leadership =
-            Leadership { acks, settled: false, next_heartbeat: now.plus(self.options.heartbeat), heard: [].into() };
-        if let Role::Leader(before) = &mut self.role {
-            leadership.heard = std::mem::take(&mut before.heard);
-        }
+    /// Accepts the `next` topology, and asks the other voters to accept it.
+    pub(super) fn replicate(&mut self, now: Time, next: Arc<Topology>, former: Vec<NodeId>, out: &mut ElectionOutbox) {
+        self.state.accepted = Some(AcceptedTopology { term: self.state.term, topology: next, former });
+        self.sync.persist(&self.state, out);
+        let mut last_heard = if let Role::Leader(old) = &self.role { old.last_heard.clone() } else { BTreeMap::new() };
         for peer in self.peers() {
-            // Until it had time to answer, a voter counts as heard.
-            leadership.heard.entry(peer).or_insert(now);
+            // A new voter counts as heard until it has had time to answer.
+            last_heard.entry(peer).or_insert(now);
             self.send_proposal(peer, out);
         }
-        self.role = Role::Leader(leadership);
+        let (acks, next_heartbeat) = (self.voters().tally(), now.plus(self.options.heartbeat));
+        self.role = Role::Leader(Leadership { acks, is_committed: false, next_heartbeat, last_heard });
     }
 
-    /// Once a heartbeat: steps down if no majority answers, else says that it is there.
-    pub(super) fn beat(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
-        let mut alive = self.electorate().tally();
-        alive.ack(self.me);
-        if let Role::Leader(leadership) = &mut self.role {
-            leadership.next_heartbeat = now.plus(self.options.heartbeat);
-            let recent = |heard: Time| now.since(heard) < self.options.shortest_timeout;
-            leadership.heard.iter().filter(|(_, heard)| recent(**heard)).for_each(|(node, _)| alive.ack(*node));
-        }
+    /// Sends heartbeats, or steps down if no majority has answered recently.
+    pub(super) fn heartbeat(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+        let mut alive = self.voters().tally();
+        let Role::Leader(leadership) = &mut self.role else { return };
+        leadership.next_heartbeat = now.plus(self.options.heartbeat);
+        let recent = leadership.last_heard.iter().filter(|(_, at)| now.since(**at) < self.options.shortest_timeout);
+        recent.map(|(node, _)| *node).chain([self.me]).for_each(|node| alive.ack(node));
         if alive.verdict() == Verdict::Won {
             self.send_heartbeats(self.peers(), out);
         } else {
             self.step_down(out);
-            self.arm(now, random);
+            self.reset_timer(now, rng);
         }
     }
 
-    pub(super) fn on_heartbeat(&mut self, from: NodeId, committed: Option<Epoch>, out: &mut ElectionOutbox) {
-        let term = self.hard_state.term;
-        let accepted = self.hard_state.accepted.as_ref();
-        let is_mine = |accepted: &&AcceptedTopology| {
-            committed.is_some_and(|epoch| accepted.position() == TopologyOrder { term, epoch })
-        };
-        if let Some(accepted) = accepted.filter(is_mine) {
-            let topology = Arc::clone(&accepted.topology);
-            self.commit(topology, out);
+    /// Handles a voter's answer of this term. A voter that lags gets the proposal again.
+    pub(super) fn on_progress(&mut self, now: Time, from: NodeId, newest: TopologyOrder, out: &mut ElectionOutbox) {
+        let (is_voter, has_proposal) = (self.voters().contains(from), newest == self.newest());
+        if is_voter && let Role::Leader(leadership) = &mut self.role {
+            leadership.last_heard.insert(from, now);
+            if has_proposal { self.on_accepted(from, out) } else { self.send_proposal(from, out) }
         }
-        self.report(from, out);
     }
 
-    pub(super) fn on_propose(&mut self, from: NodeId, proposal: AcceptedTopology, out: &mut ElectionOutbox) {
-        let position = proposal.position();
-        // What is committed is never left. Only an operator's `--force` gets ahead of a leader.
-        let is_behind = proposal.topology.epoch() < self.committed.epoch();
-        if !is_behind && position > self.hard_state.newest(&self.committed) {
-            self.hard_state.accepted = Some(proposal);
-            self.persist(out);
-        }
-        // Durable before the answer: it may be the one that makes the majority.
-        let (term, newest) = (self.hard_state.term, self.hard_state.newest(&self.committed));
-        self.waiting.send(from, ElectionMessage::Progress { term, newest }, out);
-    }
-
-    pub(super) fn on_progress(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        term: u64,
-        newest: TopologyOrder,
-        out: &mut ElectionOutbox,
-    ) {
-        let proposed = self.hard_state.newest(&self.committed);
-        let is_peer = self.electorate().contains(from);
+    /// Records that `voter` has durably accepted the proposal, and commits it if that makes a majority.
+    pub(super) fn on_accepted(&mut self, voter: NodeId, out: &mut ElectionOutbox) {
         let Role::Leader(leadership) = &mut self.role else { return };
-        if term < self.hard_state.term || !is_peer {
-            return;
-        }
-        leadership.heard.insert(from, now);
-        if newest == proposed {
-            leadership.acks.ack(from);
-            self.count_acks(out);
-        } else {
-            self.send_proposal(from, out);
-        }
-    }
-
-    pub(super) fn count_acks(&mut self, out: &mut ElectionOutbox) {
-        let Role::Leader(leadership) = &mut self.role else { return };
-        if leadership.settled || leadership.acks.verdict() != Verdict::Won {
-            return;
-        }
-        leadership.settled = true;
-        let Some(accepted) = &self.hard_state.accepted else { return };
-        let topology = Arc::clone(&accepted.topology);
-        // Who votes no longer has to hear it too.
-        let peers = self.peers();
-        self.commit(topology, out);
-        self.send_heartbeats(peers, out);
-        if !self.electorate().contains(self.me) {
-            self.step_down(out);
-        }
-    }
-
-    /// How far this node is, by its disk.
-    pub(super) fn report(&mut self, to: NodeId, out: &mut ElectionOutbox) {
-        out.messages
-            .push((to, ElectionMessage::Progress { term: self.hard_state.term, newest: self.waiting.newest() }));
-    }
-
-    fn commit(&mut self, topology: Arc<Topology>, out: &mut ElectionOutbox) {
-        if topology.epoch() > self.committed.epoch() {
-            self.committed = Arc::clone(&topology);
-            out.events.push(ElectionEvent::Committed(topology));
+        leadership.acks.ack(voter);
+        if !leadership.is_committed && leadership.acks.verdict() == Verdict::Won {
+            leadership.is_committed = true;
+            // The voters that this topology dismisses must hear of the commit too.
+            let peers = self.peers();
+            self.commit(out);
+            self.send_heartbeats(peers, out);
+            if !self.voters().contains(self.me) {
+                self.step_down(out);
+            }
         }
     }
 
     fn send_proposal(&self, to: NodeId, out: &mut ElectionOutbox) {
-        if let Some(AcceptedTopology { term, topology, former }) = &self.hard_state.accepted {
-            let (topology, former) = (Arc::clone(topology), former.clone());
-            out.messages.push((to, ElectionMessage::Propose { term: *term, topology, former }));
+        if let Some(AcceptedTopology { term, topology, former }) = self.state.accepted.clone() {
+            out.messages.push((to, Propose { term, topology, former }));
         }
     }
 
     fn send_heartbeats(&self, peers: Vec<NodeId>, out: &mut ElectionOutbox) {
-        let settled = self.is_ready_to_propose();
-        // While a proposal is under way, it is what counts: who accepted it has left the one before.
-        let committed = settled.then(|| self.committed.epoch());
-        let heartbeat = ElectionMessage::Heartbeat { term: self.hard_state.term, committed };
-        out.messages.extend(peers.into_iter().map(|peer| (peer, heartbeat.clone())));
+        // While a proposal is open no commit is announced: voters that accepted it no longer have the one before.
+        let committed = self.is_ready_to_propose().then(|| self.committed.epoch());
+        out.messages.extend(peers.into_iter().map(|peer| (peer, Heartbeat { term: self.state.term, committed })));
+    }
+}
+
+/// The voter's side.
+impl Election {
+    pub(super) fn on_heartbeat(&mut self, from: NodeId, committed: Option<Epoch>, out: &mut ElectionOutbox) {
+        if committed.is_some_and(|epoch| self.newest() == TopologyOrder { term: self.state.term, epoch }) {
+            self.commit(out);
+        }
+        self.report_progress(from, out);
+    }
+
+    pub(super) fn on_propose(&mut self, from: NodeId, proposal: AcceptedTopology, out: &mut ElectionOutbox) {
+        // A committed topology is never abandoned. Only an operator's `--force` can be ahead of the leader.
+        if proposal.topology.epoch() >= self.committed.epoch() && proposal.position() > self.newest() {
+            self.state.accepted = Some(proposal);
+            self.sync.persist(&self.state, out);
+        }
+        // Persist before replying: this answer may complete the majority.
+        self.sync.send(from, Progress { term: self.state.term, newest: self.newest() }, out);
+    }
+
+    /// Sends the newest topology that this node has durably accepted.
+    pub(super) fn report_progress(&self, to: NodeId, out: &mut ElectionOutbox) {
+        out.messages.push((to, Progress { term: self.state.term, newest: self.sync.newest }));
+    }
+
+    /// Commits the accepted topology, unless it is committed already.
+    fn commit(&mut self, out: &mut ElectionOutbox) {
+        if let Some(accepted) = self.uncommitted() {
+            self.committed = Arc::clone(&accepted.topology);
+            out.events.push(ElectionEvent::Committed(Arc::clone(&self.committed)));
+        }
     }
 }

@@ -1,144 +1,78 @@
-//! Campaigns: pre-vote, vote, and what is answered to them.
+//! Campaigns: pre-votes, then votes.
 
-use super::outbox::{ElectionEvent, ElectionOutbox};
-use super::{Election, ElectionMessage, Role, TopologyOrder};
-use crate::protocol::quorum::Verdict;
+use super::ElectionMessage::{PreVoteRequest, VoteAnswer, VoteRequest};
+use super::{Election, ElectionOutbox, Role, TopologyOrder};
+use crate::protocol::quorum::{Tally, Verdict};
 use crate::types::{NodeId, Time};
 
 impl Election {
-    /// No leader was heard for a timeout: asks whether there would be a majority.
-    pub(super) fn canvass(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
-        let mut votes = self.electorate().tally();
-        votes.ack(self.me);
-        let would_win = votes.verdict() == Verdict::Won;
-        self.leader = None;
-        self.rumour.take_if(|(term, _)| *term <= self.hard_state.term);
-        self.role = Role::Canvassing { votes };
-        self.arm(now, random);
-        if would_win {
-            return self.stand(now, random, out);
-        }
-        let term = self.hard_state.term;
-        let newest = self.hard_state.newest(&self.committed);
-        let request = ElectionMessage::PreVoteRequest { term, prospective: self.next_term(), newest };
+    /// Asks the voters whether they would elect this node. The election timer has fired.
+    pub(super) fn pre_campaign(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+        (self.role, self.leader) = (Role::PreCandidate(self.voters().tally()), None);
+        self.gossiped_leader.take_if(|(term, _)| *term <= self.state.term);
+        self.reset_timer(now, rng);
+        let request = PreVoteRequest { term: self.state.term, prospective: self.next_term(), newest: self.newest() };
         out.messages.extend(self.peers().into_iter().map(|peer| (peer, request.clone())));
+        self.on_pre_vote(now, self.me, rng, out);
     }
 
-    pub(super) fn on_pre_vote_request(
+    /// Counts a granted pre-vote, and campaigns if it makes a majority.
+    pub(super) fn on_pre_vote(
         &mut self,
         now: Time,
-        from: NodeId,
-        prospective: u64,
-        newest: TopologyOrder,
+        by: NodeId,
+        rng: &mut dyn FnMut() -> u64,
         out: &mut ElectionOutbox,
     ) {
-        let hears_leader =
-            self.leader.is_some() && (self.is_leader() || now.since(self.heard) < self.options.shortest_timeout);
-        let granted =
-            prospective > self.hard_state.term && newest >= self.hard_state.newest(&self.committed) && !hears_leader;
-        out.messages.push((from, ElectionMessage::PreVoteAnswer { term: self.hard_state.term, prospective, granted }));
-    }
-
-    pub(super) fn on_pre_vote_answer(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        prospective: u64,
-        granted: bool,
-        random: &mut dyn FnMut() -> u64,
-        out: &mut ElectionOutbox,
-    ) {
-        let next = self.next_term();
-        let Role::Canvassing { votes } = &mut self.role else { return };
-        if prospective != next {
-            return;
-        }
-        if granted {
-            votes.ack(from)
-        } else {
-            votes.fail(from)
-        }
+        let Role::PreCandidate(votes) = &mut self.role else { return };
+        votes.ack(by);
         if votes.verdict() == Verdict::Won {
-            self.stand(now, random, out);
+            self.campaign(now, rng, out);
         }
     }
 
-    /// Above every term it has heard of: one that did not vote before, and is appointed by `--force`, knows the terms of
-    /// the dead by gossip alone.
-    fn next_term(&self) -> u64 {
+    /// Returns a term above all that this node knows of. A voter appointed by `--force` knows the terms of the dead
+    /// voters only from gossip.
+    pub(super) fn next_term(&self) -> u64 {
         self.term() + 1
     }
 
-    /// Stands for election in the next term.
-    pub(super) fn stand(&mut self, now: Time, random: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+    /// Becomes a candidate in the next term. Its own vote counts once it is durable.
+    pub(super) fn campaign(&mut self, now: Time, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
         self.enter_term(self.next_term(), Some(self.me), out);
-        // Its own vote counts when the disk has it.
-        self.role = Role::Candidate { votes: self.electorate().tally() };
-        self.arm(now, random);
-        let request = ElectionMessage::VoteRequest {
-            term: self.hard_state.term,
-            newest: self.hard_state.newest(&self.committed),
-        };
+        self.role = Role::Candidate(self.voters().tally());
+        self.reset_timer(now, rng);
         for peer in self.peers() {
-            // Durable first: after a crash it must not stand in this term again with less than it claims here.
-            self.waiting.send(peer, request.clone(), out);
+            // Persist before sending: after a crash it must not campaign in this term with less than it claims here.
+            self.sync.send(peer, VoteRequest { term: self.state.term, newest: self.newest() }, out);
         }
     }
 
-    pub(super) fn on_vote_request(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        term: u64,
-        newest: TopologyOrder,
-        random: &mut dyn FnMut() -> u64,
-        out: &mut ElectionOutbox,
-    ) {
-        let free = self.hard_state.vote.is_none_or(|vote| vote == from);
-        if term < self.hard_state.term || !free || newest < self.hard_state.newest(&self.committed) {
-            out.messages.push((from, ElectionMessage::VoteAnswer { term: self.hard_state.term, granted: false }));
-            return;
-        }
-        if self.hard_state.vote.is_none() {
-            self.hard_state.vote = Some(from);
-            self.role = Role::Follower;
-            self.arm(now, random);
+    /// Returns `true` if this node has not voted for another candidate, and has accepted nothing newer than this one.
+    pub(super) fn may_vote(&self, candidate: NodeId, newest: TopologyOrder) -> bool {
+        self.state.vote.is_none_or(|vote| vote == candidate) && newest >= self.newest()
+    }
+
+    pub(super) fn vote(&mut self, now: Time, to: NodeId, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+        if self.state.vote.is_none() {
+            (self.state.vote, self.role) = (Some(to), Role::Follower);
+            self.reset_timer(now, rng);
             if !planted!(B33) {
-                self.persist(out);
+                self.sync.persist(&self.state, out);
             }
         }
-        // Durable before the answer (ELECT-1): after a crash it must not vote again in this term.
-        self.waiting.send(from, ElectionMessage::VoteAnswer { term, granted: true }, out);
+        // Persist before replying (ELECT-1): after a crash it must not vote again in this term.
+        self.sync.send(to, VoteAnswer { term: self.state.term, granted: true }, out);
     }
 
-    pub(super) fn on_vote_answer(
-        &mut self,
-        now: Time,
-        from: NodeId,
-        term: u64,
-        granted: bool,
-        out: &mut ElectionOutbox,
-    ) {
-        let Role::Candidate { votes } = &mut self.role else { return };
-        if term < self.hard_state.term {
-            return;
-        }
-        if granted {
-            votes.ack(from)
-        } else {
-            votes.fail(from)
-        }
-        self.count_votes(now, out);
-    }
-
-    pub(super) fn count_votes(&mut self, now: Time, out: &mut ElectionOutbox) {
-        let Role::Candidate { votes } = &self.role else { return };
+    /// Counts the answer to a vote request of this term.
+    pub(super) fn on_vote(&mut self, now: Time, from: NodeId, granted: bool, out: &mut ElectionOutbox) {
+        let Role::Candidate(votes) = &mut self.role else { return };
+        let count = if granted { Tally::ack } else { Tally::fail };
+        count(votes, from);
         match votes.verdict() {
-            // A candidate whose own vote the disk lacks leads when it has it.
-            Verdict::Won if self.waiting.is_idle() => {
-                out.events.push(ElectionEvent::Elected { term: self.hard_state.term });
-                self.lead(now, out);
-            }
+            // If its own vote is not synced yet, it takes office when it is.
+            Verdict::Won if self.sync.is_idle() => self.lead(now, out),
             Verdict::Lost => self.role = Role::Follower,
             Verdict::Won | Verdict::Pending => {}
         }

@@ -98,8 +98,8 @@ impl State {
         for Voter { election, disk, unsynced } in &self.voters {
             let ballots = (brief_ballot(disk), unsynced.as_ref().map(|(_, ballot)| brief_ballot(ballot)));
             let committed = (election.committed.epoch(), election.committed.record().copies);
-            let _ = write!(text, "|{ballots:?} {} {committed:?}", brief_ballot(&election.hard_state));
-            let _ = write!(text, " {:?} {:?} {:?}", election.role, election.leader, election.waiting.kinds());
+            let _ = write!(text, "|{ballots:?} {} {committed:?}", brief_ballot(&election.state));
+            let _ = write!(text, " {:?} {:?} {:?}", election.role, election.leader, deferred(election));
         }
         self.mail.keys().for_each(|message| text.push_str(message));
         xxh3_64(text.as_bytes())
@@ -129,7 +129,7 @@ impl State {
         match choice {
             Choice::Stand(voter) => {
                 next.campaigns += 1;
-                next.act(*voter, |election, out| election.stand(NOW, &mut || 0, out))
+                next.act(*voter, |election, out| election.campaign(NOW, &mut || 0, out))
             }
             Choice::Deliver(key) => {
                 let Some((from, to, message)) = next.mail.remove(key) else { return Ok(next) };
@@ -251,3 +251,9 @@ fn orders_of_a_proposal_and_a_campaign() {
 
 /// States of one exploration: a few seconds.
 const MOST: usize = 30_000;
+
+/// Returns the messages that wait for the disk: how old a hard state each needs, its receiver and its kind.
+fn deferred(election: &Election) -> Vec<(u64, NodeId, std::mem::Discriminant<ElectionMessage>)> {
+    let PendingSync { serial: newest, deferred, .. } = &election.sync;
+    deferred.iter().map(|(serial, to, message)| (newest - serial, *to, std::mem::discriminant(message))).collect()
+}
