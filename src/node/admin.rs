@@ -1,7 +1,7 @@
-//! Admin commands that change the ring: who may join, which change removes a member, and the leader that begins a change.
+//! Admin commands that change the ring: the rules for joining and leaving, and the start of a change at the leader.
 //!
-//! [`admission`] and [`removal`] judge for all who ask: the leader knows the members by gossip, an operator of a simulated cluster by looking at
-//! them.
+//! [`admission`] and [`removal`] are free functions because they have two callers. The leader knows the members from
+//! gossip; the operator of a simulated cluster looks at them directly.
 
 use std::collections::BTreeSet;
 
@@ -14,113 +14,107 @@ use crate::sync::Arc;
 use crate::topology::Topology;
 use crate::types::{MAX_NODES, NodeId};
 
-/// Why a change of the ring is not begun.
+/// The reason why a ring change was not started.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Rejection {
-    /// Another change is in progress, this many percent of it done.
-    ChangeInProgress {
-        /// 0 to 100.
-        percent: u8,
-    },
-    /// A member has the name of the node that would join.
+    /// Another change is running, and is `percent` (0 to 100) done.
+    ChangeInProgress { percent: u8 },
+    /// This member already has the joining node's name.
     NameTaken(NodeId),
     /// The ring has [`MAX_NODES`] members.
     RingFull,
-    /// None of the members that would stay can vote.
+    /// None of these members, which would stay, can vote.
     NoVoterStays(Vec<NodeId>),
-    /// The node does not answer, and is not known to be dead yet.
+    /// The node does not answer, but is not known to be dead yet.
     Suspect(NodeId),
-    /// Only nodes that are down leave together, and this one is up.
+    /// The node is up, but only nodes that are down can be removed together.
     Up(NodeId),
     /// The node is down, and the removal is not forced.
     Down(NodeId),
     /// All members are down.
     AllDown(NodeId),
-    /// The node is the last member, and holds keys.
-    LastCopy {
-        /// The node.
-        node: NodeId,
-        /// How many.
-        keys: u64,
-    },
+    /// `node` is the last member, and has this many `keys`.
+    LastCopy { node: NodeId, keys: u64 },
 }
 
-/// What is known of a member, by whoever judges a removal.
+/// The facts about a member that decide whether it can be removed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MemberHealth {
-    /// Whether it is up.
     pub is_up: bool,
-    /// Whether it is silent, and not known to be dead yet.
+    /// Set if it is silent, but not known to be dead yet.
     pub is_suspect: bool,
-    /// Whether it has lost its vote.
     pub has_lost_vote: bool,
 }
 
-/// Returns the member that a node called `label` becomes when it joins the ring of `topology` with `vnodes` tokens.
+/// Returns the member that a node called `label` becomes if it joins `topology` with `vnodes` tokens.
+///
+/// # Errors
+/// [`Rejection::NameTaken`] or [`Rejection::RingFull`].
 pub fn admission(topology: &Topology, label: &str, vnodes: u16) -> Result<Member, Rejection> {
     let record = topology.record();
     match record.members.iter().find(|member| member.label.eq_ignore_ascii_case(label)) {
-        Some(twin) => Err(Rejection::NameTaken(twin.id)),
+        Some(namesake) => Err(Rejection::NameTaken(namesake.id)),
         None if record.members.len() >= MAX_NODES => Err(Rejection::RingFull),
         None => Ok(Member { id: record.next_node, label: Arc::from(label), vnodes }),
     }
 }
 
-/// The change that takes `leavers` out of the ring of `topology`: one node that is up, or any that are down if that is
-/// `forced`. `keys` are those that the last member holds.
+/// Returns the change that removes `leavers` from `topology`: one node that is up, or if `forced` any number that are
+/// down. `keys` counts the keys of the last member.
+///
+/// # Errors
+/// The [`Rejection`] for any other removal, and for one that would lose the last voter or the last copy.
 pub fn removal(
     topology: &Topology,
     leavers: &BTreeSet<NodeId>,
     forced: bool,
-    facts: &dyn Fn(NodeId) -> MemberHealth,
+    health: &dyn Fn(NodeId) -> MemberHealth,
     keys: impl FnOnce() -> u64,
 ) -> Result<Change, Rejection> {
-    let members = || topology.record().members.iter().map(|member| member.id);
-    let staying: Vec<NodeId> = members().filter(|member| !leavers.contains(member)).collect();
-    if !staying.is_empty() && staying.iter().all(|node| facts(*node).has_lost_vote) {
+    let members = topology.record().members.iter().map(|member| member.id);
+    let staying: Vec<NodeId> = members.filter(|member| !leavers.contains(member)).collect();
+    if !staying.is_empty() && staying.iter().all(|node| health(*node).has_lost_vote) {
         return Err(Rejection::NoVoterStays(staying));
     }
-    if let Some(suspect) = leavers.iter().find(|node| facts(**node).is_suspect) {
+    if let Some(suspect) = leavers.iter().find(|node| health(**node).is_suspect) {
         return Err(Rejection::Suspect(*suspect));
     }
-    match (leavers.iter().find(|node| facts(**node).is_up), leavers.first()) {
-        (Some(up), _) if leavers.len() > 1 => return Err(Rejection::Up(*up)),
-        (Some(last), _) if staying.is_empty() => {
-            let keys = keys();
-            return if keys == 0 { Ok(Change::Remove(*last)) } else { Err(Rejection::LastCopy { node: *last, keys }) };
-        }
-        (Some(up), _) => return Ok(Change::Remove(*up)),
-        (None, Some(first)) if staying.is_empty() => return Err(Rejection::AllDown(*first)),
-        (None, Some(first)) if !forced => return Err(Rejection::Down(*first)),
-        (None, _) => {}
+    match (leavers.iter().find(|node| health(**node).is_up), leavers.first()) {
+        (Some(&up), _) if leavers.len() > 1 => Err(Rejection::Up(up)),
+        (Some(&node), _) => match if staying.is_empty() { keys() } else { 0 } {
+            0 => Ok(Change::Remove(node)),
+            keys => Err(Rejection::LastCopy { node, keys }),
+        },
+        (None, Some(&first)) if staying.is_empty() => Err(Rejection::AllDown(first)),
+        (None, Some(&first)) if !forced => Err(Rejection::Down(first)),
+        (None, _) => Ok(Change::ForceRemove(leavers.clone())),
     }
-    Ok(Change::ForceRemove(leavers.clone()))
 }
 
 impl Node {
-    /// The change that removes `leavers`, by what this node knows of them from gossip.
+    /// Like [`removal`], with the health of the members as this node knows it from gossip.
     pub fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
         let (agent, membership) = (&self.agent, self.agent.membership());
-        let facts = |node| MemberHealth {
+        let health = |node| MemberHealth {
             is_up: membership.is_up(node),
             is_suspect: membership.states(now.monotonic).any(|(id, _, is)| id == node && is == MemberState::Suspect),
             has_lost_vote: agent.has_lost_vote(node),
         };
-        let keys = || self.replica.store().stats().keys;
-        removal(agent.election().committed(), leavers, forced, &facts, keys)
+        removal(agent.election().committed(), leavers, forced, &health, || self.replica.store().stats().keys)
     }
 
-    /// Begins a change as the elected leader. An [event](crate::protocol::agent::Event::ChangeEnded) says how it ended.
+    /// Starts a ring change at the leader. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) reports its end.
+    ///
+    /// # Errors
+    /// [`Rejection::ChangeInProgress`] if another change is running, or the node is not ready to propose.
     pub fn change_ring(&mut self, now: &Now, change: Change) -> Result<ChangeId, Rejection> {
-        if let Some((_, running)) = self.agent.change() {
-            return Err(Rejection::ChangeInProgress { percent: running.percent() });
-        }
-        let settled = Arc::clone(self.agent.election().committed());
-        if !self.agent.election().is_ready_to_propose() || settled.stage().is_some() {
-            return Err(Rejection::ChangeInProgress { percent: 0 });
+        let committed = Arc::clone(self.agent.election().committed());
+        let percent = self.agent.change().map(|(_, running)| running.percent());
+        if percent.is_some() || !self.agent.election().is_ready_to_propose() || committed.stage().is_some() {
+            return Err(Rejection::ChangeInProgress { percent: percent.unwrap_or(0) });
         }
         let id = self.agent.next_change();
-        self.with_agent(now, |agent, now, _, out| agent.lead(now, RingChange::new(settled, change, now), out));
+        self.with_agent(now, |agent, now, _, out| agent.lead(now, RingChange::new(committed, change, now), out));
         Ok(id)
     }
 }

@@ -1,119 +1,102 @@
-//! Group commit: what is staged while a commit runs shares the next. And the store's upkeep, which follows commits.
-
-use std::mem;
+//! Group commit: everything that is staged while one commit runs shares the next. Also the store's maintenance, which
+//! follows commits.
 
 use super::{Durability, Node, NodeEvent, Now};
 use crate::protocol::agent::DurableWrite;
 use crate::protocol::envelope::RequestId;
 use crate::protocol::message::{Refusal, Reply};
-use crate::storage::log::{LogPosition, SYNC_INTERVAL};
+use crate::storage::log::SYNC_INTERVAL;
 use crate::types::{NodeId, Time};
 
-/// What waits for a commit.
+/// The pause between two merge steps of a thousand records each. The merge keeps up with the fastest writers, and no
+/// request waits long for it.
+const MERGE_EVERY: Time = Time(5_000);
+
+/// An effect that waits for a commit.
 #[derive(Debug)]
 pub(super) enum Deferred {
-    /// A reply leaves.
+    /// Send this reply.
     Reply(NodeId, RequestId, Reply),
-    /// The agent may act on what it promised.
-    Promise(DurableWrite),
+    /// Tell the agent that this write is durable.
+    Agent(DurableWrite),
 }
 
-/// The commit that runs, and what waits for the next.
+/// The running commit and the next one.
 #[derive(Debug, Default)]
 pub(super) struct GroupCommit {
     running: Option<CommitGroup>,
     next: CommitGroup,
-    /// When what was committed has waited for a whole interval, by the monotonic clock.
+    /// The monotonic time at which the oldest unsynced commit is one sync interval old.
     sync_at: Option<Time>,
 }
 
-/// What one commit is for.
+/// The work of one commit.
 #[derive(Debug, Default)]
 struct CommitGroup {
-    held: Vec<Deferred>,
-    /// The last log position that it commits as the policy says.
-    upto: Option<LogPosition>,
-    is_synced: bool,
-    is_wanted: bool,
+    deferred: Vec<Deferred>,
+    /// The strongest durability that was asked for; `None` if nothing waits.
+    wanted: Option<Durability>,
+    /// The strongest one below [`Durability::Synced`]: the commit includes the log up to this position.
+    covered: Option<Durability>,
 }
 
-impl CommitGroup {
-    fn add(&mut self, durability: Durability, held: Option<Deferred>) {
-        self.is_wanted = true;
-        match durability {
-            Durability::None => {}
-            Durability::Policy(position) => self.upto = self.upto.max(Some(position)),
-            Durability::Synced => self.is_synced = true,
-        }
-        self.held.extend(held);
-    }
-
-    fn durability(&self) -> Durability {
-        match self.upto {
-            _ if self.is_synced => Durability::Synced,
-            Some(position) => Durability::Policy(position),
-            None => Durability::None,
-        }
-    }
-
-    /// Whether it commits what `durability` asks for.
-    fn covers(&self, durability: Durability) -> bool {
-        matches!(durability, Durability::Policy(position) if self.upto >= Some(position))
+impl GroupCommit {
+    /// Asks for a commit with `durability`, and defers an effect until it is done. The running commit is enough if it
+    /// includes the log position.
+    pub(super) fn add(&mut self, durability: Durability, deferred: Option<Deferred>) {
+        let position = Some(durability).filter(|it| matches!(it, Durability::Policy(_)));
+        let running = self.running.as_mut().filter(|running| position.is_some() && running.covered >= position);
+        let group = running.unwrap_or(&mut self.next);
+        (group.wanted, group.covered) = (group.wanted.max(Some(durability)), group.covered.max(position));
+        group.deferred.extend(deferred);
     }
 }
 
-/// How a commit ended.
+/// The result of a commit.
 #[derive(Debug)]
 pub struct CommitResult {
-    /// What it was for.
     pub durability: Durability,
-    /// Replies that left with it.
+    /// The number of replies that waited for it.
     pub replies: usize,
-    /// Why the log did not take it.
+    /// The reason why the log did not take it.
     pub failure: Option<Refusal>,
 }
 
 impl Node {
-    /// Holds something back until what it depends on is committed. Without it only the commit is wanted.
-    pub(super) fn hold(&mut self, durability: Durability, held: Option<Deferred>) {
-        match &mut self.commits.running {
-            Some(running) if running.covers(durability) => running.held.extend(held),
-            _ => self.commits.next.add(durability, held),
-        }
-    }
-
-    /// Begins a commit, which [`Node::commit`] ends, if something waits for one and none runs. Returns how deep it goes.
+    /// Starts a commit if one is needed and none is running, and returns its durability. [`Node::commit`] ends it.
     pub fn begin_commit(&mut self) -> Option<Durability> {
-        if self.commits.running.is_some() || !self.commits.next.is_wanted {
-            return None;
-        }
-        let running = self.commits.running.insert(mem::take(&mut self.commits.next));
-        Some(running.durability())
+        let durability = self.commits.next.wanted.filter(|_| self.commits.running.is_none())?;
+        self.commits.running = Some(std::mem::take(&mut self.commits.next));
+        Some(durability)
     }
 
-    /// Ends the commit that runs: writes or syncs what was staged, and lets go what waited for it, as it was or as the refusal
-    /// of a log that failed. `None` if none runs.
+    /// Ends the running commit: writes or syncs the log, and releases the deferred effects. If the log fails, the
+    /// replies become refusals. Returns `None` if no commit is running.
     pub fn commit(&mut self, now: &Now) -> Option<CommitResult> {
-        let mut batch = self.commits.running.take()?;
-        let durability = batch.durability();
-        // Persist before replying: until this returns no acknowledgement leaves.
+        let mut group = self.commits.running.take()?;
+        let durability = group.wanted?;
+        // Persist before replying: no acknowledgement leaves until this returns.
         let committed = self.replica.commit(durability);
         let mut replies = 0;
-        for held in batch.held.drain(..) {
-            match held {
-                Deferred::Reply(to, about, reply) => {
+        for deferred in group.deferred.drain(..) {
+            match (deferred, &committed) {
+                (Deferred::Reply(to, request_id, reply), _) => {
                     replies += 1;
-                    self.answer(to, about, committed.clone().map(|()| reply));
+                    self.answer(to, request_id, committed.clone().map(|()| reply));
                 }
-                Deferred::Promise(promise) if may_act(&promise, &committed) => {
-                    self.with_agent(now, |agent, now, _, out| agent.on_durable(now, &promise, out));
+                // A node with a full disk announces its incarnation anyway. Otherwise the others would declare it dead,
+                // and nobody could read from it. If its next run takes the same incarnation, that run hears of this one
+                // and takes a higher. A vote never leaves before it is durable.
+                (Deferred::Agent(write), Ok(()))
+                | (Deferred::Agent(write @ DurableWrite::Incarnation(_)), Err(Refusal::ReadOnly)) => {
+                    self.with_agent(now, |agent, now, _, out| agent.on_durable(now, &write, out));
                 }
-                Deferred::Promise(_) => {}
+                (Deferred::Agent(_), Err(_)) => {}
             }
         }
-        if self.commits.next.held.is_empty() {
-            // Saves an allocation for each commit.
-            self.commits.next.held = batch.held;
+        if self.commits.next.deferred.is_empty() {
+            // Saves an allocation per commit.
+            self.commits.next.deferred = group.deferred;
         }
         let interval = if planted!(L17) { Time(1_000 * SYNC_INTERVAL.0) } else { SYNC_INTERVAL };
         let sync_at = self.commits.sync_at.get_or_insert(now.monotonic.plus(interval));
@@ -121,50 +104,37 @@ impl Node {
         Some(CommitResult { durability, replies, failure: committed.err() })
     }
 
-    /// The planted bug L14: sends the replies that wait, although no commit of this process has ended.
+    /// The planted bug L14: sends the deferred replies, although no commit of this run has ended.
     #[cfg(kvsim_bugs)]
     pub fn release_replies(&mut self) {
-        let batches = self.commits.running.iter_mut().chain([&mut self.commits.next]);
-        let replies = batches.flat_map(|batch| batch.held.extract_if(.., |held| matches!(held, Deferred::Reply(..))));
-        for held in replies.collect::<Vec<_>>() {
-            let Deferred::Reply(to, about, reply) = held else { continue };
-            self.answer(to, about, Ok(reply));
+        let groups = self.commits.running.iter_mut().chain([&mut self.commits.next]);
+        let replies = groups.flat_map(|group| group.deferred.extract_if(.., |it| matches!(it, Deferred::Reply(..))));
+        for deferred in replies.collect::<Vec<_>>() {
+            let Deferred::Reply(to, request_id, reply) = deferred else { continue };
+            self.answer(to, request_id, Ok(reply));
         }
     }
 
-    /// Notes in the log how far time has come: the next start goes on after it.
+    /// Records `time` in the log, so that the next run continues after it.
     pub fn note_clock(&mut self, time: Time) {
-        // A log that has failed takes nothing more; every request is told so.
+        // The error is not lost: a failed log refuses every later request.
         if let Ok(position) = self.replica.store().log_clock(time) {
-            self.hold(Durability::Policy(position), None);
+            self.commits.add(Durability::Policy(position), None);
         }
     }
 
+    /// Runs one step of the store's maintenance: interval sync, expiry and merging.
     pub(super) fn maintain(&mut self, now: &Now) {
         if self.takes_rare_branch(10) {
             self.replica.store().close_segment();
         }
         let store = self.replica.store();
         let was_merging = store.is_merging();
-        let is_due = self.commits.sync_at.take_if(|at| *at <= now.monotonic).is_some();
-        // A failure stops the log, and every later request is told so.
-        let is_done = store.maintain_by_timer(now.wall, is_due).is_ok();
-        let goes_on = was_merging || store.is_merging();
-        let merge_at = if goes_on { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
+        let is_sync_due = self.commits.sync_at.take_if(|at| *at <= now.monotonic).is_some();
+        // The error is not lost: a failed log refuses every later request.
+        let is_done = store.maintain_by_timer(now.wall, is_sync_due).is_ok();
+        let merge_at = if was_merging || store.is_merging() { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
         self.maintenance_at = merge_at.min(self.commits.sync_at.unwrap_or(Time::NEVER));
-        self.tell(NodeEvent::Maintained(is_done));
+        self.emit(NodeEvent::Maintained(is_done));
     }
 }
-
-/// Whether the agent may act on a promise after this commit. An incarnation serves only to be heard: a node whose disk is full
-/// tells one that its log does not hold, for else the others would take it for dead, and nobody could read from it. If its
-/// next run tells the same one, that run hears of this one and takes a higher. A vote is never told before it is durable.
-pub(super) fn may_act(promise: &DurableWrite, committed: &Result<(), Refusal>) -> bool {
-    match promise {
-        DurableWrite::Ballot { .. } => committed.is_ok(),
-        DurableWrite::Incarnation(_) => matches!(committed, Ok(()) | Err(Refusal::ReadOnly)),
-    }
-}
-
-/// Between two steps of a merge, of a thousand records each: so it keeps up with the fastest writers, and nobody waits for long.
-const MERGE_EVERY: Time = Time(5_000);

@@ -1,59 +1,53 @@
-//! Hinted handoff: versions are kept for replicas that missed them, and sent when those are back.
+//! Hinted handoff: keeps entries for replicas that missed them, and delivers them when those are back.
 
 use super::{Node, NodeEvent, Now};
 use crate::protocol::envelope::{Body, OperationId, RequestId};
-use crate::protocol::hints::{HintOutcome, Hints};
+use crate::protocol::hints::{Hint, HintOutcome, Hints};
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::types::{Entry, Key, NodeId, Time};
 
 impl Node {
-    /// Keeps a version for `target`, which did not get it from `operation`.
+    /// Keeps `entry` for `target`, which `operation` did not reach.
     pub(super) fn keep_hint(&mut self, now: &Now, operation: OperationId, target: NodeId, key: Key, entry: Entry) {
-        let is_astray = !self.topology().is_replica(target, key.token());
         let end = self.hints.keep(target, key.clone(), entry, now.monotonic);
-        if self.is_observed {
-            self.tell(NodeEvent::Hint { target, key, operation: Some(operation), end });
-        }
-        // The operation may have planned with an older ring.
-        if is_astray {
+        // The operation may have been planned with an older ring.
+        if !self.replica.topology().is_replica(target, key.token()) {
             self.redirect_hints();
         }
-        self.plan_hint_check(now);
+        if self.is_observed {
+            self.emit(NodeEvent::Hint { target, key, operation: Some(operation), end });
+        }
+        self.schedule_hint_check(now);
     }
 
-    /// What is kept is looked at now and then while there is any.
-    fn plan_hint_check(&mut self, now: &Now) {
-        self.hint_check_at = match self.hints.is_empty() {
-            true => Time::NEVER,
-            false => self.hint_check_at.min(now.monotonic.plus(Hints::CHECK_EVERY)),
-        };
+    fn schedule_hint_check(&mut self, now: &Now) {
+        let next = self.hint_check_at.min(now.monotonic.plus(Hints::CHECK_EVERY));
+        self.hint_check_at = if self.hints.is_empty() { Time::NEVER } else { next };
     }
 
+    /// Drops the expired hints, and sends those that are due.
     pub(super) fn check_hints(&mut self, now: &Now) {
         self.hint_check_at = Time::NEVER;
-        for (target, key) in self.hints.expire(now.monotonic) {
-            self.tell_ended(target, key, HintOutcome::Expired);
+        for id in self.hints.expired(now.monotonic) {
+            self.end_hint(id, HintOutcome::Expired);
         }
         self.deliver_hints(now);
-        self.plan_hint_check(now);
+        self.schedule_hint_check(now);
     }
 
-    /// Sends what falls due to replicas that are believed alive.
+    /// Sends the due hints to the replicas that are believed alive.
     pub(super) fn deliver_hints(&mut self, now: &Now) {
-        let membership = self.agent.membership();
-        let due = self.hints.due(now.monotonic, |target| membership.is_up(target));
-        let epoch = self.replica.topology_epoch();
-        for hint in due {
-            let request = Request::Put { epoch, key: hint.key, entry: hint.entry, origin: Origin::Hint };
-            self.send(hint.target, RequestId::Hint { run: self.run, id: hint.id }, Body::Request(request));
+        let due = self.hints.due(now.monotonic, |target| self.agent.membership().is_up(target));
+        for (id, Hint { target, key, entry, .. }) in due {
+            let request = Request::Put { epoch: self.replica.topology_epoch(), key, entry, origin: Origin::Hint };
+            self.send(target, RequestId::Hint { run: self.run, id }, Body::Request(request));
         }
     }
 
-    /// What a replica says to a hint.
     pub(super) fn on_hint_answer(&mut self, now: &Now, from: NodeId, id: u64, answer: Result<Reply, Refusal>) {
+        let Some((target, key, _)) = self.hints.kept(id) else { return };
         let served = answer.as_ref().ok().and_then(Reply::token);
-        let is_its = |(target, key, _): (NodeId, &Key, _)| target == from && served.is_none_or(|it| it == key.token());
-        if !self.hints.kept(id).is_some_and(is_its) {
+        if target != from || served.is_some_and(|token| token != key.token()) {
             return;
         }
         match answer {
@@ -64,33 +58,24 @@ impl Node {
                 self.hints.retry(id);
                 self.adopt(now, &topology);
             }
-            Err(Refusal::Behind { .. }) => {
-                let topology = self.topology();
-                self.send(from, RequestId::Hint { run: self.run, id }, Body::Request(Request::Fence { topology }));
-            }
+            Err(Refusal::Behind { .. }) => self.send_topology(from, RequestId::Hint { run: self.run, id }),
             Err(_) if planted!(L22) => self.end_hint(id, HintOutcome::Delivered),
             Err(_) => return,
         }
         self.deliver_hints(now);
     }
 
-    /// The ring is another: hints follow their keys.
+    /// Moves hints to the current replicas of their keys, unless a ring change is running.
     pub(super) fn redirect_hints(&mut self) {
-        let topology = self.topology();
+        let topology = self.replica.topology();
         if topology.stage().is_none() {
             self.hints.redirect(&topology);
         }
     }
 
-    fn end_hint(&mut self, id: u64, end: HintOutcome) {
-        if let Some((target, key)) = self.hints.end(id, end) {
-            self.tell_ended(target, key, end);
-        }
-    }
-
-    fn tell_ended(&mut self, target: NodeId, key: Key, end: HintOutcome) {
-        if self.is_observed {
-            self.tell(NodeEvent::Hint { target, key, operation: None, end: Some(end) });
+    fn end_hint(&mut self, id: u64, outcome: HintOutcome) {
+        if let Some(Hint { target, key, .. }) = self.hints.end(id, outcome).filter(|_| self.is_observed) {
+            self.emit(NodeEvent::Hint { target, key, operation: None, end: Some(outcome) });
         }
     }
 }

@@ -1,18 +1,25 @@
-//! One node, without threads, sockets or a clock: what `kvsim node` runs on sockets and the simulated cluster in virtual
-//! time.
+//! One node, without threads, sockets or a clock. `kvsim node` runs it on sockets, and the simulated cluster runs many
+//! in virtual time.
 //!
-//! A [`Node`] joins the [`Replica`], the [`Agent`] of the control plane, the operations that it coordinates and the hints
-//! that it keeps. It is told what arrives and what time it is; its [`NodeOutput`] says what is to be done. It decides nothing: whom to
-//! ask, what is enough and what is newer is decided by the machines of [`protocol`](crate::protocol).
+//! A [`Node`] connects a [`Replica`], the control plane's [`Agent`], the operations that it coordinates, and its hints.
+//! The runtime passes it messages and the time, and carries out each [`NodeOutput`]. Code belongs here if it connects
+//! these parts to each other or to storage. Decisions belong in [`protocol`](crate::protocol): whom to ask, how many
+//! answers are enough, which version wins.
 //!
-//! # Promise
-//! Nothing leaves before what it depends on is committed, as the sync policy says. The runtime begins a commit whenever
-//! [`Node::begin_commit`] wants one, and ends it with [`Node::commit`]; what is staged meanwhile shares the next.
+//! # Durability
+//! No message leaves before the log records that it depends on are committed, as the sync policy defines it. The
+//! runtime starts a commit whenever [`Node::begin_commit`] asks for one, and ends it with [`Node::commit`]. Everything
+//! staged in between shares the next commit.
 //!
 //! # Caveats
-//! - An [`Envelope`] may be lost, late, repeated and out of order. What a node sends to itself leaves it too, and the
-//!   runtime brings it back at once.
-//! - [`Node::commit`] waits for the disk, nothing else does.
+//! - An [`Envelope`] may be lost, late, duplicated or reordered. A message to the node itself is an output too, and the
+//!   runtime delivers it at once.
+//! - Only [`Node::open`], [`Node::commit`] and maintenance wait for the disk.
+//!
+//! Tests: `src/node/tests.rs` runs a few nodes by hand, and `src/node/replica/tests.rs` one replica.
+//! `tests/cluster_behaviour/` and the campaigns run nodes in the simulator, `tests/shuttle/` a replica under threads.
+
+#![allow(missing_docs, reason = "the doc of an enum's variant describes its fields")]
 
 mod admin;
 mod commit;
@@ -20,100 +27,112 @@ mod control_plane;
 mod coordinator;
 mod hinted_handoff;
 mod replica;
-mod start;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 
 pub use admin::{MemberHealth, Rejection, admission, removal};
 pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
 pub use replica::{Durability, Replica, Staged};
-pub use start::NodeConfig;
 
-use crate::protocol::agent::{self, Agent, ChangeId};
+use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, ChangeId, DurableState};
+use crate::protocol::election::HardState;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId, RunId, TaskId};
-use crate::protocol::hints::{HintCounts, HintOutcome, Hints};
+use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
 use crate::protocol::hlc::HybridClock;
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::protocol::operation::NodeList;
+use crate::protocol::operation::{NodeList, Operation};
+use crate::storage::StorageError;
+use crate::storage::disk::Disk;
+use crate::storage::log::SyncPolicy;
+use crate::storage::store::{RecoveredState, StoreOptions};
 use crate::sync::Arc;
-use crate::topology::Topology;
+use crate::topology::{Topology, TopologyCache};
 use crate::types::rng::Rng;
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, Version};
 use commit::{Deferred, GroupCommit};
 
-/// What time it is for a node.
+/// The current time at a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Now {
-    /// Since any moment, by a clock that nobody sets: for everything that lasts.
+    /// The monotonic clock, for timers and deadlines.
     pub monotonic: Time,
-    /// By the machine's clock, which somebody may set: it tells which versions are of the future.
+    /// The machine's wall clock, which may jump. It decides which versions are in the future.
     pub wall: Time,
-    /// For new versions and for what has expired. Differs from `wall` where one process is the only entrance to all nodes: then
-    /// it is the same for all.
+    /// The clock for new versions and for expiry. It equals `wall`, unless all clients enter through one process: then
+    /// all nodes share that process's clock.
     pub shared: Time,
-    /// New versions are above this one.
+    /// A lower bound for new versions.
     pub newest: Version,
 }
 
 impl Now {
-    /// By the clocks of one machine.
+    /// Returns the time of a node that has its own machine.
     pub fn new(monotonic: Time, wall: Time) -> Now {
         Now { monotonic, wall, shared: wall, newest: Version::ZERO }
     }
 }
 
-/// What the runtime has to do.
+/// An effect that the runtime must carry out.
 #[derive(Debug)]
 pub enum NodeOutput {
-    /// Deliver it, at once if it is to the node itself.
+    /// Deliver this message; at once if it is to the node itself.
     Send(Envelope),
-    /// Tell the client. Each request has one answer, at its deadline at the latest.
+    /// Answer a client. Each request gets one answer, at its deadline at the latest.
     Answer(Box<ClientAnswer>),
-    /// Nothing: for whoever watches.
+    /// Pass this event to traces, metrics and checkers.
     Event(NodeEvent),
 }
 
-/// What a node has done or noticed.
+/// Something that a node has done or noticed.
 #[derive(Debug)]
 pub enum NodeEvent {
-    /// Of the control plane.
-    Agent(agent::AgentEvent),
-    /// A write takes a version: its first, or a higher one after a floor has refused that. Only if the node [is
-    /// observed](Node::observe).
-    Versioned {
-        /// The client's request.
-        operation: OperationId,
-        /// What is written.
-        key: Key,
-        /// Its version.
-        entry: Entry,
-        /// The replicas that are to have it: during a ring change those of both rings.
-        replicas: NodeList,
-    },
-    /// Its replica has adopted another topology.
+    /// An event of the control plane.
+    Agent(AgentEvent),
+    /// A client's write has taken a version: its first, or a higher one after a floor refused it. During a ring change
+    /// `replicas` has the replicas of both rings. Emitted only after [`Node::observe`].
+    Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
+    /// The replica has adopted a topology.
     Adopted,
-    /// An operation goes on under a newer topology.
+    /// An operation continues in this newer epoch.
     Replanned(Epoch),
-    /// A hint is kept, or has come to an end. Only if the node is observed.
-    Hint {
-        /// The replica it is for.
-        target: NodeId,
-        /// The key.
-        key: Key,
-        /// The request that could not reach the replica; `None` at the end of a hint.
-        operation: Option<OperationId>,
-        /// `None`: it is kept.
-        end: Option<HintOutcome>,
-    },
-    /// The store's upkeep was done; whether without an error.
+    /// `operation` has left a hint for `target`; or, without an operation, an earlier hint has ended. `end` is `None`
+    /// if the hint is kept. Emitted only after [`Node::observe`].
+    Hint { target: NodeId, key: Key, operation: Option<OperationId>, end: Option<HintOutcome> },
+    /// The store's maintenance has run; `false` if it failed.
     Maintained(bool),
 }
 
-/// One node. See the module's page.
+/// The settings with which a node starts.
+#[derive(Debug)]
+pub struct NodeConfig {
+    /// The disk that has the node's log, in the directory `label`.
+    pub disk: Arc<dyn Disk>,
+    pub id: NodeId,
+    pub label: Arc<str>,
+    /// Distinguishes the node's log from another with the same label.
+    pub uid: u64,
+    pub store: StoreOptions,
+    /// The topology to adopt, unless the log has a newer one.
+    pub topology: Arc<Topology>,
+    /// The member through which the node joins.
+    pub contact: Option<NodeId>,
+    pub agent: AgentOptions,
+    pub hints: HintOptions,
+    /// The newest known term, and `true` if all nodes start together. A node that has lost its vote may vote again
+    /// after that term if none of its votes can be in flight: when all start together, or when it is the only voter.
+    pub newest_term: (u64, bool),
+    /// The machine's boot id: see [`Replica::begin_boot`].
+    pub boot: u128,
+    /// Set if the node has never run before. Otherwise see [`HybridClock::restart`].
+    pub is_first: bool,
+    /// Must differ for each start, because its first number becomes the [`RunId`].
+    pub rng: Rng,
+}
+
+/// One node. See the [module's page](self).
 #[derive(Debug)]
 pub struct Node {
     run: RunId,
@@ -122,21 +141,20 @@ pub struct Node {
     clock: HybridClock,
     hints: Hints,
     rng: Rng,
-    /// In boxes: a map moves its entries about.
-    tasks: BTreeMap<TaskId, Box<Task>>,
-    /// When each task wants to be woken.
+    /// Boxed, because a map moves its entries and an operation has about a kilobyte.
+    tasks: BTreeMap<TaskId, (Box<Task>, Box<Operation>)>,
+    /// The time at which each task is due.
     timers: BTreeSet<(Time, TaskId)>,
     next_task: u64,
-    /// Answers to an earlier run, which were dropped.
     late_answers: u64,
-    /// The change whose fence this process has received last. Every restore begins with a fence.
+    /// The change that sent the last fence to this run. Every rebuild begins with a fence.
     fenced_for: Option<(RunId, ChangeId)>,
-    /// When the agent wants to be woken.
+    /// The time at which the agent is due.
     agent_at: Time,
     commits: GroupCommit,
-    /// When to look at the hints; never while there are none.
+    /// The time of the next look at the hints; never while there are none.
     hint_check_at: Time,
-    /// When the store's upkeep falls due; never while nothing was committed.
+    /// The time of the store's next maintenance; never while nothing has been committed.
     maintenance_at: Time,
     is_observed: bool,
     takes_rare_branches: bool,
@@ -145,60 +163,112 @@ pub struct Node {
 }
 
 impl Node {
-    /// From here on all events are told, also those that only observers of a simulation need.
+    /// Opens the node's log, recovers from it, and starts the node. Nodes that share `cache` share equal topologies.
+    ///
+    /// # Errors
+    /// Fails if the log cannot be read or written. A disk that has no room to record the start is no error: the node
+    /// starts read-only.
+    pub fn open(
+        config: NodeConfig,
+        now: &Now,
+        cache: &mut TopologyCache,
+    ) -> Result<(Node, RecoveredState), StorageError> {
+        let NodeConfig { disk, id, label, uid, store, topology, contact, mut rng, .. } = config;
+        let acks_unsynced = store.log.sync != SyncPolicy::Always;
+        let (replica, mut recovered) = Replica::open_with(disk, id, &label, uid, store, topology, cache)?;
+        let (adopted, (term, all_start)) = (replica.topology(), config.newest_term);
+        // The boot comes first: the node must know what it may have lost, even if the disk cannot record that.
+        let mut logged = replica.begin_boot(config.boot, acks_unsynced);
+        if all_start || adopted.record().voters == [id] {
+            logged = logged.and_then(|()| replica.replace_lost_vote(&mut recovered, term));
+        }
+        // A full log takes nothing more, so no vote and no acknowledgement can depend on the missing records.
+        if !matches!(logged, Err(StorageError::DiskFull { .. })) {
+            logged?;
+        }
+        let run = RunId(rng.next_u64());
+        let mut clock = HybridClock::new(id);
+        clock.observe(adopted.record().cleared_before);
+        if !planted!(B12) {
+            clock.observe(recovered.newest.unwrap_or(Version::ZERO));
+            clock.observe(Version { time: recovered.clock, ..Version::ZERO });
+        }
+        if !config.is_first {
+            clock.restart(run.0 as u16);
+        }
+        let ballot = HardState::from_log(recovered.ballot.as_deref());
+        let (durable, random) = (DurableState { ballot, incarnation: recovered.incarnation }, &mut || rng.next_u64());
+        let mut agent = Agent::new(id, label, durable, adopted, contact, config.agent, now.monotonic, random);
+        agent.set_condition(replica.condition());
+        let node = Node {
+            run,
+            replica,
+            agent_at: agent.wake_at(),
+            agent,
+            clock,
+            hints: Hints::new(config.hints),
+            rng,
+            tasks: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            next_task: 0,
+            late_answers: 0,
+            fenced_for: None,
+            commits: GroupCommit::default(),
+            hint_check_at: Time::NEVER,
+            maintenance_at: Time::NEVER,
+            is_observed: false,
+            takes_rare_branches: false,
+            asks_all_once: false,
+            outputs: Vec::new(),
+        };
+        Ok((node, recovered))
+    }
+
+    /// Turns on the events that only the observers of a simulation need.
     pub fn observe(&mut self) {
         self.is_observed = true;
     }
 
-    /// Sets the sizes of pages, windows and steps.
+    /// Sets the sizes of pages, windows and merge steps.
     pub fn set_limits(&mut self, limits: Limits) {
         self.replica.set_limits(limits);
         self.agent.set_limits(limits);
-        self.hints.set_window(limits.hint_window);
+        self.hints.window = limits.hint_window;
     }
 
-    /// Has the node do at random what is legal but rare, as FoundationDB's `BUGGIFY` does: it passes over a live replica as if it
-    /// were dead, closes a segment that is nearly empty, and lets its election timer ring early.
+    /// Makes the node take legal but rare branches at random, like FoundationDB's `BUGGIFY`. It treats a live replica
+    /// as dead, closes a nearly empty segment, or fires its election timer early.
     pub fn set_rare_branches(&mut self, on: bool) {
         self.takes_rare_branches = on;
     }
 
-    /// Has the node coordinate as the model of Bailis et al. assumes: it sends a read to all replicas, answers from the first
-    /// replies without repairing, and repeats no request. A later read may then return an older version (no KV-5).
+    /// Makes the node coordinate as the model of Bailis et al. assumes. It sends a read to all replicas, answers from
+    /// the first replies without waiting for a repair, and repeats no request. KV-5 does not hold then.
     pub fn set_asks_all_once(&mut self, on: bool) {
         self.asks_all_once = on;
     }
 
-    /// Replaces its random generator, for a replay with other random numbers.
+    /// Replaces the random generator, for a replay with other random numbers.
     pub fn set_rng(&mut self, rng: Rng) {
         self.rng = rng;
     }
 
-    fn takes_rare_branch(&mut self, one_in: u64) -> bool {
-        self.takes_rare_branches && self.rng.below(one_in) == 0
-    }
-
-    /// Its number.
     pub fn id(&self) -> NodeId {
         self.replica.id()
     }
 
-    /// This start of it.
     pub fn run(&self) -> RunId {
         self.run
     }
 
-    /// Its replica.
     pub fn replica(&self) -> &Replica {
         &self.replica
     }
 
-    /// Its part of the control plane.
     pub fn agent(&self) -> &Agent {
         &self.agent
     }
 
-    /// What it keeps for other replicas.
     pub fn hints(&self) -> &Hints {
         &self.hints
     }
@@ -208,40 +278,40 @@ impl Node {
         &mut self.hints
     }
 
-    /// Its hints are lost with it. Returns their accounts.
+    /// Stops the node, which loses its hints. Returns their final counts.
     pub fn end(mut self) -> HintCounts {
         self.hints.lose_all();
         self.hints.counts()
     }
 
-    /// Answers to an earlier process of the node that have come to this one, and were dropped.
+    /// Returns the number of replies that were dropped because they were for an earlier run of this node.
     pub fn late_answers(&self) -> u64 {
         self.late_answers
     }
 
-    /// A version above all that the node has given or seen.
+    /// Issues a version above all that the node has issued or seen.
     pub fn version(&mut self, now: &Now) -> Version {
         self.clock.observe(now.newest);
         self.clock.next(now.shared)
     }
 
-    /// Gives what is to be done, in order, for `outputs`, which should be empty.
+    /// Exchanges the node's pending outputs for `outputs`, which should be empty.
     pub fn swap_outputs(&mut self, outputs: &mut Vec<NodeOutput>) {
-        mem::swap(&mut self.outputs, outputs);
+        std::mem::swap(&mut self.outputs, outputs);
     }
 
-    /// When the store's upkeep falls due.
+    /// Returns the monotonic time of the store's next maintenance.
     pub fn maintenance_at(&self) -> Time {
         self.maintenance_at
     }
 
-    /// When [`Node::on_time`] wants to be called at the latest, by the monotonic clock.
+    /// Returns the monotonic time at which [`Node::on_time`] is due.
     pub fn wake_at(&self) -> Time {
-        let task = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
-        self.agent_at.min(task).min(self.hint_check_at).min(self.maintenance_at)
+        let task_at = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
+        self.agent_at.min(task_at).min(self.hint_check_at).min(self.maintenance_at)
     }
 
-    /// Time has passed.
+    /// Runs the timers that are due.
     pub fn on_time(&mut self, now: &Now) {
         if self.agent_at <= now.monotonic {
             if self.takes_rare_branch(50) && !self.agent.election().is_leader() {
@@ -258,47 +328,42 @@ impl Node {
         }
     }
 
-    /// A message has come. One that is for another node is ignored.
-    pub fn receive(&mut self, now: &Now, envelope: Envelope) {
-        let Envelope { from, to, request_id: about, body } = envelope;
+    /// Handles a message. Ignores one that is for another node.
+    pub fn receive(&mut self, now: &Now, Envelope { from, to, request_id, body }: Envelope) {
         if to != self.id() {
             return;
         }
-        if let Some(version) = body.version() {
-            match body.is_topology() {
-                true => self.clock.observe(version),
-                false => self.clock.observe_near(now.wall, version),
-            }
+        match body.version() {
+            Some(version) if body.is_topology() => self.clock.observe(version),
+            Some(version) => self.clock.observe_near(now.wall, version),
+            None => {}
         }
-        let is_late = matches!(body, Body::Answer(_)) && about.run().is_some_and(|run| run != self.run);
-        if is_late && !planted!(L11) {
-            self.late_answers += 1;
-            return;
-        }
-        match (body, about) {
-            (Body::Request(request), about) => self.serve(now, from, about, &request),
-            (Body::Answer(answer), RequestId::Task { task, attempt: stamping, .. }) => {
-                self.on_answer(now, (task, stamping), from, answer);
+        let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.run);
+        match (body, request_id) {
+            (Body::Request(request), _) => self.serve(now, from, request_id, &request),
+            (Body::Answer(_), _) if is_of_earlier_run && !planted!(L11) => self.late_answers += 1,
+            (Body::Answer(answer), RequestId::Task { task, attempt, .. }) => {
+                self.on_task_answer(now, from, (task, attempt), answer);
             }
             (Body::Answer(answer), RequestId::Hint { id, .. }) => self.on_hint_answer(now, from, id, answer),
             (Body::Answer(answer), RequestId::Change { change, id, .. }) => {
                 self.with_agent(now, |agent, now, _, out| agent.on_answer(now, from, (change, id), answer, out));
             }
+            (Body::Answer(_), RequestId::Agent) => {}
             (Body::Agent(message), _) => {
                 self.with_agent(now, |agent, now, random, out| agent.on_message(now, from, message, random, out));
             }
-            (Body::Answer(_), RequestId::Agent) => {}
         }
     }
 
-    /// The replica is asked.
-    fn serve(&mut self, now: &Now, from: NodeId, about: RequestId, request: &Request) {
-        if let RequestId::Change { run, change, .. } = about {
+    /// Passes a request to the replica. The reply leaves at once, or after the commit that it depends on.
+    fn serve(&mut self, now: &Now, from: NodeId, id: RequestId, request: &Request) {
+        if let RequestId::Change { run, change, .. } = id {
             match request {
                 Request::Fence { .. } => self.fenced_for = Some((run, change)),
-                // Its pages may have gone to an earlier process, and been lost with that one's power. The leader begins again.
+                // The rebuild's pages may have gone to an earlier run, which lost power. The leader starts over.
                 Request::Restored { .. } if self.replica.is_recovering() && self.fenced_for != Some((run, change)) => {
-                    return self.answer(from, about, Err(Refusal::Recovering));
+                    return self.answer(from, id, Err(Refusal::Recovering));
                 }
                 _ => {}
             }
@@ -306,36 +371,39 @@ impl Node {
         let staged = self.replica.stage(now.wall, request);
         let is_done = staged.is_ok();
         match staged {
-            Ok(Staged { reply, durability: Durability::None }) => self.answer(from, about, Ok(reply)),
+            Ok(Staged { reply, durability: Durability::None }) => self.answer(from, id, Ok(reply)),
             Ok(Staged { reply, durability }) if planted!(B22) => {
-                self.answer(from, about, Ok(reply));
-                self.hold(durability, None);
+                self.answer(from, id, Ok(reply));
+                self.commits.add(durability, None);
             }
-            Ok(Staged { reply, durability }) => self.hold(durability, Some(Deferred::Reply(from, about, reply))),
-            Err(refusal) => self.answer(from, about, Err(refusal)),
+            Ok(Staged { reply, durability }) => self.commits.add(durability, Some(Deferred::Reply(from, id, reply))),
+            Err(refusal) => self.answer(from, id, Err(refusal)),
         }
         match request {
-            // One whose log has failed knows the topology all the same.
+            // Even a replica whose log has failed knows the new topology.
             Request::Fence { .. } => self.on_adopted(now),
-            Request::Discard { .. } | Request::Restored { .. } if is_done => self.tell_condition(),
+            Request::Discard { .. } | Request::Restored { .. } if is_done => self.report_health(),
             _ => {}
         }
     }
 
-    fn answer(&mut self, to: NodeId, about: RequestId, answer: Result<Reply, Refusal>) {
-        self.send(to, about, Body::Answer(answer));
+    fn answer(&mut self, to: NodeId, request_id: RequestId, answer: Result<Reply, Refusal>) {
+        self.send(to, request_id, Body::Answer(answer));
     }
 
-    fn send(&mut self, to: NodeId, about: RequestId, body: Body) {
-        let from = self.id();
-        self.outputs.push(NodeOutput::Send(Envelope { from, to, request_id: about, body }));
+    fn send(&mut self, to: NodeId, request_id: RequestId, body: Body) {
+        self.outputs.push(NodeOutput::Send(Envelope { from: self.replica.id(), to, request_id, body }));
     }
 
-    fn tell(&mut self, event: NodeEvent) {
+    fn send_topology(&mut self, to: NodeId, request_id: RequestId) {
+        self.send(to, request_id, Body::Request(Request::Fence { topology: self.replica.topology() }));
+    }
+
+    fn emit(&mut self, event: NodeEvent) {
         self.outputs.push(NodeOutput::Event(event));
     }
 
-    fn topology(&self) -> Arc<Topology> {
-        self.replica.topology()
+    fn takes_rare_branch(&mut self, one_in: u64) -> bool {
+        self.takes_rare_branches && self.rng.below(one_in) == 0
     }
 }

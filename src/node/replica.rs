@@ -1,12 +1,13 @@
-//! A replica: one node's half of every conversation, in two thread-safe steps, never waiting for another node.
+//! A replica: serves requests from its store. It is thread-safe, and never waits for another node.
 //!
-//! `stage` checks the epoch, applies and buffers, and returns the reply with what must be durable before it may leave.
-//! `commit` makes it so. A driver stages on all replicas, then commits each touched log once.
+//! A request takes two steps. [`Replica::stage`] checks the epoch, applies the request and buffers its log records. It
+//! returns the reply together with the durability that the reply needs. [`Replica::commit`] provides that durability. A
+//! driver stages on all replicas, then commits each log once.
 //!
-//! The epoch is checked twice: here against the topology, to refuse with the newer one at hand, and in the store under
-//! the key's shard lock, which is what makes a raised epoch final. A replica adopts a topology in that order too
-//! (topology first, then the store), so whoever is refused as stale is always given a topology that is newer than its own.
-//! Between the raise of an epoch and the sync that makes it durable every reply waits for that sync.
+//! The epoch is checked twice. The check against the topology here can refuse with the newer topology. The check in the
+//! store runs under the key's shard lock, which makes a raised epoch final. A replica adopts a topology in the same
+//! order, so a stale sender always gets a topology newer than its own. From the raise of an epoch until its sync, every
+//! reply waits for that sync.
 
 mod foreign_ranges;
 mod transfer;
@@ -21,7 +22,7 @@ use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::{LogIdentity, LogPosition};
-use crate::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
+use crate::storage::store::{Lookup, PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::{Arc, ArcSwap, Mutex, PoisonError};
 use crate::topology::{Topology, TopologyCache};
@@ -30,43 +31,51 @@ use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, TokenRange, Version}
 /// A reply that may leave once its durability is reached.
 #[derive(Debug)]
 pub struct Staged {
-    /// What to answer.
     pub reply: Reply,
-    /// What to commit first.
     pub durability: Durability,
 }
 
-/// What a reply depends on, the stronger the greater.
+impl Staged {
+    /// Returns a reply that depends on the log up to `position`, if there is one.
+    fn after(position: Option<LogPosition>, reply: Reply) -> Staged {
+        Staged { reply, durability: position.map_or(Durability::None, Durability::Policy) }
+    }
+}
+
+/// The part of the log that a reply depends on. Stronger is greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Durability {
-    /// Nothing: it was read from what is committed.
+    /// Nothing: the reply was read from committed data.
     None,
-    /// The log up to here, as the sync policy promises.
+    /// The log up to this position, as durable as the sync policy promises.
     Policy(LogPosition),
-    /// Everything, synced, whatever the policy.
+    /// The whole log, synced under every policy.
     Synced,
 }
 
-/// One node's replica. Thread-safe.
+/// One node's replica.
 #[derive(Debug)]
 pub struct Replica {
     id: NodeId,
     store: Store,
     topology: ArcSwap<Topology>,
-    /// Held while a topology is adopted: one at a time.
+    /// Ensures that one topology is adopted at a time.
     adopting: Mutex<()>,
-    /// Twice the epoch that is being raised, plus one once it is staged; 0 when every raise is synced. A sync clears
-    /// only the value it saw at its start: one that began before the raise was staged proves nothing about it.
+    /// Twice the epoch that is being raised, plus one once the raise is staged; 0 if every raise is synced. A sync
+    /// clears only an odd value that it saw at its start, because it may not include a raise that was staged later.
     unsynced_raise: AtomicU64,
     recovering: AtomicBool,
-    /// While it is recovering: the floors of the copies that have begun since it started.
+    /// While recovering: the floors of the copies that have begun in this run.
     copies_begun: Mutex<BTreeSet<(TokenRange, Version)>>,
-    owing: AtomicBool,
+    has_foreign_data: AtomicBool,
     limits: Limits,
 }
 
 impl Replica {
-    /// Opens the node's log below `disk` and adopts the newest topology in it, or `topology` if that is newer.
+    /// Opens the log in the directory `label`. Adopts the newest topology in it, or `topology` if that is newer.
+    ///
+    /// # Errors
+    /// Fails if the log cannot be recovered, or cannot take the newer topology.
     pub fn open(
         disk: Arc<dyn Disk>,
         id: NodeId,
@@ -78,7 +87,7 @@ impl Replica {
         Replica::open_with(disk, id, label, uid, options, topology, &mut TopologyCache::default())
     }
 
-    /// The same for one of many: those whose logs hold the same topology share it by `decoded`.
+    /// Like [`Replica::open`]. Replicas that share `cache` share equal topologies.
     pub fn open_with(
         disk: Arc<dyn Disk>,
         id: NodeId,
@@ -86,41 +95,39 @@ impl Replica {
         uid: u64,
         options: StoreOptions,
         topology: Arc<Topology>,
-        decoded: &mut TopologyCache,
+        cache: &mut TopologyCache,
     ) -> Result<(Replica, RecoveredState), StorageError> {
-        let identity = LogIdentity { directory: label.to_owned(), uid };
-        let (store, restored) = Store::open(disk, identity, options)?;
-        let logged = restored.topology.as_deref().and_then(|bytes| decoded.decode(bytes));
-        let record = topology.record();
-        let adopted = logged.unwrap_or_else(|| Arc::new(Topology::empty(record.copies, record.vnodes)));
+        let (store, recovered) = Store::open(disk, LogIdentity { directory: label.to_owned(), uid }, options)?;
+        let logged = recovered.topology.as_deref().and_then(|bytes| cache.decode(bytes));
+        let empty = || Arc::new(Topology::empty(topology.record().copies, topology.record().vnodes));
         let replica = Replica {
             id,
             store,
-            topology: ArcSwap::from(adopted),
+            topology: ArcSwap::from(logged.unwrap_or_else(empty)),
             adopting: Mutex::new(()),
             unsynced_raise: AtomicU64::new(0),
-            recovering: AtomicBool::new(restored.recovering),
+            recovering: AtomicBool::new(recovered.recovering),
             copies_begun: Mutex::default(),
-            owing: AtomicBool::new(false),
+            has_foreign_data: AtomicBool::new(false),
             limits: Limits::DEFAULT,
         };
-        replica.look_for_strays();
+        replica.look_for_foreign_data();
         if topology.epoch() > replica.store.epoch() {
-            replica.adopt(&topology).and_then(|()| replica.commit_now(Durability::Synced)).map_err(storage_error)?;
+            replica.adopt(&topology).map_err(storage_error)?;
+            replica.sync_log()?;
         }
-        Ok((replica, restored))
+        Ok((replica, recovered))
     }
 
-    /// Gives a node that forgot what it promised a ballot again: where no vote of its can be under way, and `term` is the newest
-    /// in which it may have voted.
-    pub fn replace_lost_vote(&self, restored: &mut RecoveredState, term: u64) -> Result<(), StorageError> {
-        if restored.ballot.as_deref() != Some(LOST_VOTE) {
-            return Ok(());
+    /// Lets a node that has lost its vote take part in elections again, after `term`. Safe only if none of its votes
+    /// can be in flight, and it has voted in no later term.
+    pub fn replace_lost_vote(&self, recovered: &mut RecoveredState, term: u64) -> Result<(), StorageError> {
+        if recovered.ballot.as_deref() == Some(LOST_VOTE) {
+            let hard_state = HardState { term, vote: Some(self.id), accepted: None }.encode();
+            self.store.log_ballot(&hard_state).map_err(storage_error)?;
+            self.store.sync()?;
+            recovered.ballot = Some(hard_state);
         }
-        let ballot = HardState { term, vote: Some(self.id), accepted: None }.encode();
-        self.store.log_ballot(&ballot).map_err(storage_error)?;
-        self.store.sync()?;
-        restored.ballot = Some(ballot);
         Ok(())
     }
 
@@ -129,142 +136,147 @@ impl Replica {
         self.store.set_merge_step(limits.merge_records);
     }
 
-    /// The node's number.
     pub fn id(&self) -> NodeId {
         self.id
     }
 
-    /// The topology it has adopted.
+    /// Returns the adopted topology.
     pub fn topology(&self) -> Arc<Topology> {
         self.topology.load_full()
     }
 
-    /// The epoch of that topology.
+    /// Returns the epoch of the adopted topology.
     pub fn topology_epoch(&self) -> Epoch {
         self.topology.load().epoch()
     }
 
-    /// Its storage, for maintenance, figures and checkers.
+    /// Returns `true` if the adopted topology is on disk.
+    pub fn has_synced_epoch(&self) -> bool {
+        self.unsynced_raise.load(Ordering::Acquire) == 0
+    }
+
+    /// Returns the store, for maintenance, statistics and checkers.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// Whether it may not answer reads yet (see [`Refusal::Recovering`]).
+    /// Returns `true` if the replica may not answer reads yet: see [`Refusal::Recovering`].
     pub fn is_recovering(&self) -> bool {
         self.recovering.load(Ordering::Acquire)
     }
 
-    /// Notes, durably, that data acknowledged here may be gone: until it is restored the node answers no reads.
+    /// Records durably that acknowledged data may be lost. The replica answers no reads until it is rebuilt.
     pub fn mark_recovering(&self) -> Result<(), StorageError> {
         self.recovering.store(true, Ordering::Release);
         self.store.set_recovering(true).map_err(storage_error)?;
         self.store.sync()
     }
 
-    /// Notes, durably, in which `boot` of the machine this process runs, if it acknowledges writes before they are
-    /// synced (`unsynced`). Where an earlier process did so in another boot, and has not said that it ended well, the
-    /// machine went down with its last writes: the node is recovering from here on.
+    /// Records the machine's `boot` id durably if this run acknowledges `unsynced` writes. A clean stop erases it.
+    ///
+    /// If the log has another boot id, the machine went down with unsynced writes: the replica is recovering.
     pub fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
-        let noted = self.store.boot();
-        if noted.is_some_and(|noted| noted != boot || planted!(L18)) {
+        let (logged, current) = (self.store.boot(), unsynced.then_some(boot));
+        if logged.is_some_and(|logged| logged != boot || planted!(L18)) {
             self.mark_recovering()?;
         }
-        let noting = unsynced.then_some(boot);
-        if noting == noted {
+        if current == logged {
             return Ok(());
         }
-        self.store.log_boot(noting).map_err(storage_error)?;
+        self.store.log_boot(current).map_err(storage_error)?;
         self.store.sync()
     }
 
-    /// Whether it holds, or may hold, versions outside its own ranges that it has not handed over, so that nobody else may
-    /// have them. While it does, it drops nothing of its own accord.
+    /// Returns `true` if the replica may have entries outside its own ranges that it has not handed over. No other
+    /// node may have them, so meanwhile it drops nothing unasked.
     pub fn has_foreign_data(&self) -> bool {
-        self.owing.load(Ordering::Acquire)
+        self.has_foreign_data.load(Ordering::Acquire)
     }
 
-    /// Looks what is held outside the node's own ranges: exact where the ring is settled; while it changes there may be
-    /// something in a range that the node gains. O(keys held).
-    fn look_for_strays(&self) {
+    /// Updates [`Replica::has_foreign_data`]. During a ring change it assumes the worst, because old data may lie in a
+    /// range that the node gains. O(keys).
+    fn look_for_foreign_data(&self) {
         let topology = self.topology.load();
-        let has_strays = || {
-            let foreign: Vec<TokenRange> = topology.foreign_ranges(self.id).collect();
-            // A floor counts as well: it would refuse what the range's owners hold, should the node gain it again.
-            self.store.holds_any(&foreign)
-        };
-        self.owing.store(topology.stage().is_some() || has_strays(), Ordering::Release);
+        // A floor counts too: if the node gains the range again, that floor would refuse the owners' entries.
+        let holds_any = || self.store.holds_any(&topology.foreign_ranges(self.id).collect::<Vec<_>>());
+        self.has_foreign_data.store(topology.stage().is_some() || holds_any(), Ordering::Release);
     }
 
-    /// What its data is like, as its leader has to know.
+    /// Returns the health of the replica's data, which the leader must know.
     pub fn condition(&self) -> DataHealth {
-        let forgetful = self.store.is_ballot_lost();
-        DataHealth { has_foreign_data: self.has_foreign_data(), recovering: self.is_recovering(), lost_vote: forgetful }
+        let lost_vote = self.store.is_ballot_lost();
+        DataHealth { has_foreign_data: self.has_foreign_data(), recovering: self.is_recovering(), lost_vote }
     }
 
-    /// Applies and buffers `request`; no I/O but reads. `now` judges versions of the future and expiry.
+    /// Applies `request` and buffers its log records. May read from the disk, but does not write. `now` is the wall
+    /// clock, which decides about future versions and expiry.
+    ///
+    /// # Errors
+    /// The [`Refusal`] for the sender.
     pub fn stage(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
-        let (reply, durability) = match request {
-            Request::Put { epoch, key, entry, origin } => self.put(now, *epoch, key, entry, *origin)?,
-            Request::Get { epoch, key } => self.get(*epoch, key)?,
-            Request::Version { epoch, key } => self.version(*epoch, key)?,
-            Request::Fence { topology } => self.fence(topology)?,
-            Request::Page { epoch, ranges, after, values } => self.page(*epoch, ranges, after.as_ref(), *values)?,
-            Request::Entries { epoch, keys } => self.entries(*epoch, keys)?,
-            Request::Drop { epoch, deleted } => self.drop_deleted(*epoch, deleted)?,
-            Request::Absorb { epoch, floors, entries } => self.absorb(*epoch, floors, entries)?,
-            Request::Confirm { epoch, versions } => self.confirm(*epoch, versions)?,
-            Request::Sync { epoch, floors } => self.sync(*epoch, floors)?,
-            Request::Digest { epoch, groups } => self.digest(now, *epoch, groups)?,
-            Request::Promise { epoch, ranges, version } => self.promise(*epoch, ranges, *version)?,
-            Request::RaiseFloor { epoch, ranges, version } => self.raise_floor(*epoch, ranges, *version)?,
-            Request::Restored { epoch } => self.restored(*epoch)?,
-            Request::Discard { epoch, ranges } => self.discard(*epoch, ranges)?,
-        };
-        let raised = self.unsynced_raise.load(Ordering::Acquire) != 0;
-        Ok(Staged { reply, durability: if raised { Durability::Synced } else { durability } })
-    }
-
-    /// Makes what a staged reply depends on durable. Until this returns the reply must not leave.
-    pub fn commit(&self, durability: Durability) -> Result<(), Refusal> {
-        self.commit_now(durability).map_err(|refusal| self.refusal(Epoch(0), refusal))
-    }
-
-    /// Whether its disk has the topology that it has adopted.
-    pub fn has_synced_epoch(&self) -> bool {
-        self.unsynced_raise.load(Ordering::Acquire) == 0
-    }
-
-    /// As [`Replica::commit`], but `None` instead of waiting for another writer of the log.
-    pub fn try_commit(&self, durability: Durability) -> Option<Result<(), Refusal>> {
-        let Durability::Policy(position) = durability else { return Some(self.commit(durability)) };
-        let committed = self.store.try_commit(position)?;
-        Some(committed.map_err(|error| self.refusal(Epoch(0), StoreRefusal::Log(error))))
-    }
-
-    fn commit_now(&self, durability: Durability) -> Result<(), StoreRefusal> {
-        match durability {
-            Durability::None => Ok(()),
-            Durability::Policy(position) => self.store.commit(position).map_err(StoreRefusal::Log),
-            Durability::Synced => {
-                let raised = self.unsynced_raise.load(Ordering::Acquire);
-                self.store.sync().map_err(StoreRefusal::Log)?;
-                // An even value was there before its raise was staged: this sync may have come too early for it.
-                if raised % 2 == 1 {
-                    let _ = self.unsynced_raise.compare_exchange(raised, 0, Ordering::AcqRel, Ordering::Acquire);
-                }
-                Ok(())
+        match self.apply(now, request) {
+            Ok(staged) if self.has_synced_epoch() => Ok(staged),
+            Ok(Staged { reply, .. }) => Ok(Staged { reply, durability: Durability::Synced }),
+            // The checks report any other epoch as `Behind`. Here it turns out which side is.
+            Err(Refusal::Behind { epoch }) if request.epoch() < epoch => {
+                Err(Refusal::Stale { topology: self.topology() })
             }
+            Err(refusal) => Err(refusal),
         }
     }
 
-    fn put(
-        &self,
-        now: Time,
-        epoch: Epoch,
-        key: &Key,
-        entry: &Entry,
-        origin: Origin,
-    ) -> Result<(Reply, Durability), Refusal> {
+    /// Provides the durability that a staged reply needs. The reply must not leave before this returns.
+    ///
+    /// # Errors
+    /// [`Refusal::ReadOnly`] or [`Refusal::Stopped`], to be sent in place of the reply.
+    pub fn commit(&self, durability: Durability) -> Result<(), Refusal> {
+        match durability {
+            Durability::None => Ok(()),
+            Durability::Policy(position) => Ok(self.store.commit(position)?),
+            Durability::Synced => Ok(self.sync_log()?),
+        }
+    }
+
+    /// Like [`Replica::commit`], but returns `None` instead of waiting for another writer of the log.
+    pub fn try_commit(&self, durability: Durability) -> Option<Result<(), Refusal>> {
+        let Durability::Policy(position) = durability else { return Some(self.commit(durability)) };
+        Some(self.store.try_commit(position)?.map_err(Refusal::from))
+    }
+
+    fn sync_log(&self) -> Result<(), StorageError> {
+        let raised = self.unsynced_raise.load(Ordering::Acquire);
+        self.store.sync()?;
+        // With an even value the raise was not staged yet, so this sync may have missed it.
+        if raised % 2 == 1 {
+            let _ = self.unsynced_raise.compare_exchange(raised, 0, Ordering::AcqRel, Ordering::Acquire);
+        }
+        Ok(())
+    }
+
+    fn apply(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
+        match request {
+            Request::Put { epoch, key, entry, origin } => self.put(now, *epoch, key, entry, *origin),
+            Request::Get { epoch, key } => {
+                self.check_readable(*epoch, key)?;
+                let Lookup { found, floor, staged } = self.store.get(*epoch, key)?;
+                Ok(Staged::after(staged, Reply::Value { token: key.token(), entry: found, floor }))
+            }
+            Request::Version { epoch, key } => {
+                self.check_readable(*epoch, key)?;
+                let Lookup { found, floor, staged } = self.store.version(*epoch, key)?;
+                Ok(Staged::after(staged, Reply::Version { token: key.token(), version: found, floor }))
+            }
+            Request::Fence { topology } => {
+                self.adopt(topology)?;
+                Ok(Staged::after(None, Reply::Fenced { epoch: self.store.epoch(), condition: self.condition() }))
+            }
+            Request::Absorb { epoch, floors, entries } => self.absorb(*epoch, floors, entries),
+            Request::Confirm { epoch, versions } => self.confirm(*epoch, versions),
+            _ => self.transfer(now, request),
+        }
+    }
+
+    fn put(&self, now: Time, epoch: Epoch, key: &Key, entry: &Entry, origin: Origin) -> Result<Staged, Refusal> {
         self.check_replica(epoch, key)?;
         let ahead = entry.version.time.since(now);
         if ahead > MAX_AHEAD {
@@ -277,68 +289,36 @@ impl Replica {
             }
             _ => entry.clone(),
         };
-        let applied = match origin {
-            Origin::Client | Origin::Hint => self.store.put(epoch, key, entry),
-            Origin::ReadRepair => self.store.absorb(epoch, key, entry),
+        let result = match origin {
+            Origin::Client | Origin::Hint => self.store.put(epoch, key, entry)?,
+            Origin::ReadRepair => self.store.absorb(epoch, key, entry)?,
         };
-        let token = key.token();
-        match applied.map_err(|refusal| self.refusal(epoch, refusal))? {
-            PutResult::Applied { position, .. } => {
-                Ok((Reply::Stored { token, newer: None }, Durability::Policy(position)))
-            }
-            PutResult::Superseded { held, staged } => {
-                let newer = (held > entry.version).then_some(held);
-                Ok((Reply::Stored { token, newer }, staged.map_or(Durability::None, Durability::Policy)))
-            }
-        }
-    }
-
-    fn get(&self, epoch: Epoch, key: &Key) -> Result<(Reply, Durability), Refusal> {
-        self.check_reader(epoch, key)?;
-        let found = self.store.get(epoch, key).map_err(|refusal| self.refusal(epoch, refusal))?;
-        let reply = Reply::Value { token: key.token(), entry: found.found, floor: found.floor };
-        Ok((reply, found.staged.map_or(Durability::None, Durability::Policy)))
-    }
-
-    fn version(&self, epoch: Epoch, key: &Key) -> Result<(Reply, Durability), Refusal> {
-        self.check_reader(epoch, key)?;
-        let found = self.store.version(epoch, key).map_err(|refusal| self.refusal(epoch, refusal))?;
-        let reply = Reply::Version { token: key.token(), version: found.found, floor: found.floor };
-        Ok((reply, found.staged.map_or(Durability::None, Durability::Policy)))
-    }
-
-    fn fence(&self, topology: &Arc<Topology>) -> Result<(Reply, Durability), Refusal> {
-        self.adopt(topology).map_err(|refusal| self.refusal(topology.epoch(), refusal))?;
-        Ok((Reply::Fenced { epoch: self.store.epoch(), condition: self.condition() }, Durability::None))
+        let (position, newer) = match result {
+            PutResult::Applied { position, .. } => (Some(position), None),
+            PutResult::Superseded { held, staged } => (staged, (held > entry.version).then_some(held)),
+        };
+        Ok(Staged::after(position, Reply::Stored { token: key.token(), newer }))
     }
 
     /// Raises the epoch to that of `topology`, unless it is there already. The caller syncs.
     fn adopt(&self, topology: &Arc<Topology>) -> Result<(), StoreRefusal> {
         let _one_at_a_time = self.adopting.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = self.store.epoch();
-        if topology.epoch() <= before {
+        if topology.epoch() <= self.store.epoch() {
             return Ok(());
         }
-        let known = self.topology.load();
-        let owing = self.has_foreign_data();
-        let discard = if owing { Vec::new() } else { dropped_ranges(self.id, &known, topology) };
-        let may_owe = owing || has_missed(&known, topology);
-        self.owing.store(may_owe, Ordering::Release);
+        let (known, had_foreign_data) = (self.topology.load(), self.has_foreign_data());
+        let discard = if had_foreign_data { Vec::new() } else { dropped_ranges(self.id, &known, topology) };
+        let may_have_foreign_data = had_foreign_data || has_missed(&known, topology);
+        self.has_foreign_data.store(may_have_foreign_data, Ordering::Release);
         let raise = topology.epoch().0 * 2;
         self.unsynced_raise.store(raise, Ordering::Release);
         self.topology.store(Arc::clone(topology));
-        let cleared = topology.record().cleared_before;
-        self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, cleared)?;
+        self.store.raise_epoch(topology.epoch(), &topology.encode(), &discard, topology.record().cleared_before)?;
         self.unsynced_raise.store(raise + 1, Ordering::Release);
-        if may_owe && topology.stage().is_none() {
-            self.look_for_strays();
+        if may_have_foreign_data && topology.stage().is_none() {
+            self.look_for_foreign_data();
         }
         Ok(())
-    }
-
-    fn check_epoch(&self, epoch: Epoch) -> Result<(), Refusal> {
-        let topology = self.topology.load();
-        if epoch == topology.epoch() { Ok(()) } else { Err(self.refusal(epoch, StoreRefusal::Epoch(topology.epoch()))) }
     }
 
     fn check_replica(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
@@ -346,36 +326,40 @@ impl Replica {
             return Ok(());
         }
         let topology = self.topology.load();
-        if epoch != topology.epoch() {
-            return Err(self.refusal(epoch, StoreRefusal::Epoch(topology.epoch())));
-        }
+        check_epoch(epoch, topology.epoch())?;
         if topology.is_replica(self.id, key.token()) { Ok(()) } else { Err(Refusal::NotReplica) }
     }
 
-    fn check_reader(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
+    fn check_readable(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
         self.check_replica(epoch, key)?;
         if self.is_recovering() && !planted!(B23) { Err(Refusal::Recovering) } else { Ok(()) }
     }
+}
 
-    /// What the sender of a request of `epoch` is told.
-    fn refusal(&self, epoch: Epoch, refusal: StoreRefusal) -> Refusal {
+fn check_epoch(requested: Epoch, own: Epoch) -> Result<(), Refusal> {
+    if requested == own { Ok(()) } else { Err(Refusal::Behind { epoch: own }) }
+}
+
+impl From<StoreRefusal> for Refusal {
+    /// Any other epoch becomes [`Refusal::Behind`]. [`Replica::stage`] corrects that if the sender is the stale one.
+    fn from(refusal: StoreRefusal) -> Refusal {
         match refusal {
-            StoreRefusal::Epoch(held) if epoch < held => Refusal::Stale { topology: self.topology() },
-            StoreRefusal::Epoch(held) => Refusal::Behind { epoch: held },
+            StoreRefusal::Epoch(epoch) => Refusal::Behind { epoch },
             StoreRefusal::BelowFloor(floor) => Refusal::BelowFloor { floor },
-            StoreRefusal::Log(error) if error.code() == "KV-E120" => Refusal::ReadOnly,
-            StoreRefusal::Log(_) => Refusal::Stopped,
+            StoreRefusal::Log(error) => error.into(),
         }
     }
 }
 
-fn storage_error(refusal: StoreRefusal) -> StorageError {
-    match refusal {
-        StoreRefusal::Log(error) => error,
-        StoreRefusal::Epoch(_) | StoreRefusal::BelowFloor(_) => {
-            unreachable!("what a log notes is compared with no epoch and no floor")
-        }
+impl From<StorageError> for Refusal {
+    fn from(error: StorageError) -> Refusal {
+        if error.code() == "KV-E120" { Refusal::ReadOnly } else { Refusal::Stopped }
     }
+}
+
+fn storage_error(refusal: StoreRefusal) -> StorageError {
+    let StoreRefusal::Log(error) = refusal else { unreachable!("control records have no epoch and no floor") };
+    error
 }
 
 #[cfg(test)]

@@ -5,14 +5,11 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
-use crate::protocol::agent::AgentOptions;
-use crate::protocol::hints::HintOptions;
 use crate::protocol::operation::{Outcome, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::ring::Member;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
-use crate::storage::store::StoreOptions;
 use crate::topology::{Need, TopologyCache, founding_voters};
 use crate::types::rng::Rng;
 use crate::types::{Epoch, Key, Level, TokenRange};
@@ -26,7 +23,7 @@ struct Net {
     boot: u128,
     /// What is on its way, by when it arrives.
     under_way: BTreeMap<(Time, u64), Envelope>,
-    steady: Time,
+    monotonic: Time,
     sent: u64,
     rng: Rng,
     lost_percent: u64,
@@ -41,7 +38,7 @@ const SEGMENT: u32 = 1 << 17;
 /// Long enough for a few round trips, too short for a retry.
 const MOMENT: Time = Time(10_000);
 
-/// Where the wall clock stands when the steady one stands at zero.
+/// Where the wall clock stands when the monotonic one stands at zero.
 const BEGINNING: Time = Time(1_700_000_000_000_000);
 
 fn member(id: u32) -> Member {
@@ -56,7 +53,7 @@ impl Net {
             full: BTreeSet::new(),
             boot: 1,
             under_way: BTreeMap::new(),
-            steady: Time::SECOND,
+            monotonic: Time::SECOND,
             sent: 0,
             rng: Rng::from_seed(seed),
             lost_percent: 0,
@@ -79,7 +76,7 @@ impl Net {
     }
 
     fn now(&self) -> Now {
-        Now::new(self.steady, BEGINNING.plus(self.steady))
+        Now::new(self.monotonic, BEGINNING.plus(self.monotonic))
     }
 
     fn node(&mut self, id: u32) -> &mut Node {
@@ -132,7 +129,7 @@ impl Net {
                             continue;
                         }
                         NodeOutput::Event(event) => {
-                            if let NodeEvent::Agent(agent::AgentEvent::ChangeEnded { ended, .. }) = event {
+                            if let NodeEvent::Agent(AgentEvent::ChangeEnded { ended, .. }) = event {
                                 self.ended.push(ended);
                             }
                             continue;
@@ -147,7 +144,7 @@ impl Net {
                             continue;
                         }
                         self.sent += 1;
-                        let arrives = self.steady.plus(Time(200 + self.rng.below(800)));
+                        let arrives = self.monotonic.plus(Time(200 + self.rng.below(800)));
                         self.under_way.insert((arrives, self.sent), envelope.clone());
                     }
                 }
@@ -164,12 +161,12 @@ impl Net {
         self.collect();
         let arrives = self.under_way.first_key_value().map_or(Time::NEVER, |((at, _), _)| *at);
         let wakes = self.nodes.values().map(Node::wake_at).min().unwrap_or(Time::NEVER);
-        let next = arrives.min(wakes).max(self.steady);
+        let next = arrives.min(wakes).max(self.monotonic);
         if next > until {
-            self.steady = until;
+            self.monotonic = until;
             return false;
         }
-        self.steady = next;
+        self.monotonic = next;
         let now = self.now();
         while let Some(first) = self.under_way.first_entry().filter(|first| first.key().0 <= next) {
             let envelope = first.remove();
@@ -187,7 +184,7 @@ impl Net {
     }
 
     fn advance(&mut self, time: Time) {
-        let until = self.steady.plus(time);
+        let until = self.monotonic.plus(time);
         while self.step(until) {}
     }
 
@@ -208,7 +205,7 @@ impl Net {
     }
 
     fn await_answer(&mut self, operation: OperationId) -> Result<Outcome, Unavailable> {
-        let until = self.steady.plus(Time(2_000_000));
+        let until = self.monotonic.plus(Time(2_000_000));
         loop {
             self.collect();
             if let Some(answer) = self.answers.remove(&operation) {
@@ -265,7 +262,7 @@ impl Net {
 #[test]
 fn a_node_that_starts_again_gives_no_version_twice() {
     let mut net = Net::of(3, 1);
-    let (topology, now) = (net.node(1).topology(), net.now());
+    let (topology, now) = (net.node(1).replica.topology(), net.now());
     let mut versions = BTreeSet::new();
     for value in ["1", "2", "3"] {
         net.begin_put(1, "apple", value, Level::Quorum);
@@ -352,7 +349,7 @@ fn who_was_away_is_given_what_it_missed() {
     assert_eq!(net.get(3, "late", Level::Quorum).as_deref(), Some("2"));
     net.advance(Time(10 * Time::SECOND.0));
     let all = net.begin_put(1, "all", "3", Level::All);
-    let replicas = *net.node(1).topology().replicas(Key::new("all").unwrap().token());
+    let replicas = *net.node(1).replica.topology().replicas(Key::new("all").unwrap().token());
     assert_eq!(net.await_answer(all), Err(Unavailable::TooFewAlive(Need { replicas, need: 3 })));
     assert!(net.put(1, "later", "4", Level::Quorum), "the dead is not waited for");
     let nothing = Arc::new(Topology::empty(3, 16));
@@ -410,7 +407,7 @@ fn after_a_power_loss_a_node_answers_no_reads_before_it_has_what_it_may_have_los
 #[test]
 fn a_late_answer_to_an_earlier_process_is_dropped() {
     let mut net = Net::of(3, 4);
-    let topology = net.node(1).topology();
+    let topology = net.node(1).replica.topology();
     let first_replica = |key: &String| topology.replicas(Key::new(key).unwrap().token()).as_slice()[0];
     let mut keys = (0..).map(|number| format!("key{number}")).filter(|key| first_replica(key) == NodeId(2));
     let [wanted, other] = [keys.next().unwrap(), keys.next().unwrap()];
@@ -445,7 +442,7 @@ fn a_node_joins_and_one_leaves_while_others_are_asked() {
     }
     net.start(4, Arc::new(Topology::empty(3, 16)), Some(1));
     net.change(Change::Add(member(4)));
-    assert_eq!(net.node(4).topology().record().members.len(), 4);
+    assert_eq!(net.node(4).replica.topology().record().members.len(), 4);
     let leaver = NodeId(if net.leader() == 2 { 3 } else { 2 });
     net.change(Change::Remove(leaver));
     net.kill(leaver.0);
@@ -529,7 +526,7 @@ fn a_hint_for_a_live_replica_arrives_at_the_next_check_even_in_a_new_epoch() {
     let (now, (key, entry)) = (net.now(), net.apple());
     net.node(1).keep_hint(&now, OperationId(1), NodeId(2), key, entry);
     net.advance(Time(Hints::CHECK_EVERY.0 - 1));
-    let (now, mut record) = (net.now(), net.node(2).topology().record().clone());
+    let (now, mut record) = (net.now(), net.node(2).replica.topology().record().clone());
     record.epoch = Epoch(2);
     net.node(2).adopt(&now, &Arc::new(Topology::new(record)));
     net.advance(MOMENT);

@@ -1,23 +1,23 @@
-//! What a node holds outside its own ranges, as it goes from one topology to the next.
+//! Decides what happens to data outside a node's own ranges when it goes from one topology to the next.
 //!
-//! What a range that it was to gain has brought it, it drops when that change comes to nothing: the owners have all of
-//! that. But where it has missed changes, or holds something outside its ranges that it has not handed over, nobody else may
-//! have it: then it drops nothing, and says that it owes it.
+//! If a ring change is aborted, the node drops the ranges that it was to gain: their owners have all of that data. But
+//! a node that has missed changes, or has foreign data that it has not handed over, may have the only copy. Then it
+//! drops nothing, and reports foreign data to the leader.
 
 use crate::ring::Member;
 use crate::topology::{Stage, Topology};
 use crate::types::{NodeId, TokenRange};
 
-/// What `node`, which holds nothing that it owes, drops as it goes from `known` to `next`, ascending.
+/// Returns the ranges, ascending, that a node without foreign data drops when it goes from `known` to `next`.
 pub(super) fn dropped_ranges(node: NodeId, known: &Topology, next: &Topology) -> Vec<TokenRange> {
     let was_copying = matches!(known.stage(), Some(Stage::Fencing | Stage::Copying));
-    let is_called_off = was_copying && next.stage().is_none() && known.record().members == next.record().members;
+    let is_aborted = was_copying && next.stage().is_none() && known.record().members == next.record().members;
     let gains = known.moves().iter().filter(|moved| moved.new.contains(node) && !moved.old.contains(node));
-    gains.filter(|_| is_called_off).map(|moved| moved.range).collect()
+    gains.filter(|_| is_aborted).map(|moved| moved.range).collect()
 }
 
-/// Whether a node that goes from `known` to `next` may hold what is no longer its own: a change has ended on the way, or the
-/// one under way did not begin where it stood. Who was in no ring yet has missed nothing.
+/// Returns `true` if a node that goes from `known` to `next` may have foreign data: a change has completed in between,
+/// or the running change did not start from `known`. A node that was in no ring yet has missed nothing.
 pub(super) fn has_missed(known: &Topology, next: &Topology) -> bool {
     match next.stage() {
         _ if known.record().members.is_empty() => false,
@@ -26,7 +26,7 @@ pub(super) fn has_missed(known: &Topology, next: &Topology) -> bool {
     }
 }
 
-/// The members of the ring in force, and of the one that comes.
+/// Returns the members of the current ring, and during a change those of the next.
 fn rings(topology: &Topology) -> impl Iterator<Item = &[Member]> {
     let record = topology.record();
     let next = record.change.as_ref().map(|(_, members)| members.as_slice());

@@ -26,7 +26,7 @@ fn topology(epoch: u64, owner: u32, stage: Option<Stage>) -> Arc<Topology> {
 /// Returns a replica that owns every key in epoch 1.
 fn owner() -> Replica {
     let replica = replica();
-    replica.fence(&topology(1, 1, None)).unwrap();
+    replica.adopt(&topology(1, 1, None)).unwrap();
     replica
 }
 
@@ -56,10 +56,10 @@ fn a_replica_that_lost_data_takes_floors_only_from_a_copy_that_began_afterwards(
     let (replica, epoch, floor) = (replica(), Epoch(0), Version { time: Time(5), ..Version::ZERO });
     let floors = [RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
     replica.recovering.store(true, Ordering::Release);
-    replica.sync(epoch, &floors).unwrap();
+    replica.stage(Time(1), &Request::Sync { epoch, floors: floors.to_vec() }).unwrap();
     assert_eq!(replica.store.floors(&[TokenRange::ALL]), []);
     replica.absorb(epoch, &floors, &[]).unwrap();
-    replica.sync(epoch, &floors).unwrap();
+    replica.stage(Time(1), &Request::Sync { epoch, floors: floors.to_vec() }).unwrap();
     assert_eq!(replica.store.floors(&[TokenRange::ALL]), floors);
 }
 
@@ -98,9 +98,10 @@ fn every_request_of_an_older_epoch_is_refused() {
 #[test]
 fn a_read_of_a_foreign_key_is_refused() {
     let (replica, key) = (replica(), Key::new("apple").unwrap());
-    replica.fence(&topology(1, 2, None)).unwrap();
-    assert!(matches!(replica.get(Epoch(1), &key), Err(Refusal::NotReplica)));
-    assert!(matches!(replica.version(Epoch(1), &key), Err(Refusal::NotReplica)));
+    replica.adopt(&topology(1, 2, None)).unwrap();
+    for request in [Request::Get { epoch: Epoch(1), key: key.clone() }, Request::Version { epoch: Epoch(1), key }] {
+        assert!(matches!(replica.stage(Time(1), &request), Err(Refusal::NotReplica)), "{request:?}");
+    }
 }
 
 #[test]
@@ -109,7 +110,7 @@ fn a_page_counts_its_values_and_the_new_ones() {
     replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 1)]).unwrap();
     let page =
         [keyed_entry("apple", Some("red"), 2), keyed_entry("fig", Some("blue"), 2), keyed_entry("pear", None, 2)];
-    let (reply, _) = replica.absorb(Epoch(1), &[], &page).unwrap();
+    let Staged { reply, .. } = replica.absorb(Epoch(1), &[], &page).unwrap();
     assert!(
         matches!(reply, Reply::Absorbed { arrived: 2, fresh: 1, bytes: 15, fresh_bytes: 7, applied: 3 }),
         "{reply:?}"
@@ -128,7 +129,8 @@ fn a_new_owner_keeps_the_promise_of_its_donor() {
 #[test]
 fn a_replica_that_lost_data_calls_no_missing_key_deleted() {
     let (replica, key) = (owner(), Key::new("apple").unwrap());
-    replica.raise_floor(Epoch(1), &[TokenRange::ALL], version_at(5)).unwrap();
+    let raise = Request::RaiseFloor { epoch: Epoch(1), ranges: [TokenRange::ALL].into(), version: version_at(5) };
+    replica.stage(Time(1), &raise).unwrap();
     assert_eq!([5, 6].map(|time| replica.knows_deleted(&key, version_at(time))), [Some(version_at(5)), None]);
     replica.mark_recovering().unwrap();
     assert_eq!(replica.knows_deleted(&key, version_at(5)), None);
@@ -139,10 +141,10 @@ fn foreign_data_is_kept_and_reported_until_it_is_discarded() {
     let replica = owner();
     replica.absorb(Epoch(1), &[], &[keyed_entry("apple", Some("red"), 1)]).unwrap();
     for (epoch, stage) in [(2, None), (3, Some(Stage::Fencing)), (4, None)] {
-        replica.fence(&topology(epoch, 2, stage)).unwrap();
+        replica.adopt(&topology(epoch, 2, stage)).unwrap();
         assert!(replica.has_foreign_data() && replica.store.stats().keys == 1, "epoch {epoch}");
     }
-    replica.discard(Epoch(4), &[TokenRange::ALL]).unwrap();
+    replica.stage(Time(1), &Request::Discard { epoch: Epoch(4), ranges: [TokenRange::ALL].into() }).unwrap();
     assert!(!replica.has_foreign_data());
 }
 

@@ -1,202 +1,143 @@
-//! What a replica does for the leader of a ring change or a repair: it hands over pages, takes them in, and is compared.
+//! The requests of a leader during a ring change or a repair: a replica sends pages, absorbs them, and is compared.
 //!
-//! The leader's epoch must be the replica's exactly, so nothing here outlives the topology it was asked for.
+//! The leader's epoch must equal the replica's, so no request outlives the topology that it was made for.
 
 use std::collections::BTreeSet;
 
-use super::{Durability, Replica};
-use crate::protocol::message::{Refusal, Reply};
+use super::{Durability, Replica, Staged, check_epoch};
+use crate::protocol::message::{Refusal, Reply, Request};
 use crate::storage::store::{PutResult, StoreRefusal};
 use crate::sync::atomic::Ordering;
-use crate::sync::{Arc, MutexGuard, PoisonError};
+use crate::sync::{MutexGuard, PoisonError};
 use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 
 impl Replica {
-    pub(super) fn page(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        after: Option<&Key>,
-        values: bool,
-    ) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
-        if values && self.is_recovering() {
-            return Err(Refusal::Recovering);
+    /// Serves the leader's requests, except `Absorb` and `Confirm`, which check the epoch for each key.
+    pub(super) fn transfer(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
+        let (epoch, store) = (request.epoch(), &self.store);
+        check_epoch(epoch, self.topology_epoch())?;
+        let synced = |reply| Ok(Staged { reply, durability: Durability::Synced });
+        match request {
+            // A replica that has lost data is no donor, and no longer equals the replicas that it was compared with.
+            Request::Page { values: true, .. } | Request::Promise { .. } | Request::RaiseFloor { .. }
+                if self.is_recovering() =>
+            {
+                return Err(Refusal::Recovering);
+            }
+            Request::Page { ranges, after, values, .. } => return self.page(ranges, after.as_ref(), *values),
+            Request::Entries { keys, .. } => return self.entries(keys),
+            Request::Drop { deleted, .. } => {
+                let mut dropped = 0;
+                for (key, floor) in deleted {
+                    dropped += u64::from(store.drop_deleted(epoch, key, *floor)?.is_some());
+                }
+                return synced(Reply::Dropped { dropped });
+            }
+            // Synced, because an entry that is counted and then lost in a crash would pass as being on all replicas.
+            Request::Digest { groups, .. } => {
+                return synced(Reply::Digests { digests: store.digests(groups, now), now });
+            }
+            Request::Promise { ranges, version, .. } => _ = store.promise(epoch, ranges, *version)?,
+            Request::RaiseFloor { ranges, version, .. } => _ = store.raise_floor(epoch, ranges, *version)?,
+            Request::Sync { floors, .. } => {
+                // A floor says that a missing key was deleted. A node that has lost data since the copy began may lack
+                // pages. With the floor it would refuse their keys, and a repair would drop them from other replicas.
+                let is_complete = |copy| !self.is_recovering() || self.copies_begun().contains(&copy);
+                for RangeFloor { range, floor, .. } in floors.iter().filter(|it| is_complete((it.range, it.floor))) {
+                    store.raise_floor(epoch, &[*range], *floor)?;
+                }
+            }
+            Request::Restored { .. } => {
+                store.set_recovering(false)?;
+                self.recovering.store(false, Ordering::Release);
+                self.copies_begun().clear();
+            }
+            Request::Discard { ranges, .. } => {
+                store.discard(epoch, ranges)?;
+                if self.has_foreign_data() {
+                    self.look_for_foreign_data();
+                }
+            }
+            _ => unreachable!("`Replica::apply` serves the other requests"),
         }
-        let reply = if values {
-            let page = self.store.entries(ranges, after, self.limits.page_keys, self.limits.page_bytes);
-            let (entries, more) = page.map_err(|error| self.refusal(epoch, StoreRefusal::Log(error)))?;
-            // Whoever is given the ranges is given their floors, before anything else.
-            let floors = if after.is_none() { self.store.floors(ranges) } else { Vec::new() };
-            Reply::Page { entries, more, floors }
-        } else {
-            let (versions, more) = self.store.versions(ranges, after, self.limits.page_keys);
-            Reply::Versions { versions, more }
-        };
-        Ok((reply, Durability::None))
+        synced(Reply::Done)
     }
 
-    pub(super) fn entries(&self, epoch: Epoch, keys: &[Key]) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
+    fn page(&self, ranges: &[TokenRange], after: Option<&Key>, values: bool) -> Result<Staged, Refusal> {
+        if !values {
+            let (versions, more) = self.store.versions(ranges, after, self.limits.page_keys);
+            return Ok(Staged::after(None, Reply::Versions { versions, more }));
+        }
+        let (entries, more) = self.store.entries(ranges, after, self.limits.page_keys, self.limits.page_bytes)?;
+        // The receiver of a range needs its floor before any of its entries.
+        let floors = if after.is_none() { self.store.floors(ranges) } else { Vec::new() };
+        Ok(Staged::after(None, Reply::Page { entries, more, floors }))
+    }
+
+    fn entries(&self, keys: &[Key]) -> Result<Staged, Refusal> {
         let mut entries = Vec::with_capacity(keys.len());
         for key in keys {
-            let held = self.store.peek(key).map_err(|error| self.refusal(epoch, StoreRefusal::Log(error)))?;
-            let held = held.map(|entry| if planted!(L16) { Entry { expires: None, ..entry } } else { entry });
-            entries.extend(held.map(|entry| (key.clone(), entry)));
+            let Some(entry) = self.store.peek(key)? else { continue };
+            entries.push((key.clone(), if planted!(L16) { Entry { expires: None, ..entry } } else { entry }));
         }
-        Ok((Reply::Page { entries, more: false, floors: Vec::new() }, Durability::None))
+        Ok(Staged::after(None, Reply::Page { entries, more: false, floors: Vec::new() }))
     }
 
-    pub(super) fn absorb(
-        &self,
-        epoch: Epoch,
-        floors: &[RangeFloor],
-        entries: &[(Key, Entry)],
-    ) -> Result<(Reply, Durability), Refusal> {
-        let (mut arrived, mut fresh, mut bytes, mut fresh_bytes, mut applied) = (0, 0, 0, 0, 0);
-        let mut durability = Durability::None;
+    pub(super) fn absorb(&self, epoch: Epoch, floors: &[RangeFloor], page: &[(Key, Entry)]) -> Result<Staged, Refusal> {
         if !floors.is_empty() {
-            self.store.inherit(epoch, floors).map_err(|refusal| self.refusal(epoch, refusal))?;
-            durability = Durability::Synced;
+            self.store.inherit(epoch, floors)?;
             if self.is_recovering() {
-                self.copies_begun().extend(floors.iter().map(|of| (of.range, of.floor)));
+                self.copies_begun().extend(floors.iter().map(|it| (it.range, it.floor)));
             }
         }
-        for (key, entry) in entries {
+        let (mut arrived, mut fresh, mut bytes, mut fresh_bytes, mut applied, mut last) = (0, 0, 0, 0, 0, None);
+        for (key, entry) in page {
             self.check_replica(epoch, key)?;
-            let known = match self.store.absorb(epoch, key, entry) {
-                Ok(PutResult::Applied { position, known }) => {
-                    durability = durability.max(Durability::Policy(position));
-                    applied += 1;
-                    known
-                }
-                Ok(PutResult::Superseded { staged, .. }) => {
-                    durability = durability.max(staged.map_or(Durability::None, Durability::Policy));
-                    true
-                }
-                // Deleted here for good since the donor last heard of it.
+            let (position, is_applied, is_fresh) = match self.store.absorb(epoch, key, entry) {
+                Ok(PutResult::Applied { position, known }) => (Some(position), true, !known),
+                Ok(PutResult::Superseded { staged, .. }) => (staged, false, false),
+                // The key was deleted here and its tombstone collected, which the donor has missed.
                 Err(StoreRefusal::BelowFloor(_)) => continue,
-                Err(refusal) => return Err(self.refusal(epoch, refusal)),
+                Err(refusal) => return Err(refusal.into()),
             };
-            // By which clock has it expired? Until it is dropped it is a copy like others.
-            if let Some(value) = &entry.value {
-                let size = (key.bytes().len() + value.len()) as u64;
-                (arrived, bytes) = (arrived + 1, bytes + size);
-                if !known {
-                    (fresh, fresh_bytes) = (fresh + 1, fresh_bytes + size);
-                }
+            (last, applied) = (last.max(position), applied + u64::from(is_applied));
+            // An expired value counts too, because clocks disagree about expiry.
+            let Some(value) = &entry.value else { continue };
+            let size = (key.bytes().len() + value.len()) as u64;
+            (arrived, bytes) = (arrived + 1, bytes + size);
+            if is_fresh {
+                (fresh, fresh_bytes) = (fresh + 1, fresh_bytes + size);
             }
         }
-        Ok((Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied }, durability))
+        let reply = Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied };
+        Ok(if floors.is_empty() {
+            Staged::after(last, reply)
+        } else {
+            Staged { reply, durability: Durability::Synced }
+        })
     }
 
-    pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Version)]) -> Result<(Reply, Durability), Refusal> {
-        let (mut keys, mut deleted) = (Vec::new(), Vec::new());
-        let mut durability = Durability::None;
+    pub(super) fn confirm(&self, epoch: Epoch, versions: &[(Key, Version)]) -> Result<Staged, Refusal> {
+        let (mut keys, mut deleted, mut last) = (Vec::new(), Vec::new(), None);
         for (key, version) in versions {
-            let lacks = self.store.lacks(epoch, key, *version).map_err(|refusal| self.refusal(epoch, refusal))?;
-            durability = durability.max(lacks.staged.map_or(Durability::None, Durability::Policy));
+            let lacks = self.store.lacks(epoch, key, *version)?;
+            last = last.max(lacks.staged);
             if lacks.found {
                 keys.push(key.clone());
             } else if *version <= lacks.floor && !self.is_recovering() {
                 deleted.push((key.clone(), lacks.floor));
             }
         }
-        Ok((Reply::Missing { keys, deleted }, durability))
+        Ok(Staged::after(last, Reply::Missing { keys, deleted }))
     }
 
-    /// The floor that says that this version of `key` was deleted, if there is one, and the data is sound.
+    /// Returns the floor that proves that this version of `key` was deleted. A recovering replica proves nothing.
     pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
-        let found = self.store.version(self.store.epoch(), key).ok().filter(|_| !self.is_recovering())?;
-        Some(found.floor).filter(|floor| version <= *floor)
-    }
-
-    pub(super) fn drop_deleted(
-        &self,
-        epoch: Epoch,
-        deleted: &[(Key, Version)],
-    ) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
-        let mut dropped = 0;
-        for (key, floor) in deleted {
-            let is_dropped = self.store.drop_deleted(epoch, key, *floor);
-            dropped += u64::from(is_dropped.map_err(|refusal| self.refusal(epoch, refusal))?.is_some());
-        }
-        Ok((Reply::Dropped { dropped }, Durability::Synced))
-    }
-
-    pub(super) fn restored(&self, epoch: Epoch) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
-        self.store.set_recovering(false).map_err(|refusal| self.refusal(epoch, refusal))?;
-        self.recovering.store(false, Ordering::Release);
-        self.copies_begun().clear();
-        Ok((Reply::Done, Durability::Synced))
-    }
-
-    pub(super) fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
-        self.store.discard(epoch, ranges).map_err(|refusal| self.refusal(epoch, refusal))?;
-        if self.has_foreign_data() {
-            self.look_for_strays();
-        }
-        Ok((Reply::Done, Durability::Synced))
-    }
-
-    pub(super) fn sync(&self, epoch: Epoch, floors: &[RangeFloor]) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
-        for RangeFloor { range, floor, .. } in floors {
-            // A floor says: a key that is missing here was deleted. A node that has lost data since the copy began may lack
-            // pages of it. With the floor it would refuse their keys, and a repair would drop them from the other replicas.
-            if self.is_recovering() && !self.copies_begun().contains(&(*range, *floor)) {
-                continue;
-            }
-            let raised = self.store.raise_floor(epoch, &[*range], *floor);
-            raised.map_err(|refusal| self.refusal(epoch, refusal))?;
-        }
-        Ok((Reply::Done, Durability::Synced))
+        let lookup = self.store.version(self.store.epoch(), key).ok().filter(|_| !self.is_recovering())?;
+        Some(lookup.floor).filter(|floor| version <= *floor)
     }
 
     fn copies_begun(&self) -> MutexGuard<'_, BTreeSet<(TokenRange, Version)>> {
         self.copies_begun.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Synced: what was counted and then lost in a crash would count as held by all.
-    pub(super) fn digest(
-        &self,
-        now: Time,
-        epoch: Epoch,
-        groups: &[Arc<[TokenRange]>],
-    ) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
-        Ok((Reply::Digests { digests: self.store.digests(groups, now), now }, Durability::Synced))
-    }
-
-    pub(super) fn promise(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        version: Version,
-    ) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
-        if self.is_recovering() {
-            return Err(Refusal::Recovering);
-        }
-        self.store.promise(epoch, ranges, version).map_err(|refusal| self.refusal(epoch, refusal))?;
-        Ok((Reply::Done, Durability::Synced))
-    }
-
-    /// A node that has lost data since it was compared is not equal to the others any more.
-    pub(super) fn raise_floor(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        version: Version,
-    ) -> Result<(Reply, Durability), Refusal> {
-        self.check_epoch(epoch)?;
-        if self.is_recovering() {
-            return Err(Refusal::Recovering);
-        }
-        self.store.raise_floor(epoch, ranges, version).map_err(|refusal| self.refusal(epoch, refusal))?;
-        Ok((Reply::Done, Durability::Synced))
     }
 }

@@ -61,23 +61,24 @@ proptest! {
                 }
                 Action::Due(up) => {
                     let due = hints.due(now, |node| up & (1 << node.0) != 0);
-                    prop_assert!(due.iter().all(|hint| up & (1 << hint.target.0) != 0));
+                    prop_assert!(due.iter().all(|(_, hint)| up & (1 << hint.target.0) != 0));
                     prop_assert!(hints.due(now, |_| true).iter().all(|again| !due.contains(again)), "sent twice at once");
                 }
                 Action::End(id) => {
-                    if let Some((target, ended)) = hints.end(id, HintOutcome::Delivered) {
+                    if let Some(Hint { target, key: ended, .. }) = hints.end(id, HintOutcome::Delivered) {
                         newest.remove(&(target.0, ended.bytes()[1]));
                     }
                 }
                 Action::Pass(by) => {
                     now = now.plus(Time(by));
-                    for (target, ended) in hints.expire(now) {
+                    for id in hints.expired(now) {
+ let Hint { target, key: ended, .. } = hints.end(id, HintOutcome::Expired).unwrap();
                         newest.remove(&(target.0, ended.bytes()[1]));
                     }
                 }
             }
             let kept: BTreeMap<(u32, u8), u64> =
-                hints.kept.values().map(|kept| ((kept.target.0, kept.key.bytes()[1]), kept.entry.version.time.0)).collect();
+                hints.by_id.values().map(|kept| ((kept.target.0, kept.key.bytes()[1]), kept.entry.version.time.0)).collect();
             prop_assert_eq!(&kept, &newest);
             let counts = hints.counts();
             prop_assert_eq!(counts.created, counts.ended.values().sum::<u64>() + counts.pending);
@@ -94,10 +95,10 @@ fn who_is_silent_is_sent_it_again_and_not_more_at_once_than_it_can_take() {
     let first = hints.due(Time(0), |_| true);
     assert_eq!(first.len(), Limits::DEFAULT.hint_window);
     assert!(hints.due(Time(1), |_| true).is_empty(), "no answer yet");
-    hints.end(first[0].id, HintOutcome::Delivered);
+    hints.end(first[0].0, HintOutcome::Delivered);
     assert_eq!(hints.due(Time(2), |_| true).len(), 1, "there is room for one more");
-    hints.retry(first[1].id);
-    assert_eq!(hints.due(Time(3), |_| true)[0].id, first[1].id);
+    hints.retry(first[1].0);
+    assert_eq!(hints.due(Time(3), |_| true)[0].0, first[1].0);
     let again = hints.due(Hints::CHECK_EVERY.plus(Time(3)), |_| true);
     assert_eq!(again.len(), Limits::DEFAULT.hint_window);
 }
@@ -119,7 +120,7 @@ fn hints_for_a_node_that_left_go_to_the_current_replicas() {
     assert_eq!(targets, [1, 3]);
     let counts = hints.counts();
     assert_eq!((counts.created, counts.ended(HintOutcome::Redirected), counts.pending), (3, 1, 2));
-    assert_eq!(hints.expire(Time(105)).len(), 2, "as long as the first would have been kept");
+    assert_eq!(hints.expired(Time(105)).len(), 2, "as long as the first would have been kept");
 }
 
 #[test]
@@ -131,6 +132,6 @@ fn a_hint_that_has_ended_does_not_hold_up_the_others() {
     }
     let due = hints.due(Time(0), |_| true);
     assert_eq!(due.len(), 2, "superseded hints take no room in the window");
-    hints.end(due[0].id, HintOutcome::Delivered);
+    hints.end(due[0].0, HintOutcome::Delivered);
     assert_eq!(hints.due(Hints::CHECK_EVERY, |_| true), due[1..], "the unanswered one is sent again");
 }
