@@ -1,108 +1,87 @@
-//! The program's arguments: their definitions, which the parser, `--help`, the completions and the man page share, and
-//! the [`CliTask`] they ask for.
+//! The command line: the program's arguments, the subcommand that they select, and its exit code.
 //!
-//! A shared flag stands before or after the command, and means the same wherever it means something. A command that
-//! does without one neither lists nor takes it.
+//! The parser, `--help`, the shell completions and the man pages all come from the definitions here. A shared flag may
+//! stand before or after the subcommand. A subcommand that does not support it hides it from its help and rejects it.
+//!
+//! Tests: `tests/cli_exit.rs` (arguments, streams, exit codes) and `tests/cli_help.rs` (help, completions, man pages).
 
-mod generate;
 mod queries;
+mod run;
 mod shared;
-mod unsupported_flags;
-mod values;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
-pub use clap_complete::Shell;
-pub use generate::{completions, man};
-use shared::{SharedFlags, shared};
-use unsupported_flags::{is_unsupported, unsupported_flag};
-use values::guide_page;
+use clap_complete::Shell;
 
-use crate::bench;
-use crate::campaign;
+use self::shared::SharedFlags;
 use crate::command::script_header::ScriptHeader;
-use crate::command::{Query, escape, grammar};
+use crate::command::{escape, grammar, topics};
 use crate::serve::{client, node, redis};
-use crate::shell::{DemoOptions, LessonOptions, LiveOptions, UiOptions};
-use crate::shell::{LineSource, OutputFormat, SessionOptions};
+use crate::shell::{self, OutputFormat, SessionStatus};
+use crate::{bench, campaign, guide};
 
-/// What the arguments ask for.
-#[derive(Debug)]
-pub enum CliTask {
-    /// A prompt or a script.
-    Session(SessionOptions),
-    /// The walkthrough, or a script that is shown in its way.
-    Demo(DemoOptions),
-    /// A lesson.
-    Lesson(LessonOptions),
-    /// A session in the browser.
-    Ui(UiOptions),
-    /// `compare`, `balance` or another answer for choosing a store.
-    Query(Query, OutputFormat),
-    /// A benchmark.
-    Benchmark(bench::Settings),
-    /// A campaign over seeds, and the file that its seed is saved in.
-    Simulate(campaign::CampaignConfig, Option<PathBuf>),
-    /// A node of a cluster.
-    Node(Box<node::NodeSettings>),
-    /// A cluster behind the Redis protocol.
-    Serve(Box<redis::ServeSettings>),
-    /// A prompt or a script on live nodes.
-    Client(Box<LiveOptions>),
-    /// The completions of a shell, on standard output.
-    Completions(Shell),
-    /// A page of the guide, or the list of pages.
-    Guide(Option<&'static str>),
-    /// The man page of the program or of one of its commands.
-    Man(Option<String>),
+/// Runs the program with the arguments of this process, and returns its exit code.
+pub fn main() -> ExitCode {
+    let typed: Vec<OsString> = std::env::args_os().collect();
+    let status = match command().try_get_matches_from(&typed) {
+        Ok(matches) => {
+            let is_json = matches.get_one("format") == Some(&bench::Format::Json);
+            let format = if is_json { OutputFormat::Json } else { OutputFormat::Text };
+            check_and_run(&matches, format).unwrap_or_else(|error| run::print_error(&error, format))
+        }
+        Err(error) => run::print_usage_error(&with_hint(error, &typed)),
+    };
+    ExitCode::from(status as u8)
 }
 
-/// The task that `arguments` ask for; the first is the program's name. The error prints itself: it is also how help
-/// and version come back.
-pub fn read(arguments: impl IntoIterator<Item = OsString>) -> Result<CliTask, clap::Error> {
-    let typed: Vec<OsString> = arguments.into_iter().collect();
-    let matches = command().try_get_matches_from(&typed).map_err(|error| with_hint(error, &typed))?;
-    if let Some(problem) = conflict(&matches) {
-        return Err(command().error(ErrorKind::ArgumentConflict, problem));
-    }
-    if let Some((name, inner)) = matches.subcommand()
-        && let Some(spec) = queries::find(name)
-    {
-        let is_json = matches.get_one("format") == Some(&bench::Format::Json);
-        return Ok(CliTask::Query(
-            queries::read(spec, inner),
-            if is_json { OutputFormat::Json } else { OutputFormat::Text },
-        ));
-    }
-    let mut arguments = Cli::from_arg_matches(&matches)?;
-    if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &arguments.action {
-        let shape =
-            ScriptHeader::from_file(file).map_err(|problem| command().error(ErrorKind::InvalidValue, problem))?;
-        arguments.shared.default_to(shape);
-    }
-    match arguments.problem() {
-        Some((kind, problem)) => Err(command().error(kind, problem)),
-        None => Ok(arguments.task()),
-    }
+/// Returns the definition of all arguments.
+pub fn command() -> Command {
+    Cli::command().subcommands(queries::specs().map(queries::subcommand)).mut_subcommands(|action| {
+        let unsupported = shared::unsupported_flags(action.get_name());
+        // clap would list the shared flag, unless the subcommand has a hidden flag of the same name.
+        action.args(unsupported.into_iter().map(|flag| flag.hide(true)))
+    })
 }
 
-/// Returns why the shared flags do not go with the subcommand.
-fn conflict(matches: &ArgMatches) -> Option<String> {
+/// Checks the rules between the arguments, then runs the subcommand.
+///
+/// These rules cannot be clap's `conflicts_with` and `requires`: clap checks each level of the command line alone, and
+/// would miss a shared flag in front of the subcommand.
+fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<SessionStatus> {
+    let invalid = |problem| command().error(ErrorKind::ArgumentConflict, problem);
+    check_subcommand(matches).map_err(invalid)?;
+    if let Some(query) = queries::read(matches) {
+        return Ok(shell::run_query(&query, format)?);
+    }
+    let mut cli = Cli::from_arg_matches(matches)?;
+    if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &cli.action {
+        cli.shared.default_to(ScriptHeader::from_file(file).map_err(invalid)?);
+    }
+    cli.check_values().map_err(invalid)?;
+    run::run(cli, format)
+}
+
+/// Checks that the subcommand goes with the flags that were given.
+fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     let (subcommand, has_commands) = (matches.subcommand_name(), matches.contains_id("commands"));
     if matches.get_flag("demo") && (has_commands || subcommand.is_some()) {
-        return Some("--demo stands instead of a command or of -c: give one of them".to_owned());
+        Err("--demo stands instead of a command or of -c: give one of them".to_owned())
+    } else if has_commands && subcommand.is_some() {
+        Err("-c stands instead of a command: give one of the two".to_owned())
+    } else if let Some(problem) = shared::find_unsupported(matches) {
+        Err(problem)
+    } else if matches.get_one("format") == Some(&bench::Format::Csv) && subcommand != Some("benchmark") {
+        Err("only benchmark has --format csv".to_owned())
+    } else {
+        Ok(())
     }
-    if has_commands && subcommand.is_some() {
-        return Some("-c stands instead of a command: give one of the two".to_owned());
-    }
-    let lacks_csv = matches.get_one("format") == Some(&bench::Format::Csv) && subcommand != Some("benchmark");
-    unsupported_flag(matches).or_else(|| lacks_csv.then(|| "only benchmark has --format csv".to_owned()))
 }
 
-/// Says what to type instead of `kvsim put a 1`, `kvsim help quorum` or `kvsim FILE`.
+/// Adds a hint to the errors of `kvsim put a 1`, `kvsim help quorum` and `kvsim FILE`.
 fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else { return error };
     let words = typed.iter().skip(1).skip_while(|word| **word != *unknown && *word != "help");
@@ -115,16 +94,6 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
         return error;
     };
     clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
-}
-
-/// Every argument, as clap knows it.
-pub fn command() -> Command {
-    Cli::command().subcommands(queries::specs().map(queries::subcommand)).mut_subcommands(|action| {
-        let name = action.get_name().to_owned();
-        let vain = shared().into_iter().filter(|flag| is_unsupported(&name, flag.get_id().as_str()));
-        // A hidden flag of the command's own stands in for the shared one, which would be listed.
-        vain.fold(action, |action, flag| action.arg(flag.hide(true)))
-    })
 }
 
 /// A distributed key-value store to learn from: type at it, break it, go back in time.
@@ -217,91 +186,63 @@ enum CliCommand {
     /// Show the man page of kvsim, or of one of its commands
     Man {
         /// The command
-        #[arg(value_parser = generate::page)]
+        #[arg(value_parser = subcommand_name)]
         command: Option<String>,
     },
 }
 
 impl Cli {
-    /// Returns why the values of the flags do not go together.
-    fn problem(&self) -> Option<(ErrorKind, String)> {
+    /// Checks that the values of the flags go together.
+    fn check_values(&self) -> Result<(), String> {
+        let SharedFlags { nodes, replicas, vnodes, seed, save, recover, data_dir, .. } = &self.shared;
         let is_script = self.commands.is_some() || self.action.is_some();
-        match &self.action {
-            Some(CliCommand::Benchmark(flags)) => {
-                let invalid = self.shared.settings(flags.clone()).validate().err()?;
-                Some((ErrorKind::InvalidValue, invalid))
+        let problem = match &self.action {
+            Some(CliCommand::Benchmark(flags)) => return self.shared.benchmark(flags.clone()).validate(),
+            Some(CliCommand::Simulate(flags)) if seed.is_some() && flags.selects_seeds() => {
+                "--seed plays one seed: give it, --seeds, --for, --minutes or --gate"
             }
-            Some(CliCommand::Simulate(flags)) if self.shared.seed.is_some() && flags.selects_seeds() => {
-                let problem = "--seed plays one seed: give it, --seeds, --for, --minutes or --gate";
-                Some((ErrorKind::ArgumentConflict, problem.to_owned()))
+            Some(CliCommand::Simulate(_)) if save.is_some() && seed.is_none() => {
+                "--save records one seed: give --seed too"
             }
-            Some(CliCommand::Simulate(_)) if self.shared.save.is_some() && self.shared.seed.is_none() => {
-                Some((ErrorKind::MissingRequiredArgument, "--save records one seed: give --seed too".to_owned()))
+            Some(CliCommand::Simulate(_)) if *nodes == Some(0) => "a campaign needs nodes: --nodes from 1 on",
+            Some(CliCommand::Lesson { name, answer }) if save.is_some() && (name.is_none() || answer.is_some()) => {
+                "--save takes one lesson, without --answer"
             }
-            Some(CliCommand::Lesson { name, answer })
-                if self.shared.save.is_some() && (name.is_none() || answer.is_some()) =>
-            {
-                Some((ErrorKind::ArgumentConflict, "--save takes one lesson, without --answer".to_owned()))
+            Some(CliCommand::Node(flags)) if flags.join.is_some() && (replicas.is_some() || vnodes.is_some()) => {
+                "--replicas and --vnodes are the cluster's that is joined: leave them out, or --join"
             }
-            Some(CliCommand::Simulate(_)) if self.shared.nodes == Some(0) => {
-                Some((ErrorKind::InvalidValue, "a campaign needs nodes: --nodes from 1 on".to_owned()))
+            // A node has a data directory by default.
+            Some(CliCommand::Node(_)) => return Ok(()),
+            Some(CliCommand::Client(flags)) if let Some(peer) = flags.duplicate_peer() => {
+                &format!("--peers names {peer} twice: name each node once")
             }
-            Some(CliCommand::Node(flags)) => {
-                let is_given = self.shared.replicas.is_some() || self.shared.vnodes.is_some();
-                let problem = "--replicas and --vnodes are the cluster's that is joined: leave them out, or --join";
-                (flags.join.is_some() && is_given).then(|| (ErrorKind::ArgumentConflict, problem.to_owned()))
+            Some(CliCommand::Client(flags)) if vnodes.is_some() && !flags.is_static => {
+                "--vnodes is the nodes' own: leave it out, or take the peers for the ring with --static"
             }
-            Some(CliCommand::Client(flags)) if let Some(twin) = flags.twin() => {
-                Some((ErrorKind::InvalidValue, format!("--peers names {twin} twice: name each node once")))
+            _ if recover.is_some() && data_dir.is_none() && is_script => {
+                "--recover needs a directory: give --data-dir too"
             }
-            Some(CliCommand::Client(flags)) => {
-                let problem = "--vnodes is the nodes' own: leave it out, or take the peers for the ring with --static";
-                let is_vain = self.shared.vnodes.is_some() && !flags.is_static;
-                is_vain.then(|| (ErrorKind::ArgumentConflict, problem.to_owned()))
-            }
-            _ if self.shared.recover.is_some() && self.shared.data_dir.is_none() && is_script => {
-                Some((ErrorKind::ArgumentConflict, "--recover needs a directory: give --data-dir too".to_owned()))
-            }
-            _ => None,
-        }
-    }
-
-    fn task(self) -> CliTask {
-        let shared = self.shared;
-        let (seed, save) = (shared.seed(), shared.save.clone());
-        let demo = |script, chapter, no_pause: bool| {
-            CliTask::Demo(DemoOptions { script, chapter, seed, pauses: !no_pause, save: save.clone() })
+            _ => return Ok(()),
         };
-        match (self.action, self.commands) {
-            _ if self.demo => demo(None, None, self.no_pause),
-            (_, Some(commands)) => CliTask::Session(shared.options(LineSource::Text(commands))),
-            (None, None) => CliTask::Session(shared.options(LineSource::Standard)),
-            (Some(CliCommand::Run { file, demo: true, no_pause }), None) => demo(Some(file), None, no_pause),
-            (Some(CliCommand::Run { file, .. }), None) if file.as_os_str() == "-" => {
-                CliTask::Session(shared.options(LineSource::Piped))
-            }
-            (Some(CliCommand::Run { file, .. }), None) => CliTask::Session(shared.options(LineSource::File(file))),
-            (Some(CliCommand::Demo { chapter, no_pause }), None) => demo(None, chapter, no_pause),
-            (Some(CliCommand::Lesson { name, answer }), None) => {
-                CliTask::Lesson(LessonOptions { name, answer, save, format: shared.text_or_json() })
-            }
-            (Some(CliCommand::Ui { script, port, no_open }), None) => {
-                let session = shared.options(script.map_or(LineSource::Text(String::new()), LineSource::File));
-                CliTask::Ui(UiOptions { session, port: port.unwrap_or(0), opens_browser: !no_open })
-            }
-            (Some(CliCommand::Benchmark(flags)), None) => CliTask::Benchmark(shared.settings(flags)),
-            (Some(CliCommand::Simulate(flags)), None) => CliTask::Simulate(shared.campaign(&flags), save),
-            (Some(CliCommand::Node(flags)), None) => CliTask::Node(Box::new(shared.node(flags))),
-            (Some(CliCommand::Serve(flags)), None) => CliTask::Serve(Box::new(shared.serve(&flags))),
-            (Some(CliCommand::Client(flags)), None) => CliTask::Client(Box::new(shared.client(flags))),
-            (Some(CliCommand::Completions { shell }), None) => CliTask::Completions(shell),
-            (Some(CliCommand::Guide { page }), None) => CliTask::Guide(page),
-            (Some(CliCommand::Man { command }), None) => CliTask::Man(command),
-        }
+        Err(problem.to_owned())
     }
 }
 
-/// What `--help` and the man page end with.
+/// Parses the argument of `kvsim guide` into the text of that page, or of the page that covers that topic.
+fn guide_page(name: &str) -> Result<&'static str, String> {
+    let of_topic = || topics::find(name).and_then(|topic| guide::page(topic.page));
+    let names = || guide::PAGES.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
+    guide::page(name).or_else(of_topic).ok_or_else(|| format!("it is one of {}, or a topic of help", names()))
+}
+
+/// Parses the argument of `kvsim man`.
+fn subcommand_name(name: &str) -> Result<String, String> {
+    let program = command();
+    let names: Vec<&str> = program.get_subcommands().map(Command::get_name).collect();
+    if names.contains(&name) { Ok(name.to_owned()) } else { Err(format!("it is one of {}", names.join(", "))) }
+}
+
+/// The end of `--help` and of the man page.
 const AFTER_HELP: &str = "\
 Environment:
   KVSIM_DATA_DIR  The prompt's data directory, where --data-dir is not given

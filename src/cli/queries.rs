@@ -1,4 +1,4 @@
-//! `kvsim compare` and its like: subcommands that are made from the prompt's grammar, so that both take the same flags.
+//! The query subcommands, such as `kvsim compare`. They are built from the prompt's grammar, so both take the same flags.
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
@@ -37,17 +37,17 @@ pub(super) fn subcommand(spec: &'static Spec) -> Command {
         .after_help(format!("Example: kvsim {}\nMore: kvsim guide answers", spec.example))
 }
 
-/// Returns the query that was typed. A shared flag in front of the subcommand counts too.
-pub(super) fn read(spec: &'static Spec, matches: &ArgMatches) -> Query {
+/// Returns the query that was typed, if the subcommand is one. A shared flag in front of the subcommand counts too.
+pub(super) fn read(matches: &ArgMatches) -> Option<Query> {
+    let (name, matches) = matches.subcommand()?;
+    let spec = find(name)?;
     let typed = |id| {
         let is_typed = matches.value_source(id) == Some(ValueSource::CommandLine);
         matches.get_raw(id).filter(|_| is_typed).into_iter().flatten().map(|value| value.to_string_lossy().into_owned())
     };
-    Query {
-        spec,
-        arguments: spec.arguments.iter().flat_map(|argument| typed(argument.name)).collect(),
-        flags: spec.flags.iter().filter_map(|flag| Some((flag.name, typed(id(flag)).next()?))).collect(),
-    }
+    let arguments = spec.arguments.iter().flat_map(|argument| typed(argument.name)).collect();
+    let flags = spec.flags.iter().filter_map(|flag| Some((flag.name, typed(id(flag)).next()?))).collect();
+    Some(Query { spec, arguments, flags })
 }
 
 fn id(flag: &Flag) -> &'static str {

@@ -1,18 +1,20 @@
-//! The flags that several commands share, and the settings that they make.
+//! The flags that subcommands share: their values, which subcommand supports which, and the settings that they make.
 
 use std::path::PathBuf;
 
-use clap::{Arg, Args, Command, value_parser};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, value_parser};
 
-use super::values::{format, latency, level, max_value, one_of, sync_policy, timeout};
+use crate::bench;
 use crate::cluster::ClusterConfig;
 use crate::command::script_header::ScriptHeader;
-use crate::serve::{client, node, redis};
-use crate::shell::{LineSource, LiveOptions, OutputFormat, SessionOptions};
+use crate::command::{self, CommandError, UsageError, grammar, units};
+use crate::serve::{node, redis};
+use crate::shell::{LineSource, OutputFormat, SessionOptions};
 use crate::sim::latency::Latency;
 use crate::storage::log::SyncPolicy;
-use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VNODES, Time};
-use crate::{bench, campaign};
+use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, Time};
 
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Shared options")]
@@ -42,7 +44,7 @@ pub(super) struct SharedFlags {
     cache_entries: u32,
 
     /// When logs are synced; interval is every 100 ms
-    #[arg(long, value_name = "POLICY", global = true, default_value = "interval", value_parser = one_of(["always", "interval", "never"], sync_policy))]
+    #[arg(long, value_name = "POLICY", global = true, default_value = "interval", value_parser = one_of(SyncPolicy::ALL, SyncPolicy::name))]
     sync: SyncPolicy,
 
     /// How many replicas must answer a read or a write
@@ -78,8 +80,8 @@ pub(super) struct SharedFlags {
     latency: Option<Latency>,
 
     /// Form of the output; json is one object a line, csv is for benchmark
-    #[arg(long, value_name = "FORMAT", global = true, default_value = "text", value_parser = one_of(["text", "json", "csv"], format))]
-    pub(super) format: bench::Format,
+    #[arg(long, value_name = "FORMAT", global = true, default_value = "text", value_parser = one_of(bench::Format::ALL, bench::Format::name))]
+    format: bench::Format,
 
     /// Stop a script at its first error
     #[arg(long, global = true)]
@@ -91,149 +93,168 @@ pub(super) struct SharedFlags {
 }
 
 impl SharedFlags {
-    /// What a session is to be.
-    pub(super) fn options(self, input: LineSource) -> SessionOptions {
-        let (seed, format, levels) = (self.seed(), self.text_or_json(), self.levels());
-        let directory = match input {
-            _ if self.ephemeral => None,
-            LineSource::Standard => self.data_dir.or_else(|| Some(default_directory())),
-            _ => self.data_dir,
-        };
+    /// Fills in the flags that were not given from the `# with:` line of a script.
+    pub(super) fn default_to(&mut self, header: ScriptHeader) {
+        self.nodes = self.nodes.or(header.nodes);
+        self.replicas = self.replicas.or(header.replicas);
+        self.vnodes = self.vnodes.or(header.vnodes);
+        self.seed = self.seed.or(header.seed);
+        self.latency = self.latency.take().or(header.latency);
+    }
+
+    fn config(&self) -> ClusterConfig {
         let defaults = ClusterConfig::default();
-        let config = ClusterConfig {
+        ClusterConfig {
             copies: self.replicas.unwrap_or(defaults.copies),
             vnodes: self.vnodes.unwrap_or(defaults.vnodes),
-            cache_entries: usize::try_from(self.cache_entries).unwrap_or(usize::MAX),
+            cache_entries: self.cache_entries as usize,
             sync: self.sync,
-            levels,
+            levels: Levels {
+                read: self.read.unwrap_or(self.consistency),
+                write: self.write.unwrap_or(self.consistency),
+            },
             timeout: self.timeout,
-            seed,
+            seed: self.seed.unwrap_or(defaults.seed),
             max_value: self.max_value,
             recover_prefix: self.recover.is_some(),
-            latency: self.latency.unwrap_or(Latency::NETWORK),
+            latency: self.latency.clone().unwrap_or(Latency::NETWORK),
             ..defaults
-        };
-        SessionOptions {
-            config,
-            copies: self.replicas,
-            vnodes: self.vnodes,
-            nodes: self.nodes.map(usize::from),
-            directory,
-            format,
-            bail: self.bail,
-            input,
-            save: self.save,
         }
     }
 
-    /// What a script says of its cluster counts where no flag does.
-    pub(super) fn default_to(&mut self, shape: ScriptHeader) {
-        self.nodes = self.nodes.or(shape.nodes);
-        self.replicas = self.replicas.or(shape.replicas);
-        self.vnodes = self.vnodes.or(shape.vnodes);
-        self.seed = self.seed.or(shape.seed);
-        self.latency = self.latency.take().or(shape.latency);
+    /// Returns the data directory: none with `--ephemeral`, else `--data-dir`, else `default`.
+    fn directory(&self, default: Option<PathBuf>) -> Option<PathBuf> {
+        self.data_dir.clone().or(default).filter(|_| !self.ephemeral)
     }
 
-    pub(super) fn seed(&self) -> u64 {
-        self.seed.unwrap_or(1)
+    pub(super) fn session(&self, input: LineSource, format: OutputFormat) -> SessionOptions {
+        // Only the prompt has a default directory. A script must name its own.
+        let default = std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
+        let default = matches!(input, LineSource::Standard).then(|| default.unwrap_or("./kvsim-data".into()).into());
+        let (config, directory, nodes) = (self.config(), self.directory(default), self.nodes.map(usize::from));
+        let SharedFlags { replicas: copies, vnodes, bail, .. } = *self;
+        SessionOptions { config, copies, vnodes, nodes, directory, format, bail, input, save: self.save.clone() }
     }
 
-    fn levels(&self) -> Levels {
-        Levels { read: self.read.unwrap_or(self.consistency), write: self.write.unwrap_or(self.consistency) }
+    pub(super) fn node(&self, flags: node::NodeFlags, print: fn(&str)) -> node::NodeSettings {
+        let data_dir = self.directory(Some(format!("./kvsim-node-{}", flags.port).into()));
+        node::NodeSettings { flags, data_dir, copies: self.replicas, vnodes: self.vnodes, config: self.config(), print }
     }
 
-    pub(super) fn node(self, flags: node::NodeFlags) -> node::NodeSettings {
-        let levels = self.levels();
-        let node::NodeFlags { port, id, join } = flags;
-        let directory = || PathBuf::from(format!("./kvsim-node-{port}"));
-        node::NodeSettings {
-            port,
-            label: id,
-            join,
-            data_dir: if self.ephemeral { None } else { Some(self.data_dir.unwrap_or_else(directory)) },
-            copies: self.replicas,
-            vnodes: self.vnodes,
-            cache_entries: usize::try_from(self.cache_entries).unwrap_or(usize::MAX),
-            sync: self.sync,
-            levels,
-            timeout: self.timeout,
-            max_value: self.max_value,
-            recover_prefix: self.recover.is_some(),
-        }
-    }
-
-    pub(super) fn serve(self, flags: &redis::ServeFlags) -> redis::ServeSettings {
-        let (seed, levels) = (self.seed(), self.levels());
+    pub(super) fn serve(&self, flags: &redis::ServeFlags) -> redis::ServeSettings {
+        let ClusterConfig { cache_entries, sync, levels, max_value, recover_prefix, timeout, seed, latency, .. } =
+            self.config();
         redis::ServeSettings {
             is_fast: flags.fast,
             redis: flags.redis,
             http: flags.http,
-            max_clients: usize::try_from(flags.max_clients).unwrap_or(usize::MAX),
-            data_dir: self.data_dir.filter(|_| !self.ephemeral),
+            max_clients: flags.max_clients as usize,
+            data_dir: self.directory(None),
             nodes: self.nodes.map_or(SERVED_NODES, usize::from),
             copies: self.replicas,
             vnodes: self.vnodes,
-            cache_entries: usize::try_from(self.cache_entries).unwrap_or(usize::MAX),
-            sync: self.sync,
+            cache_entries,
+            sync,
             levels,
-            max_value: self.max_value,
-            recover_prefix: self.recover.is_some(),
-            timeout: self.timeout,
+            max_value,
+            recover_prefix,
+            timeout,
             seed,
-            latency: self.latency.unwrap_or(ClusterConfig::default().latency),
+            latency,
         }
     }
 
-    pub(super) fn client(self, flags: client::ClientFlags) -> LiveOptions {
-        let client::ClientFlags { peers, is_static, commands } = flags;
-        let vnodes = self.vnodes.unwrap_or(ClusterConfig::default().vnodes);
-        LiveOptions {
-            settings: client::ClientSettings { peers, is_static, vnodes, levels: self.levels(), timeout: self.timeout },
-            format: self.text_or_json(),
-            bail: self.bail,
-            input: commands.map_or(LineSource::Standard, LineSource::Text),
+    pub(super) fn benchmark(&self, flags: bench::Flags) -> bench::Settings {
+        let (defaults, ClusterConfig { copies, vnodes, sync, seed, .. }) = (bench::Settings::new(flags), self.config());
+        let nodes = self.nodes.map_or(defaults.nodes, usize::from);
+        bench::Settings { nodes, copies, vnodes, sync, seed, level: self.consistency, format: self.format, ..defaults }
+    }
+}
+
+/// Returns true if a subcommand supports a shared flag, named without its dashes.
+fn supports(subcommand: &str, flag: &str) -> bool {
+    let among = |flags: &str| flags.split(' ').any(|listed| listed == flag);
+    match subcommand {
+        _ if let Some(spec) = super::queries::find(subcommand) => {
+            flag == "format" || spec.flag(&format!("--{flag}")).is_some()
         }
+        // Each chapter has its own cluster, and the output is text.
+        "demo" | "--demo" => among("seed save"),
+        "lesson" => among("format save"),
+        "ui" => !among("format bail"),
+        // Its files are temporary, and each workload chooses its cache.
+        "benchmark" => among("nodes replicas vnodes sync consistency seed format"),
+        // The seeds choose everything else.
+        "simulate" => among("seed nodes format save"),
+        // It is one node, with the machine's clock and network.
+        "node" => !among("nodes seed latency format bail save"),
+        // The nodes have their own settings.
+        "client" => among("vnodes consistency read write timeout format bail"),
+        // It runs no script, and with --fast no simulation.
+        "serve" => !among("format bail save"),
+        "serve --fast" => !among("format bail save seed timeout latency"),
+        "completions" | "guide" | "man" => false,
+        _ => true,
     }
+}
 
-    pub(super) fn text_or_json(&self) -> OutputFormat {
-        if self.format == bench::Format::Json { OutputFormat::Json } else { OutputFormat::Text }
-    }
+/// Returns the definitions of the shared flags that a subcommand does not support.
+pub(super) fn unsupported_flags(subcommand: &str) -> Vec<Arg> {
+    let shared = SharedFlags::augment_args(Command::new("shared"));
+    shared.get_arguments().filter(|flag| !supports(subcommand, flag.get_id().as_str())).cloned().collect()
+}
 
-    pub(super) fn campaign(&self, flags: &campaign::CampaignFlags) -> campaign::CampaignConfig {
-        campaign::CampaignConfig::new(flags, self.seed, self.nodes, self.format == bench::Format::Json)
-    }
+/// Returns the error for the first shared flag that was given to a subcommand which does not support it.
+pub(super) fn find_unsupported(matches: &ArgMatches) -> Option<String> {
+    let (subcommand, inner) = match matches.subcommand() {
+        Some(("serve", inner)) if inner.get_flag("fast") => ("serve --fast", inner),
+        Some(("run", inner)) if inner.get_flag("demo") => ("--demo", inner),
+        subcommand => subcommand.or(matches.get_flag("demo").then_some(("--demo", matches)))?,
+    };
+    let is_given = |id: &str| [matches, inner].iter().any(|at| at.value_source(id) == Some(ValueSource::CommandLine));
+    let flag = unsupported_flags(subcommand).into_iter().find(|flag| is_given(flag.get_id().as_str()))?;
+    Some(format!("{subcommand} does not take --{}", flag.get_long().unwrap_or_default()))
+}
 
-    /// The settings of a benchmark: those of the shared flags that it takes.
-    pub(super) fn settings(&self, flags: bench::Flags) -> bench::Settings {
-        let defaults = bench::Settings::new(flags);
-        bench::Settings {
-            nodes: self.nodes.map_or(defaults.nodes, usize::from),
-            copies: self.replicas.unwrap_or(defaults.copies),
-            vnodes: self.vnodes.unwrap_or(defaults.vnodes),
-            sync: self.sync,
-            level: self.consistency,
-            seed: self.seed(),
-            format: self.format,
-            ..defaults
+/// Returns a parser of the names of `all`. The help and the completions list them.
+fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
+    all: [T; N],
+    name: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    let parse = move |word: String| all.into_iter().find(|value| name(*value) == word).ok_or("unknown name");
+    PossibleValuesParser::new(all.map(name)).try_map(parse)
+}
+
+/// Returns a parser of a consistency level: its name, or its number of replicas.
+fn level() -> impl TypedValueParser<Value = Level> {
+    let counts =
+        [("one", "1"), ("two", "2"), ("three", "3")].map(|(name, count)| PossibleValue::new(name).alias(count));
+    let names = counts.into_iter().chain(["quorum", "all"].map(PossibleValue::new));
+    PossibleValuesParser::new(names).try_map(|word| grammar::level(&word).ok_or("unknown name"))
+}
+
+fn timeout(text: &str) -> Result<Time, String> {
+    let timeout = units::duration(text).filter(|time| (Time(1)..=MAX_TIMEOUT).contains(time));
+    timeout.ok_or_else(|| format!("it is {}, above zero and at most 1h", units::DURATION_FORM))
+}
+
+fn latency(text: &str) -> Result<Latency, String> {
+    command::latency::read(text).map_err(|error| match error {
+        CommandError::Usage(UsageError::BadLatency { at, expected, .. }) => {
+            format!("from character {at} on, expected {expected}")
         }
-    }
+        error => error.to_string(),
+    })
 }
 
-/// The shared flags' definitions.
-pub(super) fn shared() -> Vec<Arg> {
-    SharedFlags::augment_args(Command::new("shared")).get_arguments().cloned().collect()
+fn max_value(text: &str) -> Result<usize, String> {
+    let size = units::size(text).filter(|size| (1..=MAX_VALUE_CAP as u64).contains(size));
+    size.map(|size| size as usize).ok_or_else(|| format!("it is {}, at most 16MiB", units::SIZE_FORM))
 }
 
-/// Only the prompt, or what is piped into it, looks at the environment: a script says where its data is.
-fn default_directory() -> PathBuf {
-    let named = std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
-    named.map_or_else(|| PathBuf::from(DEFAULT_DIRECTORY), PathBuf::from)
-}
-
-/// The data directory of the prompt.
-const DEFAULT_DIRECTORY: &str = "./kvsim-data";
-/// Nodes of a new cluster that is served.
+/// The default of `--nodes` for `kvsim serve`.
 const SERVED_NODES: usize = 5;
-/// Cached values a node: more would take gigabytes for the bookkeeping alone.
+/// The limit of `--cache-entries`. More would take gigabytes for the bookkeeping alone.
 const MAX_CACHE_ENTRIES: i64 = 10_000_000;
+/// The limit of `--timeout`. An unanswered request is simulated event by event for this long.
+const MAX_TIMEOUT: Time = Time(3_600 * Time::SECOND.0);

@@ -63,7 +63,7 @@ impl WriteReport {
 }
 
 /// The result of a successful get.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ReadReport {
     /// The key.
     pub key: Vec<u8>,

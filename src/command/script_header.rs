@@ -8,6 +8,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use super::{escape, latency};
+use crate::cluster::ClusterConfig;
 use crate::sim::latency::Latency;
 use crate::types::{MAX_COPIES, MAX_NODES, MAX_VNODES};
 
@@ -26,7 +27,18 @@ pub struct ScriptHeader {
     pub latency: Option<Latency>,
 }
 
+/// The number of nodes of a new cluster, unless a flag or a script chooses another.
+pub const DEFAULT_NODES: usize = 3;
+
 impl ScriptHeader {
+    /// Returns the configuration of the script's cluster. `seed` applies unless the header names one.
+    pub fn into_config(self, seed: u64) -> ClusterConfig {
+        let usual = ClusterConfig::default();
+        let (nodes, seed) = (self.nodes.map_or(DEFAULT_NODES, usize::from), self.seed.unwrap_or(seed));
+        let (copies, vnodes) = (self.replicas.unwrap_or(usual.copies), self.vnodes.unwrap_or(usual.vnodes));
+        ClusterConfig { nodes, seed, copies, vnodes, latency: self.latency.unwrap_or(usual.latency), ..usual }
+    }
+
     /// Reads the header of the script at `path`.
     ///
     /// Returns an empty header for a pipe, which can be read only once, and for an unreadable file, which fails when it

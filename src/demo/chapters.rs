@@ -10,12 +10,12 @@ use crate::command::script_header::ScriptHeader;
 use crate::sim::recording::QuizQuestion;
 
 /// A chapter of the demo, or a lesson.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Chapter {
-    /// Its title.
+    /// The title.
     pub title: String,
-    shape: ScriptHeader,
-    /// Its parts, in order.
+    header: ScriptHeader,
+    /// The steps, in order.
     pub steps: Vec<ChapterStep>,
 }
 
@@ -26,7 +26,7 @@ pub enum ChapterStep {
     Say(String),
     /// A conclusion.
     Conclude(String),
-    /// A line typed at the prompt, and whether its answers are left out.
+    /// A line to type at the prompt, and true if its answers are hidden.
     Type(String, bool),
     /// A multiple-choice question.
     Question(QuizQuestion),
@@ -52,11 +52,8 @@ pub struct Exercise {
 impl Exercise {
     /// Returns the task with the commands that it allows.
     pub fn task(&self) -> String {
-        if self.allowed.is_empty() {
-            self.text.clone()
-        } else {
-            format!("{} (You may look, advance, go back, and use: {}.)", self.text, self.allowed.join(", "))
-        }
+        let limit = format!(" (You may look, advance, go back, and use: {}.)", self.allowed.join(", "));
+        format!("{}{}", self.text, if self.allowed.is_empty() { "" } else { &limit })
     }
 }
 
@@ -88,57 +85,38 @@ pub fn verdict(question: &QuizQuestion, choice: Option<usize>) -> ChapterStep {
 }
 
 impl Chapter {
-    /// Returns the configuration of its cluster. `seed` counts unless the chapter names one.
+    /// Returns the configuration of its cluster. `seed` applies unless the chapter names one.
     pub fn config(&self, seed: u64) -> ClusterConfig {
-        let (shape, defaults) = (self.shape.clone(), ClusterConfig::default());
-        ClusterConfig {
-            nodes: shape.nodes.map_or(DEFAULT_NODES, usize::from),
-            copies: shape.replicas.unwrap_or(defaults.copies),
-            vnodes: shape.vnodes.unwrap_or(defaults.vnodes),
-            seed: shape.seed.unwrap_or(seed),
-            latency: shape.latency.unwrap_or_else(|| defaults.latency.clone()),
-            ..defaults
-        }
+        self.header.clone().into_config(seed)
     }
 
-    /// Adds a marked comment. Its text goes on from the line before if that `has_same_mark`.
+    /// Adds a marked comment. If the line before `has_same_mark`, the text continues that line.
     fn add(&mut self, mark: &str, text: &str, has_same_mark: bool) -> Result<(), String> {
+        use ChapterStep as Step;
         let append = |to: &mut String| *to = format!("{to} {text}").trim().to_owned();
+        let text = text.to_owned();
         match (mark, self.steps.last_mut()) {
-            (
-                "#:" | "#=" | "# question:" | "# exercise:",
-                Some(
-                    ChapterStep::Say(begun)
-                    | ChapterStep::Conclude(begun)
-                    | ChapterStep::Question(QuizQuestion { text: begun, .. })
-                    | ChapterStep::Exercise(Exercise { text: begun, .. }),
-                ),
-            ) if has_same_mark => append(begun),
-            ("# with:", _) => self.shape = ScriptHeader::read(text)?,
-            ("#:", _) => self.steps.push(ChapterStep::Say(text.to_owned())),
-            ("#=", _) => self.steps.push(ChapterStep::Conclude(text.to_owned())),
+            ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => append(begun),
+            ("# question:", Some(Step::Question(question))) if has_same_mark => append(&mut question.text),
+            ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => append(&mut exercise.text),
+            ("# with:", _) => self.header = ScriptHeader::read(&text)?,
+            ("#:", _) => self.steps.push(Step::Say(text)),
+            ("#=", _) => self.steps.push(Step::Conclude(text)),
             ("# question:", _) => {
-                self.steps.push(ChapterStep::Question(QuizQuestion {
-                    text: text.to_owned(),
-                    correct: NOT_GIVEN,
-                    ..QuizQuestion::default()
-                }));
+                self.steps.push(Step::Question(QuizQuestion { text, correct: NOT_GIVEN, ..QuizQuestion::default() }));
             }
-            ("# exercise:", _) => {
-                self.steps.push(ChapterStep::Exercise(Exercise { text: text.to_owned(), ..Exercise::default() }))
+            ("# exercise:", _) => self.steps.push(Step::Exercise(Exercise { text, ..Exercise::default() })),
+            ("# wrong:", Some(Step::Question(question))) => question.choices.push(text),
+            ("# right:", Some(Step::Question(question))) if question.correct == NOT_GIVEN => {
+                question.correct = question.choices.len();
+                question.choices.push(text);
             }
-            ("# wrong:", Some(ChapterStep::Question(question))) => question.choices.push(text.to_owned()),
-            ("# right:", Some(ChapterStep::Question(question))) => {
-                if std::mem::replace(&mut question.correct, question.choices.len()) != NOT_GIVEN {
-                    return Err("a question has only one right answer".to_owned());
-                }
-                question.choices.push(text.to_owned());
-            }
-            ("# why:", Some(ChapterStep::Question(question))) => append(&mut question.why),
-            ("# goal:", Some(ChapterStep::Exercise(exercise))) => exercise.goals.push(ExerciseGoal::parse(text)?),
-            ("# hint:", Some(ChapterStep::Exercise(exercise))) => append(&mut exercise.hint),
-            ("# solution:", Some(ChapterStep::Exercise(exercise))) => exercise.solution.push(text.to_owned()),
-            ("# allowed:", Some(ChapterStep::Exercise(exercise))) => {
+            ("# right:", Some(Step::Question(_))) => return Err("a question has only one right answer".to_owned()),
+            ("# why:", Some(Step::Question(question))) => append(&mut question.why),
+            ("# goal:", Some(Step::Exercise(exercise))) => exercise.goals.push(ExerciseGoal::parse(&text)?),
+            ("# hint:", Some(Step::Exercise(exercise))) => append(&mut exercise.hint),
+            ("# solution:", Some(Step::Exercise(exercise))) => exercise.solution.push(text),
+            ("# allowed:", Some(Step::Exercise(exercise))) => {
                 for name in text.split([' ', ',']).filter(|name| !name.is_empty()) {
                     exercise.allowed.push(grammar::find(name).ok_or(format!("there is no command '{name}'"))?.name);
                 }
@@ -152,7 +130,7 @@ impl Chapter {
 
 /// Returns the chapters of `kvsim demo`.
 pub fn tour() -> Vec<Chapter> {
-    // Tests read both files.
+    // Tests check that this file and that of the lessons have no error.
     read(include_str!("tour.kvsim"), "").unwrap_or_default()
 }
 
@@ -168,32 +146,30 @@ pub fn is_lesson(script: &str) -> bool {
     count("# question:") + count("# exercise:") > 0 || count("# chapter:") > 1
 }
 
-/// Returns the mark that a comment nearly has. A goal that is taken for a comment would let wrong solutions pass.
+/// Returns the mark that a comment resembles. A misspelt goal would count as a comment, and let wrong solutions pass.
 fn misspelt_mark(comment: &str) -> Option<&'static str> {
     let word = comment.strip_prefix('#')?.split_once(':')?.0.trim().to_lowercase();
     let is_near = |name: &str| name.len() > 1 && strsim::osa_distance(&word, name) <= name.len() / 3;
     MARKS.into_iter().find(|mark| is_near(mark.trim_matches(['#', ' ', ':'])))
 }
 
-/// Reads the chapters of a script. One without a title gets `name`. An error says what is wrong, and where.
+/// Reads the chapters of a script. A chapter without a title gets `name`.
+///
+/// # Errors
+/// A description of the first mistake, with its line.
 pub fn read(script: &str, name: &str) -> Result<Vec<Chapter>, String> {
-    let new = |title: &str| Chapter { title: title.to_owned(), shape: ScriptHeader::default(), steps: Vec::new() };
+    let new = |title: &str| Chapter { title: title.to_owned(), ..Chapter::default() };
     let (mut chapters, mut chapter, mut last_mark) = (Vec::new(), new(name), None);
     let is_lesson = is_lesson(script);
     for (number, line) in (1..).zip(script.trim_start_matches('\u{feff}').lines().map(str::trim)) {
         let marked = MARKS.iter().find_map(|mark| Some((*mark, line.strip_prefix(mark)?.trim())));
+        let located = |problem| format!("line {number}: {problem}");
         match marked {
             Some(("# chapter:", title)) if chapter.steps.is_empty() => title.clone_into(&mut chapter.title),
             Some(("# chapter:", title)) => chapters.push(std::mem::replace(&mut chapter, new(title))),
-            Some((mark, text)) => {
-                chapter
-                    .add(mark, text, last_mark == Some(mark))
-                    .map_err(|problem| format!("line {number}: {problem}"))?;
-            }
+            Some((mark, text)) => chapter.add(mark, text, last_mark == Some(mark)).map_err(located)?,
             None if is_lesson && let Some(mark) = misspelt_mark(line) => {
-                return Err(format!(
-                    "line {number}: this comment looks like `{mark}`, which has to be written exactly so"
-                ));
+                return Err(located(format!("this comment looks like `{mark}`, which has to be written exactly so")));
             }
             None if line.is_empty() || line.starts_with('#') => {}
             None => chapter.steps.push(ChapterStep::Type(line.to_owned(), line.ends_with("# answers not shown"))),
@@ -227,14 +203,3 @@ const MARKS: [&str; 13] = [
 ];
 /// The right answer of a question that has none yet.
 const NOT_GIVEN: usize = usize::MAX;
-/// Nodes of a chapter's cluster that says nothing of them.
-const DEFAULT_NODES: usize = 3;
-
-/// What is said when all was seen.
-pub(super) const CLOSING: &[&str] = &[
-    "--- That was it. Now you, at the prompt of kvsim: ---",
-    "put apple 1; kill node2; get apple; restart node2",
-    "explain get apple     shows every message",
-    "addnode node4         moves a share of the keys",
-    "help                  lists commands and topics; help quorum explains one",
-];

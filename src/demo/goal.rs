@@ -24,13 +24,10 @@ enum Measure {
     Moved,
     LargestShare,
     Leader,
-    Primary {
-        key: String,
-    },
-    Value {
-        key: String,
-        node: String,
-    },
+    /// The primary of a key.
+    Primary(String),
+    /// The value of a key (first) on a node (second).
+    Value(String, String),
 }
 
 type NamedCounter = (&'static str, fn(&Cluster) -> u64);
@@ -55,12 +52,12 @@ pub struct Baseline {
 }
 
 impl Baseline {
-    /// Takes the present state. The cluster has to be recording.
+    /// Measures the present state. The cluster must be recording.
     pub fn of(cluster: &Cluster) -> Baseline {
         Baseline { counters: COUNTERS.map(|(_, count)| count(cluster)), copies: copies(cluster) }
     }
 
-    /// Returns the copies of the keys of then that are on other nodes now, in percent of all copies of then.
+    /// Returns the percentage of the baseline's copies that are on another node now.
     fn moved(&self, cluster: &Cluster) -> f64 {
         let keys: BTreeSet<_> = self.copies.iter().map(|(key, _)| key).collect();
         let moved = copies(cluster).difference(&self.copies).filter(|(key, _)| keys.contains(key)).count();
@@ -69,7 +66,7 @@ impl Baseline {
 }
 
 impl ExerciseGoal {
-    /// Reads `MEASURE COMPARISON VALUE`. An error says what is wrong.
+    /// Parses `MEASURE COMPARISON VALUE`. An error describes the mistake.
     pub(super) fn parse(text: &str) -> Result<ExerciseGoal, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let [measure @ .., comparison, wanted] = words.as_slice() else { return Err(FORM.to_owned()) };
@@ -90,8 +87,8 @@ impl ExerciseGoal {
             ["moved"] => Measure::Moved,
             ["largest_share"] => Measure::LargestShare,
             ["leader"] => Measure::Leader,
-            ["primary", "of", key] => Measure::Primary { key: key.to_owned() },
-            ["value", "of", key, "on", node] => Measure::Value { key: key.to_owned(), node: node.to_owned() },
+            ["primary", "of", key] => Measure::Primary(key.to_owned()),
+            ["value", "of", key, "on", node] => Measure::Value(key.to_owned(), node.to_owned()),
             _ => return Err(format!("there is no measure '{}'", measure.join(" "))),
         };
         if measure.is_number() && number(wanted).is_none() {
@@ -109,17 +106,17 @@ impl ExerciseGoal {
         });
         let is_met = ordering.is_some_and(self.accepts);
         let nothing =
-            if matches!(self.measure, Measure::Value { .. }) { "the node is down, or still writing" } else { "none" };
+            if matches!(self.measure, Measure::Value(..)) { "the node is down, or still writing" } else { "none" };
         (!is_met).then(|| format!("{} (now: {})", self.text, value.as_deref().unwrap_or(nothing)))
     }
 }
 
 impl Measure {
     fn is_number(&self) -> bool {
-        !matches!(self, Measure::Leader | Measure::Primary { .. } | Measure::Value { .. })
+        !matches!(self, Measure::Leader | Measure::Primary(_) | Measure::Value(..))
     }
 
-    /// Returns `None` where there is nothing to compare: no leader, or a node that is not running.
+    /// Returns the present value. There is none without a leader, or on a node that is not running.
     fn value(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         Some(match self {
             Measure::Counter(at) => COUNTERS[*at].1(cluster).saturating_sub(baseline.counters[*at]).to_string(),
@@ -129,8 +126,8 @@ impl Measure {
                 format!("{:.1}%", 100.0 * cluster.ring().owners.iter().map(|owner| owner.primary).reduce(f64::max)?)
             }
             Measure::Leader => cluster.leader().leader?,
-            Measure::Primary { key } => cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?,
-            Measure::Value { key, node } => {
+            Measure::Primary(key) => cluster.locate(key.as_bytes()).ok()?.replicas.into_iter().next()?,
+            Measure::Value(key, node) => {
                 cluster.peek(node, key.as_bytes())?.map_or("(nil)".to_owned(), |value| escape::abbreviated(&value))
             }
         })

@@ -1,11 +1,10 @@
-//! The walkthrough: chapters that type real commands at a scratch cluster, with a few sentences around them.
+//! The demo and the text of the lessons: chapters that type real commands at a cluster, with a few sentences around them.
 //!
-//! Nothing in it is made up. Each line behind `kvsim> ` is parsed and executed as one typed at the prompt, on a cluster
-//! in memory in virtual time, and what stands below it is what the command answered. So the same seed gives the same
-//! bytes on every machine, and a figure that has changed shows in the test that compares them. Every chapter begins
-//! with a cluster of its own: each can be shown alone.
+//! Each line behind `kvsim> ` is parsed and executed as at the prompt, on a cluster in memory, and its real answer is
+//! shown. So the same seed gives the same bytes on every machine. Every chapter has its own cluster and can be shown
+//! alone. The sentences must hold for every seed, so they leave the figures to the answers.
 //!
-//! Caveat: sentences must hold for every seed; figures are left to the answers.
+//! Tests: `demo/tests.rs`, `tests/cli_demo.rs` and `tests/cli_lessons.rs`.
 
 mod chapters;
 mod goal;
@@ -14,171 +13,133 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+pub use self::chapters::{Chapter, ChapterStep, Exercise, is_lesson, lessons, read, tour, verdict};
+pub use self::goal::{Baseline, ExerciseGoal};
 use crate::cluster::{Backing, Cluster};
 use crate::command::render::{TextStyle, fold, text};
 use crate::command::{CommandError, Response, escape, execute, parse, split};
-use crate::error::Error;
-use chapters::CLOSING;
-pub use chapters::{Chapter, ChapterStep, Exercise, is_lesson, lessons, read, tour, verdict};
-pub use goal::{Baseline, ExerciseGoal};
 
-/// What to show.
-#[derive(Clone, Copy, Debug)]
-pub struct DemoSettings {
-    /// One chapter, the first is 1; all without it.
-    pub only: Option<usize>,
-    /// Where all randomness comes from, unless a chapter says otherwise.
-    pub seed: u64,
-    /// Columns of the window; beyond [`MAX_WIDTH`] they are not used.
-    pub width: usize,
-}
-
-/// What comes after a chapter.
+/// The user's choice after a chapter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NextChapter {
-    /// The next one.
+    /// Show the next chapter.
     Forward,
-    /// The one before.
+    /// Show the previous chapter.
     Back,
-    /// A list of all, and the same question again.
+    /// List the chapters, and ask again.
     List,
-    /// This one; the first is 1.
+    /// Show this chapter, counted from 1.
     Chapter(usize),
-    /// Nothing.
+    /// End the demo.
     End,
 }
 
-/// How it ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum DemoStatus {
-    /// All was shown, or all that was wanted.
-    Shown,
-    /// Ctrl-C.
-    Stopped,
+/// A player of chapters.
+pub struct DemoPlayer<'a> {
+    /// The seed of the chapters that name none.
+    pub seed: u64,
+    /// The columns of the window. At most [`MAX_WIDTH`] are used.
+    pub width: usize,
+    /// A flag that stops the running command within milliseconds, and the demo with it.
+    pub stop: Arc<AtomicBool>,
+    /// The stream to write to.
+    pub out: &'a mut dyn Write,
 }
 
-/// What ends it before its end.
-#[derive(Debug, thiserror::Error)]
-pub enum DemoError {
-    /// A scratch cluster cannot be made.
-    #[error(transparent)]
-    Cluster(#[from] Error),
-    /// What is shown cannot be written.
-    #[error(transparent)]
-    Output(#[from] io::Error),
-}
-
-/// Shows chapters on `out`. After each of them `next` is asked what to show; `stop`, once it is set, ends a command that runs
-/// within milliseconds, and the walkthrough with it.
-pub fn run(
-    chapters: &[Chapter],
-    settings: DemoSettings,
-    stop: &Arc<AtomicBool>,
-    next: &mut dyn FnMut() -> NextChapter,
-    out: &mut dyn Write,
-) -> Result<DemoStatus, DemoError> {
-    let mut stage = DemoTerminal { settings, stop, out };
-    let mut number = settings.only.unwrap_or(1);
-    while let Some(chapter) = number.checked_sub(1).and_then(|at| chapters.get(at)) {
-        stage.show((number, chapters.len()), chapter)?;
-        if stop.load(Ordering::Relaxed) {
-            return Ok(DemoStatus::Stopped);
+impl DemoPlayer<'_> {
+    /// Shows the chapter `only`, counted from 1. Without it, starts at the first and asks `next` after each.
+    ///
+    /// # Errors
+    /// [`CommandError::Stopped`] once `stop` is set, and [`CommandError::Output`] if `out` fails.
+    pub fn play(
+        &mut self,
+        chapters: &[Chapter],
+        only: Option<usize>,
+        mut next: impl FnMut() -> NextChapter,
+    ) -> Result<(), CommandError> {
+        let mut number = only.unwrap_or(1);
+        while let Some(chapter) = chapters.get(number.wrapping_sub(1)) {
+            self.say(&format!("--- {number} of {}: {} ---", chapters.len(), chapter.title))?;
+            self.show(chapter)?;
+            number = loop {
+                match if only.is_some() { NextChapter::End } else { next() } {
+                    NextChapter::Forward => break number + 1,
+                    NextChapter::Back => break (number - 1).max(1),
+                    NextChapter::Chapter(chosen) if (1..=chapters.len()).contains(&chosen) => break chosen,
+                    NextChapter::End => return Ok(()),
+                    _ => titles(chapters).try_for_each(|line| self.say(&line))?,
+                }
+            };
         }
-        if settings.only.is_some() {
-            return Ok(DemoStatus::Shown);
-        }
-        number = loop {
-            match next() {
-                NextChapter::Forward => break number + 1,
-                NextChapter::Back => break number.saturating_sub(1).max(1),
-                NextChapter::Chapter(chosen) if (1..=chapters.len()).contains(&chosen) => break chosen,
-                NextChapter::List | NextChapter::Chapter(_) => stage.list(chapters)?,
-                NextChapter::End => return Ok(DemoStatus::Shown),
-            }
-        };
+        Ok(CLOSING.lines().try_for_each(|line| self.say(line))?)
     }
-    CLOSING.iter().try_for_each(|text| stage.say(text))?;
-    Ok(DemoStatus::Shown)
-}
 
-/// Where it is shown.
-struct DemoTerminal<'a> {
-    settings: DemoSettings,
-    stop: &'a Arc<AtomicBool>,
-    out: &'a mut dyn Write,
-}
-
-impl DemoTerminal<'_> {
-    fn show(&mut self, (number, all): (usize, usize), chapter: &Chapter) -> Result<(), DemoError> {
-        self.say(&format!("--- {number} of {all}: {} ---", chapter.title))?;
-        let (mut cluster, _) = Cluster::open(chapter.config(self.settings.seed), Backing::Memory)?;
-        cluster.set_interrupt(Arc::clone(self.stop));
+    fn show(&mut self, chapter: &Chapter) -> Result<(), CommandError> {
+        let (mut cluster, _) = Cluster::open(chapter.config(self.seed), Backing::Memory)?;
+        cluster.set_interrupt(Arc::clone(&self.stop));
         for step in &chapter.steps {
-            if self.stop.load(Ordering::Relaxed) {
-                return Ok(());
-            }
+            self.check_stop()?;
             step.paragraphs().iter().try_for_each(|text| self.say(text))?;
             match step {
                 ChapterStep::Say(_) | ChapterStep::Conclude(_) => {}
-                ChapterStep::Question(_) | ChapterStep::Exercise(_) => {
-                    self.say("[kvsim lesson FILE waits for your answer here]")?
-                }
                 ChapterStep::Type(line, is_quiet) => self.type_line(&mut cluster, line, *is_quiet)?,
+                _ => self.say("[kvsim lesson FILE waits for your answer here]")?,
             }
         }
-        Ok(writeln!(self.out)?)
+        writeln!(self.out)?;
+        self.check_stop()
     }
 
-    fn list(&mut self, chapters: &[Chapter]) -> io::Result<()> {
-        let mut numbered = chapters.iter().enumerate();
-        numbered.try_for_each(|(at, chapter)| self.say(&format!("{:>3}  {}", at + 1, chapter.title)))
+    fn check_stop(&self) -> Result<(), CommandError> {
+        if self.stop.load(Ordering::Relaxed) { Err(stopped("demo")) } else { Ok(()) }
     }
 
     fn say(&mut self, text: &str) -> io::Result<()> {
-        fold(&escape::escaped(text.as_bytes()), self.look().width, 0)
-            .iter()
-            .try_for_each(|line| writeln!(self.out, "{line}"))
+        let lines = fold(&escape::escaped(text.as_bytes()), self.width.min(MAX_WIDTH), 0);
+        lines.iter().try_for_each(|line| writeln!(self.out, "{line}"))
     }
 
+    /// Runs the commands of a line and shows their answers as the prompt does, but without colour.
     fn type_line(&mut self, cluster: &mut Cluster, line: &str, is_quiet: bool) -> io::Result<()> {
-        let look = self.look();
-        let out = &mut *self.out;
-        perform(cluster, line, &mut |answer| match answer {
+        let style = TextStyle { terminal: true, color: false, width: self.width.min(MAX_WIDTH) };
+        let mut print = |answer: Result<Response, CommandError>| match answer {
             _ if is_quiet => Ok(()),
-            Ok(response) => out.write_all(&text::render(&response, look)),
-            Err(error) => out.write_all(&text::error(&error, None, look)),
-        })
-    }
-
-    /// As at a prompt, but without colour, and no wider than everybody's window.
-    fn look(&self) -> TextStyle {
-        TextStyle { terminal: true, color: false, width: self.settings.width.min(MAX_WIDTH) }
-    }
-}
-
-/// Runs the commands of a line as the prompt does, and gives each answer to `tell`.
-fn perform(
-    cluster: &mut Cluster,
-    line: &str,
-    tell: &mut dyn FnMut(Result<Response, CommandError>) -> io::Result<()>,
-) -> io::Result<()> {
-    // A line that cannot be read is a mistake in a chapter, and is shown as one.
-    let statements = match split::statements(line.as_bytes()) {
-        Ok(statements) => statements,
-        Err(error) => return tell(Err(error.into())),
-    };
-    for statement in statements {
-        let parsed = statement.map_err(CommandError::from).and_then(|statement| Ok(parse(statement)?));
-        tell(parsed.and_then(|parsed| execute(cluster, parsed.command, &mut |_| Ok(()))))?;
-        if let Some(report) = cluster.take_clients() {
-            tell(Ok(Response::ClientsEnded(report)))?;
+            Ok(response) => self.out.write_all(&text::render(&response, style)),
+            Err(error) => self.out.write_all(&text::error(&error, None, style)),
+        };
+        let statements = match split::statements(line.as_bytes()) {
+            Ok(statements) => statements,
+            Err(error) => return print(Err(error.into())),
+        };
+        for statement in statements {
+            let parsed = statement.and_then(parse).map_err(CommandError::from);
+            print(parsed.and_then(|parsed| execute(cluster, parsed.command, &mut |_| Ok(()))))?;
+            cluster.take_clients().map_or(Ok(()), |report| print(Ok(Response::ClientsEnded(report))))?;
         }
+        Ok(())
     }
-    Ok(())
 }
 
-/// The width it is set in where there is room.
+/// Returns the numbered titles of the chapters, one a line.
+pub fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
+    (1..).zip(chapters).map(|(number, chapter)| format!("{number:>3}  {}", chapter.title))
+}
+
+/// Returns the error for Ctrl-C during a command that runs on clusters of its own.
+pub fn stopped(command: &'static str) -> CommandError {
+    CommandError::Stopped { command, holds: ": the cluster is as it was".to_owned() }
+}
+
+/// The most columns that a chapter uses.
 pub const MAX_WIDTH: usize = 80;
+
+/// The text after the last chapter.
+const CLOSING: &str = "\
+--- That was it. Now you, at the prompt of kvsim: ---
+put apple 1; kill node2; get apple; restart node2
+explain get apple     shows every message
+addnode node4         moves a share of the keys
+help                  lists commands and topics; help quorum explains one";
 
 #[cfg(test)]
 mod tests;

@@ -1,14 +1,14 @@
 use super::*;
 
-fn shown(settings: DemoSettings) -> String {
+fn played(chapters: &[Chapter], only: Option<usize>, seed: u64, width: usize) -> String {
     let mut out = Vec::new();
-    let ending = run(&tour(), settings, &Arc::default(), &mut || NextChapter::Forward, &mut out).unwrap();
-    assert_eq!(ending, DemoStatus::Shown);
+    let mut player = DemoPlayer { seed, width, stop: Arc::default(), out: &mut out };
+    player.play(chapters, only, || NextChapter::Forward).unwrap();
     String::from_utf8(out).unwrap()
 }
 
 fn whole(seed: u64, width: usize) -> String {
-    shown(DemoSettings { only: None, seed, width })
+    played(&tour(), None, seed, width)
 }
 
 #[test]
@@ -16,7 +16,7 @@ fn it_is_the_same_every_time_and_each_chapter_alone() {
     let all = whole(1, 80);
     assert_eq!(all, whole(1, 200), "wider windows change nothing");
     for number in 1..=tour().len() {
-        let alone = shown(DemoSettings { only: Some(number), seed: 1, width: 80 });
+        let alone = played(&tour(), Some(number), 1, 80);
         assert!(all.contains(&alone), "chapter {number}");
     }
 }
@@ -35,7 +35,7 @@ fn it_fits_the_window() {
 fn each_chapter_fits_an_ordinary_window() {
     for seed in 1..=3 {
         for number in 1..=tour().len() {
-            let text = shown(DemoSettings { only: Some(number), seed, width: 80 });
+            let text = played(&tour(), Some(number), seed, 80);
             assert!(text.lines().count() < 24, "seed {seed}: {} lines\n{text}", text.lines().count());
         }
     }
@@ -84,8 +84,8 @@ fn its_sentences_are_true() {
 fn it_stops_at_once() {
     let stop = Arc::new(AtomicBool::new(true));
     let mut out = Vec::new();
-    let settings = DemoSettings { only: None, seed: 1, width: 80 };
-    assert_eq!(run(&tour(), settings, &stop, &mut || NextChapter::Forward, &mut out).unwrap(), DemoStatus::Stopped);
+    let ended = DemoPlayer { seed: 1, width: 80, stop, out: &mut out }.play(&tour(), None, || NextChapter::Forward);
+    assert!(matches!(ended, Err(CommandError::Stopped { .. })));
     assert!(out.len() < 100);
 }
 
@@ -95,21 +95,18 @@ fn one_goes_forward_back_and_to_any_chapter() {
         [NextChapter::Chapter(11), NextChapter::List, NextChapter::Back, NextChapter::Chapter(99), NextChapter::End]
             .into_iter();
     let mut out = Vec::new();
-    let settings = DemoSettings { only: None, seed: 1, width: 80 };
-    let ending = run(&tour(), settings, &Arc::default(), &mut || answers.next().unwrap(), &mut out).unwrap();
+    let mut player = DemoPlayer { seed: 1, width: 80, stop: Arc::default(), out: &mut out };
+    player.play(&tour(), None, || answers.next().unwrap()).unwrap();
     let text = String::from_utf8(out).unwrap();
     let shown: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("--- ")?.split(" of ").next()).collect();
-    assert_eq!((ending, shown), (DemoStatus::Shown, vec!["1", "11", "10"]));
+    assert_eq!(shown, ["1", "11", "10"]);
     assert_eq!(text.matches("\n  5  What is a stale read?\n").count(), 2, "{text}");
 }
 
 #[test]
 fn anybodys_script_is_shown() {
     let chapters = read("# A note.\n#: One,\n#: two.\nput a 1\n\nget a  # answers not shown\n", "mine").unwrap();
-    let mut out = Vec::new();
-    let settings = DemoSettings { only: None, seed: 1, width: 80 };
-    run(&chapters, settings, &Arc::default(), &mut || NextChapter::Forward, &mut out).unwrap();
-    let text = String::from_utf8(out).unwrap();
+    let text = played(&chapters, None, 1, 80);
     assert!(text.starts_with("--- 1 of 1: mine ---\nOne, two.\nkvsim> put a 1\n[node2] PUT a = 1\n"), "{text}");
     assert!(text.contains("\nkvsim> get a  # answers not shown\n\n"), "{text}");
     assert!(read("# nothing\n", "mine").is_err());

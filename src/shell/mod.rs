@@ -1,215 +1,196 @@
-//! The prompt, scripts and pipes: where lines come from and where answers go.
+//! The prompt, scripts and pipes: reads lines, runs their commands and prints the answers.
 //!
-//! [`run`] opens a cluster, says on what, runs lines until they end, and closes it; `run_live` does the same on nodes that
-//! are processes of their own. A terminal gets an editor with
-//! history; everything else is read line by line as it arrives, with line numbers in its errors. Results go to
-//! standard output, the rest (errors, notes, opening and closing lines) to standard error, except at a prompt in
-//! text, which is a conversation. Ctrl-C stops what runs and leaves the cluster sound: a prompt is there again, a
-//! script ends.
+//! [`run`] opens a simulated cluster, runs lines until they end, and closes it. [`run_live`] does the same on nodes that
+//! are processes. A terminal gets a line editor with history. Other input is read line by line as it arrives, and its
+//! errors have line numbers. Answers go to standard output. Errors and notes go to standard error, except at a prompt
+//! in text format. Ctrl-C stops the running command and leaves the cluster sound: the prompt returns, a script ends.
+//!
+//! Everything that needs a session is here too: undo, saving, lessons and the page in the browser. The commands
+//! themselves are in [`command`](crate::command).
+//!
+//! Tests: `tests/cli_scripts.rs` (the golden scripts in `tests/scripts`), the other `tests/cli_*.rs`,
+//! `tests/fuzzing/scripts.rs`, and the `tests.rs` beside the files.
 
-mod batch;
 mod complete;
-mod error;
-mod inevitable;
 mod interrupt;
 mod lesson;
-mod live;
 mod open;
 mod output;
 mod prompt;
 mod query;
-mod replay_script;
 mod sandbox;
 mod save;
 mod script;
 mod session;
 mod simulated;
-mod snapshot;
-mod subject;
 mod ui;
 mod undo;
 
-use std::io::{self, Cursor, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
-use std::sync::mpsc::SyncSender;
 
-pub use batch::{LessonOptions, lesson, save_seed};
-pub use error::ShellError;
-pub use live::{LiveOptions, run_live};
-pub use output::{OutputFormat, Printer, standard_look as look};
-pub use query::run_query;
-pub use sandbox::{DemoOptions, walkthrough};
-pub use session::{Flow, Session};
-pub use ui::{UiOptions, run_ui};
-
+use self::interrupt::CtrlC;
+pub use self::output::{OutputFormat, Printer, stdout_style};
+pub use self::query::run_query;
+pub use self::sandbox::{demo, lesson, save_seed};
+use self::script::Script;
+use self::session::{Flow, LineContext, Session, Subject};
+pub use self::ui::run_ui;
 use crate::cluster::ClusterConfig;
 use crate::command::CommandError;
-use interrupt::CtrlC;
-use save::SaveTarget;
-use script::{Lines, NextLine};
-use session::{LineContext, LineOrigin};
-use simulated::SimSession;
+use crate::error::Error;
+use crate::serve::client::{ClientFlags, LiveClient};
 
-/// What a run of the program is to do.
+/// The settings of a session.
 #[derive(Clone, Debug, Default)]
 pub struct SessionOptions {
-    /// How the cluster is made.
+    /// The configuration of the cluster.
     pub config: ClusterConfig,
-    /// `--replicas`, if it was given.
+    /// `--replicas`, if it was given. A data directory must agree with it.
     pub copies: Option<u8>,
-    /// `--vnodes`, if it was given.
+    /// `--vnodes`, if it was given. A data directory must agree with it.
     pub vnodes: Option<u16>,
-    /// `--nodes`, if it was given: nodes of a new cluster, three otherwise.
+    /// `--nodes`, if it was given. Without it a new cluster has three.
     pub nodes: Option<usize>,
-    /// The data directory; in memory without one.
+    /// The data directory; `None` keeps the data in memory.
     pub directory: Option<PathBuf>,
     /// Text or JSON.
     pub format: OutputFormat,
-    /// Whether a script stops at its first error.
+    /// True to stop a script at its first error.
     pub bail: bool,
-    /// Where the lines come from.
+    /// The source of the lines.
     pub input: LineSource,
     /// `--save`: the file that the session is saved in at its end.
     pub save: Option<PathBuf>,
 }
 
-/// Where the lines come from.
+impl SessionOptions {
+    /// Returns true if a person types the lines at a prompt.
+    fn is_interactive(&self) -> bool {
+        matches!(self.input, LineSource::Standard) && is_on_terminal()
+    }
+
+    fn printer(&self) -> Printer {
+        Printer::standard(self.format, self.is_interactive())
+    }
+}
+
+/// The source of a session's lines.
 #[derive(Clone, Debug, Default)]
 pub enum LineSource {
-    /// The prompt if there is a terminal, otherwise whatever is piped in.
+    /// The prompt if there is a terminal, otherwise standard input.
     #[default]
     Standard,
     /// Standard input, as a script.
     Piped,
     /// A file.
     File(PathBuf),
-    /// The text itself.
+    /// The text of `-c`.
     Text(String),
 }
 
-/// How a session ended.
+/// The outcome of a session or another subcommand. Its number is the program's exit code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SessionStatus {
-    /// Every command of a script did what was asked. A prompt, where each failure has been seen, always ends so.
-    Done,
-    /// A command of a script failed, or a check.
-    Failed,
-    /// An argument of the program has a wrong value.
-    WrongArguments,
-    /// A script was stopped by Ctrl-C.
-    Interrupted,
+    /// Every command succeeded. A prompt always ends so, since the user has seen each failure.
+    Done = 0,
+    /// A command or a check failed.
+    Failed = 1,
+    /// An argument of the program is wrong.
+    WrongArguments = 2,
+    /// Ctrl-C stopped it: 128 plus the number of SIGINT.
+    Interrupted = 130,
 }
 
 impl SessionStatus {
-    /// What the program returns.
-    pub fn exit_code(self) -> u8 {
+    /// Returns `Done` or `Failed`.
+    pub fn of(succeeded: bool) -> SessionStatus {
+        if succeeded { SessionStatus::Done } else { SessionStatus::Failed }
+    }
+}
+
+/// An error that ends a session before its lines do. The cluster is closed.
+#[derive(Debug, thiserror::Error)]
+pub enum ShellError {
+    /// The cluster could not be opened or closed.
+    #[error(transparent)]
+    Cluster(#[from] Error),
+    /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
+    #[error(
+        "KV-E140 {0}; leave the flag out and use addnode or removenode, or start a new cluster with --ephemeral or another --data-dir"
+    )]
+    Members(String),
+    /// E144: `kvsim ui` cannot listen on the port.
+    #[error("KV-E144 cannot listen on port {0}: {1}; choose another --port, or leave the flag out")]
+    Port(u16, io::Error),
+    /// The script cannot be read, or the session cannot be saved.
+    #[error(transparent)]
+    Script(#[from] CommandError),
+    /// Answers cannot be written.
+    #[error("standard output cannot be written")]
+    Output(#[from] io::Error),
+    /// The demo cannot be written.
+    #[error(transparent)]
+    Demo(io::Error),
+    /// The line editor failed.
+    #[error("the terminal cannot be read")]
+    Terminal(#[from] rustyline::error::ReadlineError),
+}
+
+impl ShellError {
+    /// Returns the code that users search for. A broken stream has none.
+    pub fn code(&self) -> Option<&'static str> {
         match self {
-            SessionStatus::Done => 0,
-            SessionStatus::Failed => 1,
-            SessionStatus::WrongArguments => 2,
-            SessionStatus::Interrupted => interrupt::EXIT_CODE,
+            ShellError::Cluster(error) => Some(error.code()),
+            ShellError::Members(_) => Some("KV-E140"),
+            ShellError::Port(..) => Some("KV-E144"),
+            ShellError::Script(error) => error.code(),
+            ShellError::Demo(_) | ShellError::Output(_) | ShellError::Terminal(_) => None,
         }
     }
 }
 
-/// Runs a session.
+/// Runs a session on a simulated cluster.
 ///
-/// A reader that goes away (`kvsim .. | head -1`) ends the session quietly. Whatever happens, the cluster is closed
-/// and its logs are synced before this returns.
+/// A reader that goes away (`kvsim .. | head -1`) ends the session quietly. In every case the cluster is closed and
+/// its logs are synced before this returns.
 pub fn run(options: &SessionOptions) -> Result<SessionStatus, ShellError> {
-    let (output, interactive) = detect_terminal(options.format, &options.input);
-    let session = begin(options, output, interactive)?;
-    run_to_the_end(session, &options.input, options.bail, interactive)
+    run_to_the_end(open::session(options, options.printer())?, options)
 }
 
-/// Where answers go, and whether a person types at a prompt.
-fn detect_terminal(format: OutputFormat, input: &LineSource) -> (Printer, bool) {
-    let interactive = matches!(input, LineSource::Standard) && io::stdin().is_terminal() && io::stdout().is_terminal();
-    (Printer::standard(format, interactive), interactive)
-}
-
-fn run_to_the_end(
-    mut session: Session,
-    input: &LineSource,
-    bail: bool,
-    interactive: bool,
-) -> Result<SessionStatus, ShellError> {
-    let ran = if interactive { run_prompt(&mut session) } else { run_script(&mut session, input, bail) };
-    end(session, ran, interactive)
-}
-
-/// As [`run`] for a script, with its answers in `output`; Ctrl-C is left to the program that calls.
+/// Runs a script as [`run`] does, but prints to `output` and installs no handler for Ctrl-C.
 pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStatus, ShellError> {
-    let mut session = begin(options, output, false)?;
-    let ran = lines(&options.input).and_then(|(lines, name, _)| run_lines(&mut session, lines, &name, options.bail));
-    end(session, ran, false)
+    let mut session = open::session(options, output)?;
+    let ran = run_script(&mut session, options, false);
+    session.end(ran, false)
 }
 
-fn begin(options: &SessionOptions, mut output: Printer, interactive: bool) -> Result<Session, ShellError> {
-    let target =
-        options.save.as_ref().map(|path| SaveTarget::of_flag(path, options.directory.as_deref())).transpose()?;
-    let (cluster, journal, opened) = open::open(options)?;
-    output.notice(&open::opening(&cluster, &opened, options.directory.as_deref()));
-    opened.notes.iter().for_each(|note| output.note(note));
-    if interactive {
-        output.notice(&open::suggestions(&cluster));
+/// Runs a session on live nodes.
+pub fn run_live(flags: ClientFlags, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+    let (mut client, opening) = LiveClient::connect(flags, options.config.clone())?;
+    let mut output = options.printer();
+    output.greet(&opening, &client.take_notes(), options.is_interactive().then(|| client.suggestions()));
+    run_to_the_end(Session::new(Subject::Live(Box::new(client)), output), options)
+}
+
+fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+    let interactive = options.is_interactive();
+    let ran = if interactive { prompt::run(&mut session) } else { run_script(&mut session, options, true) };
+    session.end(ran, interactive)
+}
+
+fn run_script(session: &mut Session, options: &SessionOptions, handles_ctrl_c: bool) -> Result<Flow, ShellError> {
+    let script = Script::of(&options.input)?;
+    if handles_ctrl_c {
+        session.set_interrupt(CtrlC::listen(script.waker.clone()));
     }
-    let mut subject = SimSession::new(cluster, journal, options.directory.clone());
-    if !opened.is_new {
-        let note = "the script lacks what the data directory held at the start, so it ends with another event hash";
-        subject.script.lacks(note.to_owned());
+    match script.run(session, LineContext { bail: options.bail, ..LineContext::default() }) {
+        Err(CommandError::Output(error)) => Err(error.into()),
+        ran => Ok(ran?),
     }
-    let mut session = Session::new(Box::new(subject), output);
-    (session.save_at_end, session.data_dir) = (target, options.directory.clone());
-    Ok(session)
 }
 
-fn end(mut session: Session, ran: Result<Flow, ShellError>, interactive: bool) -> Result<SessionStatus, ShellError> {
-    let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { session.save() } else { Ok(()) };
-    let closed = session.close();
-    let was_stopped = match ran {
-        Err(ShellError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => false,
-        Err(error) => return Err(error),
-        Ok(flow) => flow == Flow::Interrupted,
-    };
-    let succeeded = closed?;
-    saved?;
-    Ok(match succeeded || interactive {
-        _ if was_stopped => SessionStatus::Interrupted,
-        true => SessionStatus::Done,
-        false => SessionStatus::Failed,
-    })
-}
-
-fn run_prompt(session: &mut Session) -> Result<Flow, ShellError> {
-    let interrupt = CtrlC::listen(None);
-    session.set_interrupt(interrupt.clone());
-    prompt::run(session, &interrupt).map(|()| Flow::Exit)
-}
-
-fn run_script(session: &mut Session, input: &LineSource, bail: bool) -> Result<Flow, ShellError> {
-    let (lines, name, waiting) = lines(input)?;
-    session.set_interrupt(CtrlC::listen(waiting));
-    run_lines(session, lines, &name, bail)
-}
-
-fn run_lines(session: &mut Session, lines: Lines, name: &str, bail: bool) -> Result<Flow, ShellError> {
-    script::run(session, lines, name, LineContext { bail, ..LineContext::new(LineOrigin::User) }).map_err(|error| {
-        match error {
-            CommandError::Output(error) => error.into(),
-            error => error.into(),
-        }
-    })
-}
-
-/// The lines, what they are called, and where to say that waiting for them is over.
-fn lines(input: &LineSource) -> Result<(Lines, String, Option<SyncSender<NextLine>>), ShellError> {
-    Ok(match input {
-        LineSource::Standard | LineSource::Piped => {
-            let (lines, waiting) = Lines::of_standard_input();
-            (lines, "standard input".to_owned(), Some(waiting))
-        }
-        LineSource::Text(text) => (Lines::Here(Box::new(Cursor::new(text.clone()))), "-c".to_owned(), None),
-        LineSource::File(path) => Lines::of_file(path).map(|(lines, name)| (lines, name, None))?,
-    })
+/// Returns true if standard input and output are a terminal, so that the user can be asked.
+fn is_on_terminal() -> bool {
+    io::stdin().is_terminal() && io::stdout().is_terminal()
 }

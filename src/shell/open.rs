@@ -1,94 +1,72 @@
-//! Opening a cluster, and what is said about it.
+//! Opens a session on a simulated cluster, and prints its first lines.
 
 use std::path::Path;
 
 use super::complete::free_id;
-use super::undo::UndoLog;
-use super::{SessionOptions, ShellError};
+use super::save::SaveTarget;
+use super::session::{Session, Subject};
+use super::simulated::SimSession;
+use super::{Printer, SessionOptions, ShellError};
 use crate::cluster::{Backing, Cluster, ClusterConfig, OpenReport};
 use crate::command::escape;
-use crate::command::render::grouped;
+use crate::command::render::counted;
+use crate::command::script_header::DEFAULT_NODES;
 use crate::error::Error;
 use crate::storage::directory::LockedDir;
-use crate::types::Levels;
+use crate::types::{Level, Levels};
 
-/// Nodes of a new cluster unless told otherwise.
-pub(super) const DEFAULT_NODES: usize = 3;
-
-/// Opens the cluster. A new one gets its nodes, `node1` and so on; one that was recovered keeps its own.
-pub(super) fn open(options: &SessionOptions) -> Result<(Cluster, UndoLog, OpenReport), ShellError> {
-    let locked = options.directory.as_deref().map(LockedDir::lock).transpose().map_err(Error::from)?;
-    let config = ClusterConfig { nodes: options.nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
-    let journal = UndoLog::new(config.clone(), locked.as_ref());
-    let SessionOptions { copies, vnodes, .. } = *options;
-    let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies, vnodes });
-    let (cluster, opened) = Cluster::open(config, backing)?;
-    let members: Vec<String> = cluster.nodes().into_iter().map(|node| node.id).collect();
-    match (options.nodes, &options.directory) {
-        (Some(asked), Some(path)) if asked != members.len() => {
-            cluster.close()?;
-            Err(ShellError::Members { asked, directory: escape::path(path), members })
-        }
-        _ => Ok((cluster, journal, opened)),
+/// Opens the session. A new cluster gets the nodes `node1` and so on; a recovered one keeps its own.
+pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session, ShellError> {
+    let (directory, SessionOptions { copies, vnodes, nodes, .. }) = (options.directory.as_deref(), options);
+    let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
+    let locked = directory.map(LockedDir::lock).transpose().map_err(Error::from)?;
+    let config = ClusterConfig { nodes: nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
+    let backing =
+        locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies: *copies, vnodes: *vnodes });
+    let (simulated, opened) = SimSession::open(config, backing)?;
+    let (cluster, ids) = (&simulated.cluster, node_ids(&simulated.cluster));
+    if let (Some(asked), Some(path)) = (nodes.filter(|asked| *asked != ids.len()), directory) {
+        simulated.cluster.close()?;
+        let found = format!("{}, which has {} ({})", escape::path(path), plural(ids.len(), "node"), ids.join(", "));
+        return Err(ShellError::Members(format!("--nodes {asked} contradicts {found}")));
     }
+    let suggestions = options.is_interactive().then(|| suggestions(&ids));
+    output.greet(&opening(cluster, &opened, directory), &opened.notes, suggestions);
+    let mut session = Session::new(Subject::Simulated(simulated), output);
+    (session.save_at_end, session.data_dir) = (target, options.directory.clone());
+    Ok(session)
 }
 
-/// `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, ./kvsim-data (new)`.
-pub(super) fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
-    let config = cluster.config();
-    let nodes = cluster.nodes().len();
-    let copies = usize::from(config.copies);
+fn node_ids(cluster: &Cluster) -> Vec<String> {
+    cluster.nodes().into_iter().map(|node| node.id).collect()
+}
+
+/// Returns a line such as `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, ./kvsim-data (new)`.
+fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
+    let ClusterConfig { copies, seed, levels: Levels { read, write }, .. } = *cluster.config();
+    let (nodes, copies) = (cluster.nodes().len(), usize::from(copies));
     let replicas = if nodes == 0 { copies } else { copies.min(nodes) };
-    let Levels { read, write } = config.levels;
-    let needs = match read == write {
-        true => format!("{} {}", read.name(), read.need(replicas)),
-        false => {
-            format!("read {} {}, write {} {}", read.name(), read.need(replicas), write.name(), write.need(replicas))
-        }
-    };
-    let place = match directory {
+    let need = |level: Level| format!("{} {}", level.name(), level.need(replicas));
+    let needs = if read == write { need(read) } else { format!("read {}, write {}", need(read), need(write)) };
+    let records = counted(opened.recovered.iter().map(|(_, records)| records).sum(), "record");
+    let place = match directory.map(escape::path) {
         None => "in memory".to_owned(),
-        Some(path) if opened.is_new => format!("{} (new)", escape::path(path)),
-        Some(path) => {
-            let records = match opened.recovered.iter().map(|(_, records)| records).sum() {
-                1 => "1 record".to_owned(),
-                records => format!("{} records", grouped(records)),
-            };
-            format!("{} (recovered: {records} in {})", escape::path(path), counted(opened.recovered.len(), "log"))
-        }
+        Some(path) if opened.is_new => format!("{path} (new)"),
+        Some(path) => format!("{path} (recovered: {records} in {})", plural(opened.recovered.len(), "log")),
     };
-    format!(
-        "{}, {}, {needs}, virtual time, seed {}, {place}",
-        counted(nodes, "node"),
-        counted(copies, "replica"),
-        config.seed,
-    )
+    format!("{}, {}, {needs}, virtual time, seed {seed}, {place}", plural(nodes, "node"), plural(copies, "replica"))
 }
 
-/// The commands a new user may try: only such as work now.
-pub(super) fn suggestions(cluster: &Cluster) -> String {
-    let nodes = cluster.nodes();
-    let taken: Vec<String> = nodes.iter().map(|node| node.id.clone()).collect();
-    let free = free_id(&taken);
-    let mut each = Vec::new();
-    if !nodes.is_empty() {
-        each.extend(["put apple 1".to_owned(), "explain get apple".to_owned()]);
-    }
-    each.extend(free.map(|id| format!("addnode {id}")));
-    if nodes.len() > 1 {
-        each.extend(nodes.get(1).map(|node| format!("kill {}", node.id)));
-    }
-    each.push("help".to_owned());
-    format!("Try: {}", each.join(" | "))
+/// Returns commands for a new user that work on a cluster with these nodes.
+fn suggestions(nodes: &[String]) -> String {
+    let keys = if nodes.is_empty() { "" } else { "put apple 1 | explain get apple | " };
+    let kill = nodes.get(1).map_or(String::new(), |node| format!("kill {node} | "));
+    format!("Try: {keys}addnode {} | {kill}help", free_id(nodes))
 }
 
-/// `3 logs synced in ./kvsim-data`.
-pub(super) fn closing(logs: usize, directory: &Path) -> String {
-    format!("{} synced in {}", counted(logs, "log"), escape::path(directory))
-}
-
-fn counted(number: usize, noun: &str) -> String {
-    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
+/// Returns `1 node` or `1024 nodes`. Unlike [`counted`], it does not group the digits.
+pub fn plural(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Where answers and errors go, in which form.
+//! Prints answers, errors, notes and progress bars, as text or JSON.
 
 use std::io::{self, IsTerminal, Write};
 
@@ -10,178 +10,156 @@ use crate::command::render::{TextStyle, TextWriter, bytes, clock, json, text};
 use crate::command::response::LoadProgress;
 use crate::command::{CommandError, Milestone, Response};
 
-/// `--format`.
+/// The value of `--format`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum OutputFormat {
-    /// For people.
+    /// Text for people.
     #[default]
     Text,
-    /// One object a line.
+    /// One JSON object a line.
     Json,
 }
 
-/// Two streams: results, and everything else.
+/// The output of a session: one stream for answers, one for errors and notes.
 pub struct Printer {
-    format: OutputFormat,
-    results: Box<dyn Write>,
-    results_look: TextStyle,
-    asides: Box<dyn Write>,
-    asides_look: TextStyle,
+    pub(super) format: OutputFormat,
+    pub(super) answers: Box<dyn Write>,
+    answer_style: TextStyle,
+    pub(super) notes: Box<dyn Write>,
+    note_style: TextStyle,
     progress: Option<ProgressBar>,
 }
 
 impl Printer {
-    /// Standard output and standard error. `interactive`: a person talks to the prompt, so that in text everything
-    /// is part of one conversation.
+    /// Returns a printer to standard output and standard error. An `interactive` prompt in text uses only the first.
     pub fn standard(format: OutputFormat, interactive: bool) -> Printer {
-        let results_look = look(&io::stdout(), io::stdout().is_terminal());
-        let (asides, asides_look): (Box<dyn Write>, TextStyle) = if interactive && format == OutputFormat::Text {
-            (Box::new(io::stdout()), results_look)
-        } else {
-            (Box::new(io::stderr()), look(&io::stderr(), io::stderr().is_terminal()))
+        let (notes, note_style): (Box<dyn Write>, _) = match interactive && format == OutputFormat::Text {
+            true => (Box::new(io::stdout()), stdout_style()),
+            false => (Box::new(io::stderr()), style_of(&io::stderr())),
         };
-        Printer { format, results: Box::new(io::stdout()), results_look, asides, asides_look, progress: None }
+        Printer { answer_style: stdout_style(), note_style, ..Printer::to(format, Box::new(io::stdout()), notes) }
     }
 
-    /// Two streams that are no terminals.
-    pub fn to(format: OutputFormat, results: Box<dyn Write>, asides: Box<dyn Write>) -> Printer {
-        let (results_look, asides_look) = (TextStyle::default(), TextStyle::default());
-        Printer { format, results, results_look, asides, asides_look, progress: None }
+    /// Returns a printer to two streams that are no terminals.
+    pub fn to(format: OutputFormat, answers: Box<dyn Write>, notes: Box<dyn Write>) -> Printer {
+        let style = TextStyle::default();
+        Printer { format, answers, answer_style: style, notes, note_style: style, progress: None }
     }
 
-    /// Discards everything.
+    /// Returns a printer that discards everything.
     pub(super) fn silent() -> Printer {
         Printer::to(OutputFormat::Text, Box::new(io::sink()), Box::new(io::sink()))
     }
 
-    /// Discards answers, and writes errors to standard error.
-    pub(super) fn errors_only(format: OutputFormat) -> Printer {
-        Printer { results: Box::new(io::sink()), ..Printer::standard(format, false) }
+    /// Returns the style of answers, with the present width of the terminal.
+    pub(super) fn style(&self) -> TextStyle {
+        fitted(self.answer_style)
     }
 
-    /// Shows an answer that no command asked for, as text among the asides.
-    pub(super) fn aside_answer(&mut self, response: &Response) {
-        self.aside(&text::render(response, fitted(self.asides_look)));
-    }
-
-    /// Shows an error that a lesson is meant to show, among the answers.
-    pub(super) fn expected_failure(&mut self, command: Option<&str>, error: &CommandError) -> io::Result<()> {
-        self.results.write_all(&match self.format {
-            OutputFormat::Text => text::error(error, None, fitted(self.results_look)),
-            OutputFormat::Json => json::error(command, error, None),
-        })
-    }
-
-    /// Where answers go, to be flushed by who writes there, and how wide that is.
-    pub(super) fn results(&mut self) -> (&mut dyn Write, usize) {
-        self.end_progress();
-        (&mut *self.results, fitted(self.results_look).width)
-    }
-
-    /// Both streams.
-    pub(super) fn streams(&mut self) -> (&mut dyn Write, &mut dyn Write) {
-        self.end_progress();
-        (&mut *self.results, &mut *self.asides)
-    }
-
-    /// Text or JSON.
-    pub(super) fn format(&self) -> OutputFormat {
-        self.format
-    }
-
-    /// Whether answers are coloured.
-    pub(super) fn has_color(&self) -> bool {
-        self.results_look.color
-    }
-
-    /// An answer, flushed: whoever reads the line may rely on it.
+    /// Prints an answer and flushes it, since a program may be waiting for it.
     pub(super) fn answer(&mut self, command: &str, response: &Response) -> io::Result<()> {
         self.end_progress();
         let bytes = match self.format {
-            OutputFormat::Text => text::render(response, fitted(self.results_look)),
+            OutputFormat::Text => text::render(response, self.style()),
             OutputFormat::Json => json::render(command, response),
         };
-        self.results.write_all(&bytes)?;
-        self.results.flush()?;
+        self.answers.write_all(&bytes)?;
+        self.answers.flush()?;
         if self.format == OutputFormat::Json {
             response.notes().iter().for_each(|note| self.note(note));
         }
         Ok(())
     }
 
-    /// Shows how far a command has come: as a bar, or for a `load` in JSON as a line.
-    pub(super) fn progress(
-        &mut self,
-        milestone: Milestone,
-        answer: impl FnOnce(LoadProgress) -> Response,
-    ) -> io::Result<()> {
-        if let (OutputFormat::Json, Milestone::Loaded(loaded)) = (self.format, milestone) {
-            return self.answer("load", &answer(loaded));
-        }
-        self.bar(milestone);
-        Ok(())
+    /// Prints an answer that no command asked for, as text among the notes.
+    pub(super) fn answer_as_note(&mut self, response: &Response) {
+        self.write_note(&text::render(response, fitted(self.note_style)));
     }
 
-    /// Draws a bar on standard error, if that is a terminal.
-    pub(super) fn bar(&mut self, milestone: Milestone) {
+    /// Prints an error among the notes.
+    pub(super) fn failure(&mut self, command: Option<&str>, error: &CommandError, line: Option<u64>) {
+        self.end_progress();
+        self.write_note(&self.render_error(command, error, line, self.note_style));
+    }
+
+    /// Prints an error that a lesson is meant to show, among the answers.
+    pub(super) fn expected_failure(&mut self, command: Option<&str>, error: &CommandError) -> io::Result<()> {
+        self.answers.write_all(&self.render_error(command, error, None, self.answer_style))
+    }
+
+    fn render_error(&self, name: Option<&str>, error: &CommandError, line: Option<u64>, style: TextStyle) -> Vec<u8> {
+        match self.format {
+            OutputFormat::Text => text::error(error, line, fitted(style)),
+            OutputFormat::Json => json::error(name, error, line),
+        }
+    }
+
+    /// Shows the progress of a command as a bar. A `load` in JSON prints a line instead, which `answer` makes.
+    pub(super) fn progress(&mut self, milestone: Milestone, answer: fn(LoadProgress) -> Response) -> io::Result<()> {
+        match (self.format, milestone) {
+            (OutputFormat::Json, Milestone::Loaded(loaded)) => self.answer("load", &answer(loaded)),
+            _ => self.bar(milestone),
+        }
+    }
+
+    /// Draws a progress bar on standard error, if that is a terminal. It never fails.
+    pub(super) fn bar(&mut self, milestone: Milestone) -> io::Result<()> {
         let (done, total, text) = match milestone {
             Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, [read, all].map(bytes)),
             Milestone::Advanced(played, all) => (played.0, all.0, [played, all].map(clock)),
         };
-        let style =
-            || ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
+        let style = || ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or(ProgressStyle::default_bar());
         let bar = self.progress.get_or_insert_with(|| ProgressBar::new(total).with_style(style()));
         bar.set_message(text.join(" of "));
         bar.set_length(total);
         bar.set_position(done);
+        Ok(())
     }
 
-    /// An error, on the stream for asides. That this stream may be closed does not end the session.
-    pub(super) fn failure(&mut self, command: Option<&str>, error: &CommandError, line: Option<u64>) {
-        self.end_progress();
-        let bytes = match self.format {
-            OutputFormat::Text => text::error(error, line, fitted(self.asides_look)),
-            OutputFormat::Json => json::error(command, error, line),
-        };
-        self.aside(&bytes);
+    /// Removes the progress bar. Call it before writing to the streams directly.
+    pub(super) fn end_progress(&mut self) {
+        self.progress.take().into_iter().for_each(|bar| bar.finish_and_clear());
     }
 
-    /// An opening or closing line.
+    /// Prints the first lines of a session.
+    pub(super) fn greet(&mut self, opening: &str, notes: &[String], suggestions: Option<String>) {
+        self.notice(opening);
+        notes.iter().for_each(|note| self.note(note));
+        suggestions.iter().for_each(|line| self.notice(line));
+    }
+
+    /// Prints a dim line among the notes.
     pub(super) fn notice(&mut self, text: &str) {
-        let mut page = TextWriter::new(fitted(self.asides_look));
-        page.dim(text);
-        self.aside(&page.into_bytes());
+        let mut writer = TextWriter::new(fitted(self.note_style));
+        writer.dim(text);
+        self.write_note(&writer.into_bytes());
     }
 
-    /// A note: a complete sentence.
+    /// Prints a sentence behind `note: `.
     pub(super) fn note(&mut self, text: &str) {
         self.notice(&text::with_prefix("note: ", text));
     }
 
-    fn aside(&mut self, bytes: &[u8]) {
-        let _ = self.asides.write_all(bytes).and_then(|()| self.asides.flush());
-    }
-
-    fn end_progress(&mut self) {
-        if let Some(bar) = self.progress.take() {
-            bar.finish_and_clear();
-        }
+    /// Ignores errors: a closed stream for notes does not end the session.
+    fn write_note(&mut self, bytes: &[u8]) {
+        let _ = self.notes.write_all(bytes).and_then(|()| self.notes.flush());
     }
 }
 
-/// How standard output looks.
-pub fn standard_look() -> TextStyle {
-    look(&io::stdout(), io::stdout().is_terminal())
+/// Returns the style of text on standard output.
+pub fn stdout_style() -> TextStyle {
+    style_of(&io::stdout())
 }
 
-/// Colour only on a terminal that can show it, and never with `NO_COLOR`.
-fn look<S: anstream::stream::RawStream>(stream: &S, terminal: bool) -> TextStyle {
+/// Uses colour only on a terminal that can show it, and never with `NO_COLOR`.
+fn style_of(stream: &(impl anstream::stream::RawStream + IsTerminal)) -> TextStyle {
+    let terminal = IsTerminal::is_terminal(stream);
     let color = terminal && AutoStream::choice(stream) != ColorChoice::Never;
     fitted(TextStyle { terminal, color, ..TextStyle::default() })
 }
 
-/// As wide as the terminal is now: its window may have been resized.
-fn fitted(look: TextStyle) -> TextStyle {
+/// Returns `style` with the present width of the terminal, whose window may have been resized.
+fn fitted(style: TextStyle) -> TextStyle {
     let size = || [Term::stdout(), Term::stderr()].iter().find_map(Term::size_checked);
-    look.terminal.then(size).flatten().map_or(look, |(_, columns)| TextStyle { width: columns.into(), ..look })
+    style.terminal.then(size).flatten().map_or(style, |(_, columns)| TextStyle { width: columns.into(), ..style })
 }

@@ -1,32 +1,28 @@
 //! The prompt: a line editor with history, completion and hints, on a terminal.
 //!
-//! Enter inside quotes goes on to another line. A paste of several lines arrives as one text and is run line by line;
-//! the splitter knows which line ends are inside quotes. Of a pasted session only the commands are run. Lines that
-//! arrive together without being a paste, or while a command runs, are run one after the other. Ctrl-C clears the line,
-//! Ctrl-D leaves.
+//! Enter inside quotes continues on another line. A paste of several lines arrives as one text and runs line by line.
+//! From a pasted session only the commands are run. Lines that are typed ahead run one after the other. Ctrl-C clears
+//! the line, Ctrl-D leaves.
 //!
-//! Ctrl-C while a command runs also discards what waits behind it, wherever it waits: the rest of a paste, what the editor
-//! has read ahead, and (the terminal does that by itself) what nobody has read.
+//! Ctrl-C while a command runs also discards all input behind it: the rest of a paste, what the editor has read ahead,
+//! and what is still in the terminal's buffer.
 
 use std::borrow::Cow;
-use std::fs;
-use std::io;
-use std::mem;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::{fs, mem};
 
 use anstyle::Style;
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::{Hint, Hinter};
-use rustyline::history::{FileHistory, History, SearchDirection};
+use rustyline::history::{FileHistory, History};
 use rustyline::validate::{ValidationContext, ValidationResult, Validator};
-use rustyline::{ColorMode, CompletionType, Config, Context, DefaultEditor, Editor};
+use rustyline::{ColorMode, CompletionType, Config, Context, Editor};
 
-use super::ShellError;
 use super::complete::{self, KnownNames};
-use super::interrupt::CtrlC;
-use super::session::{Flow, LineContext, LineOrigin, Session, Terminal};
+use super::session::{Flow, LineOrigin, Session};
+use super::{CtrlC, ShellError, is_on_terminal};
 use crate::clock::time::MonotonicClock;
 use crate::command::grammar::ArgKind;
 use crate::command::split;
@@ -34,60 +30,53 @@ use crate::demo::NextChapter;
 use crate::types::Time;
 
 const PROMPT: &str = "kvsim> ";
-/// Shown on every further line of a quote.
+/// The hint on every further line of a quote.
 const OPEN_QUOTE: &str = "  (a quote is open: close it, or give up with Ctrl-C)";
-/// Between two chapters of the walkthrough.
+/// The question between two chapters of the demo.
 const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
-/// Lines of history that are kept.
+/// The number of lines of history that are kept.
 const HISTORY_LINES: usize = 1_000;
 
 /// Runs lines until `exit`, Ctrl-D or the end of the terminal.
-pub(super) fn run(session: &mut Session, interrupt: &CtrlC) -> Result<(), ShellError> {
-    let has_color = session.output.has_color();
-    let color = if has_color { ColorMode::Enabled } else { ColorMode::Disabled };
+pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
+    session.set_interrupt(CtrlC::listen(None));
+    let has_color = session.output.style().color;
     let config = Config::builder()
         .max_history_size(HISTORY_LINES)?
         .history_ignore_space(true)
         .completion_type(CompletionType::List)
-        .color_mode(color)
+        .color_mode(if has_color { ColorMode::Enabled } else { ColorMode::Disabled })
         .build();
-    let mut typing = LineEditor { editor: Editor::with_config(config.clone())?, interrupt: interrupt.clone() };
-    let history = history_file();
-    if let Some(path) = &history {
-        // History is a convenience: without it the prompt works.
-        let _ = typing.editor.load_history(path);
-    }
-    let mut paste = Paste::default();
+    let (mut editor, mut paste, history) = (Editor::with_config(config.clone())?, Paste::default(), history_file());
+    // The prompt works without its history too.
+    let _ = history.as_ref().map(|path| editor.load_history(path));
     loop {
         let waiting = MonotonicClock::start();
-        let files = FilenameCompleter::new();
-        typing.editor.set_helper(Some(Helper { names: session.names(), files, has_hints: has_color }));
-        let line = match typing.editor.readline(if session.lesson.is_some() { "lesson> " } else { PROMPT }) {
-            Ok(line) => line,
+        editor.set_helper(Some(Helper { names: session.names(), files: FilenameCompleter::new(), has_color }));
+        let line = match editor.readline(if session.lesson.is_some() { "lesson> " } else { PROMPT }) {
             Err(ReadlineError::Interrupted) => continue,
-            Err(ReadlineError::Eof) => return Ok(()),
-            Err(error) => return Err(error.into()),
+            Err(ReadlineError::Eof) => return Ok(Flow::Exit),
+            line => line?,
         };
         if paste.is_output(&line, waiting.now()) {
             continue;
         }
-        if typing.editor.add_history_entry(line.as_str())? {
-            let _ = history.as_ref().map(|path| typing.editor.append_history(path));
+        if editor.add_history_entry(line.as_str())? {
+            let _ = history.as_ref().map(|path| editor.append_history(path));
         }
-        let context = LineContext { terminal: Some(&mut typing), ..LineContext::new(LineOrigin::User) };
-        if session.run_typed(typed_in(&line).as_bytes(), context)? == Flow::Exit {
-            return Ok(());
-        }
-        if interrupt.is_set() {
-            // What the old editor has read ahead goes with it.
-            let history = mem::take(typing.editor.history_mut());
-            typing.editor = Editor::with_history(config.clone(), history)?;
+        // The session borrows the editor for its questions.
+        session.editor = Some(LineEditor { editor, interrupt: session.interrupt.clone() });
+        let flow = session.run_typed(typed_in(&line).as_bytes(), LineOrigin::User)?;
+        let Some(returned) = session.editor.take().filter(|_| flow != Flow::Exit) else { return Ok(Flow::Exit) };
+        editor = returned.editor;
+        if session.interrupt.is_set() {
+            // A new editor drops what the old one has read ahead.
+            editor = Editor::with_history(config.clone(), mem::take(editor.history_mut()))?;
         }
     }
 }
 
-/// The commands in a text from the clipboard. If it is a piece of a session, with prompts and answers, they are what stands
-/// behind the prompts.
+/// Returns the commands in a pasted text. In a piece of a session, these are the lines behind a prompt.
 fn typed_in(text: &str) -> Cow<'_, str> {
     let mut typed: Vec<String> = Vec::new();
     let mut offset = 0;
@@ -104,10 +93,10 @@ fn typed_in(text: &str) -> Cow<'_, str> {
     if typed.is_empty() { text.into() } else { typed.join("\n").into() }
 }
 
-/// Finds the output in a pasted session where the terminal does not mark pastes, so that their lines arrive one by one.
+/// Finds the output in a pasted session on a terminal that does not mark pastes, so that the lines arrive one by one.
 #[derive(Default)]
 struct Paste {
-    /// Whether a line with a prompt has arrived, and no pause since.
+    /// True from a line with a prompt until the next pause.
     is_open: bool,
 }
 
@@ -120,102 +109,80 @@ impl Paste {
     }
 }
 
-/// Nobody types a line as fast as this.
+/// The pause that ends a paste. Nobody types a line this fast.
 const PASTE_GAP: Time = Time(100_000);
 
-/// The line editor.
-struct LineEditor {
+/// A line editor through which commands ask the user.
+pub struct LineEditor {
     editor: Editor<Helper, FileHistory>,
     interrupt: CtrlC,
 }
 
 impl LineEditor {
-    /// The answer to a question of a command that runs: Ctrl-C stops that.
-    fn ask(&mut self, question: &str) -> Result<String, ReadlineError> {
-        // An answer is no command: nothing is offered, and it is not kept.
+    /// Returns an editor for questions outside the prompt, if there is a terminal.
+    pub fn for_questions() -> Option<LineEditor> {
+        Some(LineEditor { editor: is_on_terminal().then(Editor::new)?.ok()?, interrupt: CtrlC::default() })
+    }
+
+    /// Returns the answer in lower case, or `None` after Ctrl-D or Ctrl-C. Ctrl-C also stops the running command.
+    fn ask(&mut self, question: &str) -> Option<String> {
+        // An answer is no command: it has no completion and no history.
         self.editor.set_helper(None);
         let answer = self.editor.readline(question);
         if let Err(ReadlineError::Interrupted) = answer {
-            self.interrupt.set();
+            self.interrupt.set(true);
         }
-        answer
-    }
-}
-
-impl Terminal for LineEditor {
-    fn confirm(&mut self, question: &str) -> bool {
-        self.ask(question).is_ok_and(|answer| is_yes(&answer))
+        Some(answer.ok()?.trim().to_ascii_lowercase())
     }
 
-    fn next_chapter(&mut self) -> NextChapter {
-        next(self.ask(MORE))
+    /// Asks a question, and returns true for yes.
+    pub fn confirm(&mut self, question: &str) -> bool {
+        matches!(self.ask(question).as_deref(), Some("y" | "yes"))
     }
 
-    fn history(&self, limit: usize) -> Vec<(usize, String)> {
+    /// Returns the last `limit` lines that were typed, numbered, oldest first.
+    pub fn history(&self, limit: usize) -> Vec<(usize, String)> {
         let history = self.editor.history();
-        let first = history.len().saturating_sub(limit);
-        let entry = |at: usize| Some((at + 1, history.get(at, SearchDirection::Forward).ok()??.entry.into_owned()));
-        (first..history.len()).filter_map(entry).collect()
+        (1..).zip(history.iter().cloned()).skip(history.len().saturating_sub(limit)).collect()
     }
 }
 
-/// Asks a question where no prompt is; true for yes.
-pub(super) fn confirm(question: &str) -> bool {
-    DefaultEditor::new().and_then(|mut editor| editor.readline(question)).is_ok_and(|answer| is_yes(&answer))
+/// Asks a question outside the prompt. Without a terminal the answer is no.
+pub fn confirm(question: &str) -> bool {
+    LineEditor::for_questions().is_some_and(|mut editor| editor.confirm(question))
 }
 
-/// Asks, where no prompt is, what is next.
-pub(super) fn asker_for_next() -> impl FnMut() -> NextChapter {
-    // One for all questions: it may have read the next answer already.
-    let mut editor = DefaultEditor::new();
-    move || editor.as_mut().map_or(NextChapter::End, |editor| next(editor.readline(MORE)))
-}
-
-/// Ctrl-C and Ctrl-D end the walkthrough, as `q` does.
-fn next(answer: Result<String, ReadlineError>) -> NextChapter {
-    let Ok(answer) = answer else { return NextChapter::End };
-    match answer.trim().to_ascii_lowercase().as_str() {
+/// Asks which chapter of the demo comes next. Without an editor the demo runs through.
+pub fn next_chapter(editor: Option<&mut LineEditor>) -> NextChapter {
+    let Some(editor) = editor else { return NextChapter::Forward };
+    match editor.ask(MORE).as_deref().unwrap_or("q") {
         answer if answer.starts_with('q') => NextChapter::End,
         answer if answer.starts_with('b') => NextChapter::Back,
-        answer if answer.starts_with('l') => NextChapter::List,
         "" | "n" | "next" => NextChapter::Forward,
         answer => answer.parse().map_or(NextChapter::List, NextChapter::Chapter),
     }
 }
 
-fn is_yes(answer: &str) -> bool {
-    matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes")
-}
-
-/// `$XDG_STATE_HOME/kvsim/history`, made readable by its owner only; none if there is no place for it.
+/// Creates `$XDG_STATE_HOME/kvsim/history`, readable by its owner only. Returns `None` if that fails.
 fn history_file() -> Option<PathBuf> {
     let absolute = |name: &str| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?;
-    let folder = state.join("kvsim");
+    let folder = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")))?.join("kvsim");
     fs::create_dir_all(&folder).ok()?;
-    let path = folder.join("history");
-    create_private(&path).ok()?;
+    let (path, mut options) = (folder.join("history"), fs::OpenOptions::new());
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.append(true).create(true).open(&path).ok()?;
+    #[cfg(unix)]
+    fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600)).ok()?;
     Some(path)
 }
 
-#[cfg(unix)]
-fn create_private(path: &Path) -> io::Result<()> {
-    use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-    let file = fs::OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
-    file.set_permissions(fs::Permissions::from_mode(0o600))
-}
-
-#[cfg(not(unix))]
-fn create_private(path: &Path) -> io::Result<()> {
-    fs::OpenOptions::new().append(true).create(true).open(path).map(drop)
-}
-
-/// What the editor asks about a line that is being typed.
+/// The editor's source of completions and hints.
 struct Helper {
     names: KnownNames,
     files: FilenameCompleter,
-    /// Without colour a hint could not be told from what is typed.
-    has_hints: bool,
+    /// Hints need colour, or they would look like typed text.
+    has_color: bool,
 }
 
 /// Goes on reading while a quote is open.
@@ -230,17 +197,16 @@ impl Completer for Helper {
     type Candidate = Pair;
 
     fn complete(&self, line: &str, cursor: usize, context: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
-        let place = complete::place(line.get(..cursor).unwrap_or_default());
-        if matches!(place.kind(), Some(ArgKind::Path | ArgKind::Lesson)) {
+        let word = complete::word_at_end(line.get(..cursor).unwrap_or_default());
+        if matches!(word.kind(), Some(ArgKind::Path | ArgKind::Lesson)) {
             return self.files.complete(line, cursor, context);
         }
-        let candidates = place.candidates(&self.names);
         let pair = |word: String| Pair { replacement: format!("{word} "), display: word };
-        Ok((place.start, candidates.into_iter().map(pair).collect()))
+        Ok((word.start, word.candidates(&self.names).into_iter().map(pair).collect()))
     }
 }
 
-/// Arguments still to come: shown, never taken for typed.
+/// A hint that is only shown. Unlike a `String`, the right arrow key does not insert it.
 struct ArgHint(String);
 
 impl Hint for ArgHint {
@@ -257,14 +223,14 @@ impl Hinter for Helper {
     type Hint = ArgHint;
 
     fn hint(&self, line: &str, cursor: usize, _: &Context<'_>) -> Option<ArgHint> {
-        if cursor < line.len() || !self.has_hints {
+        if cursor < line.len() || !self.has_color {
             return None;
         }
-        // Enter was pressed inside quotes: without a word the prompt would seem to hang.
+        // Enter was pressed inside quotes: without a hint the prompt would seem to hang.
         if line.contains('\n') && split::is_open(line.as_bytes()) {
             return Some(ArgHint(OPEN_QUOTE.to_owned()));
         }
-        complete::place(line).hint().map(ArgHint)
+        complete::word_at_end(line).hint().map(ArgHint)
     }
 }
 

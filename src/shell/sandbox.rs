@@ -1,189 +1,173 @@
-//! What runs beside the session's cluster, on scratch ones: the walkthrough and the benchmark. The data is not touched.
+//! Runs on clusters of their own, which never touch the user's data: the demo, `kvsim lesson`, the prompt's
+//! `benchmark`, and `--save` of a campaign's seed.
 
-use std::fs;
-use std::io::{self, IsTerminal, Write};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
 
-use super::interrupt::CtrlC;
-use super::script::unreadable;
-use super::session::Terminal;
-use super::{OutputFormat, Printer, SessionStatus, ShellError, batch, look, prompt};
+use super::lesson::{self, LESSON_SEED, check_range, read_chapters};
+use super::prompt::{self, LineEditor};
+use super::save::{SaveTarget, SessionExport, not_written};
+use super::script::{Script, file_error, file_name};
+use super::session::{Flow, LineContext, LineOrigin, Session};
+use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open, stdout_style};
 use crate::bench::{self, BenchError, Workload};
-use crate::cluster::Cluster;
-use crate::command::{CommandError, Response, escape};
-use crate::demo::{self, Chapter, DemoError, MAX_WIDTH, NextChapter};
-use crate::error::Error;
+use crate::campaign::{self, CampaignConfig};
+use crate::cluster::{Cluster, ClusterConfig};
+use crate::command::{CommandError, Response};
+use crate::demo::{self, Chapter, DemoPlayer, MAX_WIDTH};
+use crate::page::svg;
 
-/// What `kvsim demo` is to show.
-#[derive(Clone, Debug)]
-pub struct DemoOptions {
-    /// The script; the tour without one.
-    pub script: Option<PathBuf>,
-    /// One chapter alone.
-    pub chapter: Option<usize>,
-    /// Where its randomness comes from.
-    pub seed: u64,
-    /// Whether it waits after each chapter, on a terminal.
-    pub pauses: bool,
-    /// A file to save it in, instead of showing it.
-    pub save: Option<PathBuf>,
-}
-
-/// Shows the tour, or a script in its way. On a terminal it asks after each chapter what is next, elsewhere it runs through.
-pub fn walkthrough(options: &DemoOptions) -> Result<SessionStatus, ShellError> {
-    let chapters = match &options.script {
-        Some(path) => read(path)?,
-        None => demo::tour(),
-    };
-    if let Some(chapter) = options.chapter {
-        check(chapter, &chapters)?;
-    }
+/// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
+///
+/// `only` selects one chapter, counted from 1. If it `pauses` on a terminal, it asks after each chapter for the next.
+pub fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+    let chapters = if let LineSource::File(path) = &options.input { read_chapters(path)? } else { demo::tour() };
+    check_range(CHAPTER_NUMBER, only.unwrap_or(1), chapters.len())?;
     if let Some(path) = &options.save {
-        let wanted = (1..).zip(chapters).filter(|(number, _)| options.chapter.is_none_or(|only| only == *number));
-        return batch::save_chapters(
-            wanted.map(|(_, chapter)| chapter).collect(),
-            options.seed,
-            path,
-            OutputFormat::Text,
-        );
+        return save_chapters(select(chapters, only.map(|number| number - 1)), path, options);
     }
-    let waits = options.pauses && io::stdout().is_terminal() && io::stdin().is_terminal();
-    let interrupt = CtrlC::listen(None);
-    let settings = demo::DemoSettings { only: options.chapter, seed: options.seed, width: look().width };
-    let mut asker = waits.then(prompt::asker_for_next);
-    let mut next = || asker.as_mut().map_or(NextChapter::Forward, |ask| ask());
-    match demo::run(&chapters, settings, &interrupt.flag(), &mut next, &mut io::stdout()) {
-        Ok(demo::DemoStatus::Shown) => Ok(SessionStatus::Done),
-        Ok(demo::DemoStatus::Stopped) => Ok(SessionStatus::Interrupted),
-        Err(DemoError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
-        Err(error) => Err(error.into()),
+    let (seed, width, stop) = (options.config.seed, stdout_style().width, CtrlC::listen(None).flag());
+    // One editor serves all questions, since it may have read the next answer already.
+    let mut editor = pauses.then(LineEditor::for_questions).flatten();
+    let next = || prompt::next_chapter(editor.as_mut());
+    match (DemoPlayer { seed, width, stop, out: &mut io::stdout() }).play(&chapters, only, next) {
+        Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
+        Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
+        Err(CommandError::Output(error)) => Err(ShellError::Demo(error)),
+        played => Ok(played.map(|()| SessionStatus::Done)?),
     }
 }
 
-pub(super) fn read(path: &Path) -> Result<Vec<Chapter>, CommandError> {
-    let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
-    let text = fs::read_to_string(path).map_err(|error| unreadable(&name, &error, 0))?;
-    demo::read(&text, &name).map_err(|problem| CommandError::File {
-        path: name.clone(),
-        problem,
-        changed: "nothing is shown".to_owned(),
-        remedy: "kvsim guide demo and kvsim guide lessons say how a chapter is written",
-    })
-}
-
-fn check(chapter: usize, chapters: &[Chapter]) -> Result<(), Error> {
-    if (1..=chapters.len()).contains(&chapter) {
-        return Ok(());
+/// Runs `kvsim lesson`: lists the lessons, or plays or saves the one called `name`, or marks an `answer` to it.
+pub fn lesson(
+    name: Option<&str>,
+    answer: Option<&Path>,
+    options: &SessionOptions,
+) -> Result<SessionStatus, ShellError> {
+    let Some(name) = name else { return print("lesson", &lesson::list(), options) };
+    let (chapters, index) = lesson::find(name)?;
+    if let Some(path) = &options.save {
+        return save_chapters(select(chapters, index), path, options);
     }
-    Err(Error::Setting { setting: "the number of a chapter", given: chapter, least: 1, most: chapters.len() })
+    let mut session = silent_session()?;
+    let Some(answer) = answer else {
+        session.output = options.printer();
+        session.open_lesson(chapters.into(), index.unwrap_or(0), LESSON_SEED)?;
+        return super::run_to_the_end(session, options);
+    };
+    let chapters = Rc::from(select(chapters, index));
+    session.open_lesson(Rc::clone(&chapters), 0, LESSON_SEED)?;
+    if !session.skip_to_exercise()? {
+        let problem = "there is no exercise in it whose goals do not hold from the start";
+        let remedy = "kvsim guide lessons says how an exercise is written";
+        return Err(file_error(&file_name(Path::new(name)), problem, "nothing is marked", remedy).into());
+    }
+    let script = Script::open(answer)?;
+    session.set_interrupt(CtrlC::listen(None));
+    session.output = Printer::standard(options.format, false);
+    session.output.answers = Box::new(io::sink());
+    match script.run(&mut session, LineContext { origin: LineOrigin::Answer, ..LineContext::default() })? {
+        Flow::Interrupted => Ok(SessionStatus::Interrupted),
+        _ => print("lesson", &session.mark(&chapters)?, options),
+    }
 }
 
-/// `demo [N]`, of the session's seed. In JSON its lines are the answer; in text they have been shown when this returns.
-pub(super) fn demo(
+/// Plays the first seed of a campaign with a recorder, and saves it. The confirmation goes to standard error.
+pub fn save_seed(config: &CampaignConfig, path: &Path) -> Result<(), ShellError> {
+    let target = SaveTarget::of_flag(path, None)?;
+    let cluster = campaign::record(config)
+        .ok_or_else(|| not_written(path, "the seed's cluster does not start", "play it without --save"))?;
+    let recordings = vec![cluster.recording(&format!("Seed {} of a campaign", cluster.config().seed))];
+    let script = Err("a seed's clients ask at the same time, which a script cannot do");
+    let saved = target.write(SessionExport { recordings, script, svg: svg::ring(&cluster, None) })?;
+    Printer::standard(OutputFormat::Text, false).answer_as_note(&saved);
+    Ok(())
+}
+
+/// Returns the chapter at `index` alone, or all without an index.
+fn select(mut chapters: Vec<Chapter>, index: Option<usize>) -> Vec<Chapter> {
+    if let Some(index) = index { vec![chapters.swap_remove(index)] } else { chapters }
+}
+
+fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+    let target = SaveTarget::of_flag(path, None)?;
+    let export = silent_session()?.export_chapters(&chapters.into(), options.config.seed)?;
+    export.map_or(Ok(SessionStatus::Done), |export| print("save", &target.write(export)?, options))
+}
+
+fn silent_session() -> Result<Session, ShellError> {
+    open::session(&SessionOptions::default(), Printer::silent())
+}
+
+fn print(command: &str, response: &Response, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
+    Printer::standard(options.format, false).answer(command, response)?;
+    Ok(SessionStatus::of(response.ok()))
+}
+
+/// Runs the prompt's `demo [N]` with the session's seed. In JSON its lines are the answer; in text it prints them itself.
+pub fn demo_command(
     chapter: Option<u64>,
     cluster: &Cluster,
     output: &mut Printer,
     interrupt: &CtrlC,
-    mut terminal: Option<&mut dyn Terminal>,
+    mut editor: Option<&mut LineEditor>,
 ) -> Result<Option<Response>, CommandError> {
+    let (chapters, seed, stop) = (demo::tour(), cluster.config().seed, interrupt.flag());
     let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
-    let chapters = demo::tour();
-    if let Some(chapter) = only {
-        check(chapter, &chapters)?;
+    check_range(CHAPTER_NUMBER, only.unwrap_or(1), chapters.len())?;
+    if output.format == OutputFormat::Text {
+        output.end_progress();
+        let mut player = DemoPlayer { seed, width: output.style().width, stop, out: &mut output.answers };
+        return player.play(&chapters, only, || prompt::next_chapter(editor.as_deref_mut())).map(|()| None);
     }
-    let settings = |width| demo::DemoSettings { only, seed: cluster.config().seed, width };
-    let mut next = || terminal.as_mut().map_or(NextChapter::Forward, |terminal| terminal.next_chapter());
-    let (ran, response) = match output.format() {
-        OutputFormat::Text => {
-            let (results, width) = output.results();
-            (demo::run(&chapters, settings(width), &interrupt.flag(), &mut next, results), None)
-        }
-        OutputFormat::Json => {
-            let mut text = Vec::new();
-            let ran =
-                demo::run(&chapters, settings(MAX_WIDTH), &interrupt.flag(), &mut || NextChapter::Forward, &mut text);
-            let lines = String::from_utf8_lossy(&text).lines().map(str::to_owned).collect();
-            (ran, Some(Response::Demonstrated(lines)))
-        }
-    };
-    match ran {
-        Ok(demo::DemoStatus::Shown) => Ok(response),
-        Ok(demo::DemoStatus::Stopped) => Err(stopped("demo")),
-        Err(DemoError::Cluster(error)) => Err(error.into()),
-        Err(DemoError::Output(error)) => Err(CommandError::Output(error)),
-    }
+    let mut text = Vec::new();
+    DemoPlayer { seed, width: MAX_WIDTH, stop, out: &mut text }.play(&chapters, only, || demo::NextChapter::Forward)?;
+    Ok(Some(Response::Demonstrated(String::from_utf8_lossy(&text).lines().map(str::to_owned).collect())))
 }
 
-/// `benchmark [OPS]`, of a cluster like the session's. In a conversation its figures are the answer; elsewhere they go
-/// to standard error, since they are of the wall clock and a script's results are the same every time.
-pub(super) fn benchmark(
+/// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.
+///
+/// The figures go among the answers only at a prompt in text: a script's answers must be the same every time.
+pub fn benchmark(
     ops: u64,
     cluster: &Cluster,
     output: &mut Printer,
     interrupt: &CtrlC,
-    is_talk: bool,
+    is_prompt: bool,
 ) -> Result<Response, CommandError> {
-    let given = usize::try_from(ops).unwrap_or(usize::MAX);
-    if !(1..=MAX_OPS).contains(&given) {
-        return Err(Error::Setting { setting: "the number of operations", given, least: 1, most: MAX_OPS }.into());
-    }
-    let settings = settings(ops, cluster, output.format());
-    let flag = interrupt.flag();
-    let stop: &AtomicBool = &flag;
-    let (results, asides) = output.streams();
-    let mut rest = Vec::new();
-    let figures: &mut dyn Write = if is_talk && settings.format == bench::Format::Text { results } else { asides };
-    let ran = bench::run(&settings, stop, figures, &mut rest);
-    let rest = String::from_utf8_lossy(&rest).into_owned();
+    check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_OPS)?;
+    output.end_progress();
+    let (settings, mut notes) = (benchmark_settings(ops, cluster, output.format), Vec::new());
+    let out = if is_prompt && output.format == OutputFormat::Text { &mut output.answers } else { &mut output.notes };
+    let ran = bench::run(&settings, &interrupt.flag(), out, &mut notes);
     if interrupt.is_set() {
-        return Err(stopped("benchmark"));
+        return Err(demo::stopped("benchmark"));
     }
-    rest.lines().for_each(|line| output.note(line));
-    match ran {
-        Ok(_) => Ok(Response::Benchmarked { ops }),
-        Err(BenchError::Store(error)) => Err(error.into()),
-        Err(BenchError::Output(error)) => Err(CommandError::Output(error)),
-        Err(BenchError::Scratch { directory, source }) => Err(CommandError::File {
-            path: directory,
-            problem: source.to_string(),
-            changed: "nothing was measured".to_owned(),
-            remedy: "set TMPDIR to another place",
-        }),
-    }
+    String::from_utf8_lossy(&notes).lines().for_each(|line| output.note(line));
+    ran.map(|_| Response::Benchmarked { ops }).map_err(|error| match error {
+        BenchError::Store(error) => error.into(),
+        BenchError::Output(error) => error.into(),
+        BenchError::Scratch { directory, source } => {
+            file_error(&directory, &source.to_string(), "nothing was measured", "set TMPDIR to another place")
+        }
+    })
 }
 
-/// A cluster like the session's, as far as a benchmark can run on one.
-fn settings(ops: u64, cluster: &Cluster, format: OutputFormat) -> bench::Settings {
-    let config = cluster.config();
-    let members = cluster.members().len();
-    let defaults = bench::Settings::new(bench::Flags {
-        results: vec![Workload::Write, Workload::Read, Workload::Simulated],
-        ops,
-        keys: u32::try_from(ops).unwrap_or(MAX_KEYS).min(MAX_KEYS),
-        value_bytes: 100,
-        threads: 2,
-        in_flight: 1,
-    });
-    let settings = bench::Settings {
-        nodes: if members == 0 { defaults.nodes } else { members },
-        copies: config.copies,
-        vnodes: config.vnodes,
-        sync: config.sync,
-        level: config.levels.write,
-        seed: config.seed,
-        format: if format == OutputFormat::Json { bench::Format::Json } else { bench::Format::Text },
-        ..defaults
-    };
+/// Returns the settings of a short benchmark, as close to `cluster` as possible.
+fn benchmark_settings(ops: u64, cluster: &Cluster, format: OutputFormat) -> bench::Settings {
+    let (results, keys) = (vec![Workload::Write, Workload::Read, Workload::Simulated], ops.min(MAX_KEYS) as u32);
+    let usual = bench::Settings::new(bench::Flags { results, ops, keys, value_bytes: 100, threads: 2, in_flight: 1 });
+    let ClusterConfig { copies, vnodes, sync, levels, seed, .. } = *cluster.config();
+    let nodes = Some(cluster.members().len()).filter(|nodes| *nodes > 0).unwrap_or(usual.nodes);
+    let format = if format == OutputFormat::Json { bench::Format::Json } else { bench::Format::Text };
+    let settings = bench::Settings { nodes, copies, vnodes, sync, level: levels.write, seed, format, ..usual };
     // A level that so few nodes cannot reach would measure nothing.
     if settings.validate().is_ok() { settings } else { bench::Settings { level: Default::default(), ..settings } }
 }
 
-fn stopped(command: &'static str) -> CommandError {
-    CommandError::Stopped { command, holds: ": the cluster is as it was".to_owned() }
-}
-
-/// Keys of a short benchmark: loaded in a moment.
-const MAX_KEYS: u32 = 10_000;
-/// As of `kvsim benchmark`.
+const CHAPTER_NUMBER: &str = "the number of a chapter";
+/// The keys of a short benchmark. So many are loaded in a moment.
+const MAX_KEYS: u64 = 10_000;
+/// The same limit as for `kvsim benchmark --ops`.
 const MAX_OPS: usize = 1_000_000_000;

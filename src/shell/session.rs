@@ -1,51 +1,37 @@
-//! A subject, and where its answers go: runs one line after the other.
+//! A session: runs lines one after the other on a cluster, and prints the answers.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
 
 use super::complete::KnownNames;
-use super::interrupt::CtrlC;
 use super::lesson::{self, OpenLesson};
-use super::save::{self, FindingsTarget, SaveTarget};
-use super::script::{self, Lines};
-use super::subject::{SessionContext, Subject, TypedCommand};
-use super::{Printer, ShellError};
-use crate::command::render::text::error_line;
-use crate::command::render::timespan;
+use super::prompt::LineEditor;
+use super::save::{self, SaveTarget};
+use super::script::{Script, file_error};
+use super::simulated::SimSession;
+use super::{CtrlC, Printer, SessionStatus, ShellError, open, query, sandbox};
+use crate::clock::time::MonotonicClock;
+use crate::command::render::{text::error_line, timespan};
 use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError, escape, parse};
-use crate::demo::NextChapter;
-use crate::types::Time;
+use crate::command::{Backend, Command, CommandError, ParsedCommand, Response, UsageError, escape, parse};
+use crate::serve::client::LiveClient;
 
-/// Whether more lines are wanted.
+/// The way to go on after a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Flow {
-    /// Yes.
     Continue,
-    /// No: `exit`.
+    /// The command was `exit`.
     Exit,
-    /// Ctrl-C: what is left of the line, or of the script, is not run.
+    /// Ctrl-C: the rest of the line or of the script is not run.
     Interrupted,
 }
 
-/// A person at a terminal.
-pub(super) trait Terminal: 'static {
-    /// Asks a question; true for yes.
-    fn confirm(&mut self, question: &str) -> bool;
-
-    /// Asks, after a chapter of the walkthrough, what is next.
-    fn next_chapter(&mut self) -> NextChapter;
-
-    /// The last `limit` lines that were typed, numbered, oldest first.
-    fn history(&self, limit: usize) -> Vec<(usize, String)>;
-}
-
 /// The source of a line. It decides which commands the line may have.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum LineOrigin {
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub enum LineOrigin {
     /// The prompt or a script of the user.
+    #[default]
     User,
     /// The page in the browser.
     Page,
@@ -56,114 +42,139 @@ pub(super) enum LineOrigin {
 }
 
 /// The circumstances in which a line runs.
-pub(super) struct LineContext<'a> {
-    pub(super) origin: LineOrigin,
-    /// Its number in a script.
-    pub(super) number: Option<u64>,
+#[derive(Clone, Copy, Default)]
+pub struct LineContext {
+    pub origin: LineOrigin,
+    /// The number of the line in a script.
+    pub number: Option<u64>,
     /// True to stop at the first error.
-    pub(super) bail: bool,
-    /// True to leave the answers out.
-    pub(super) is_quiet: bool,
-    pub(super) terminal: Option<&'a mut dyn Terminal>,
+    pub bail: bool,
+    /// True to hide the answers.
+    pub is_quiet: bool,
 }
 
-impl LineContext<'_> {
-    pub(super) fn new(origin: LineOrigin) -> Self {
-        LineContext { origin, number: None, bail: false, is_quiet: false, terminal: None }
+/// The cluster that a session's commands run on.
+pub enum Subject {
+    Simulated(Box<SimSession>),
+    Live(Box<LiveClient>),
+}
+
+impl Subject {
+    pub fn simulated(&mut self) -> Option<&mut SimSession> {
+        if let Subject::Simulated(simulated) = self { Some(simulated) } else { None }
+    }
+
+    fn nodes(&self) -> Vec<String> {
+        match self {
+            Subject::Simulated(simulated) => simulated.cluster.members(),
+            Subject::Live(client) => client.nodes(),
+        }
     }
 }
 
-/// What commands are executed on, and its output.
+/// A cluster, the output, and the state that lasts from one line to the next.
 pub struct Session {
-    pub(super) subject: Box<dyn Subject>,
-    pub(super) output: Printer,
-    pub(super) interrupt: CtrlC,
-    pub(super) lesson: Option<OpenLesson>,
-    pub(super) save_at_end: Option<SaveTarget>,
-    pub(super) data_dir: Option<PathBuf>,
-    /// The scripts that `source` is in the middle of.
+    pub subject: Subject,
+    pub output: Printer,
+    pub interrupt: CtrlC,
+    /// The editor of the prompt, if the session has one.
+    pub editor: Option<LineEditor>,
+    pub lesson: Option<OpenLesson>,
+    pub save_at_end: Option<SaveTarget>,
+    pub data_dir: Option<PathBuf>,
+    /// The number of commands and checks that have failed.
+    pub failures: u64,
+    /// The error of the first command that was mistyped or lacked its file.
+    pub first_mistake: Option<String>,
+    /// The scripts that `source` is running, the outermost first.
     sourcing: Vec<PathBuf>,
-    failures: u64,
-    /// The first command that was mistyped, or lacked its file.
-    pub(super) first_mistake: Option<String>,
     names: KnownNames,
     is_timing: bool,
 }
 
 impl Session {
-    /// A session on `subject`.
-    pub(super) fn new(subject: Box<dyn Subject>, output: Printer) -> Session {
+    pub fn new(subject: Subject, output: Printer) -> Session {
         Session {
             subject,
             output,
+            interrupt: CtrlC::default(),
+            editor: None,
             lesson: None,
             save_at_end: None,
             data_dir: None,
-            sourcing: Vec::new(),
             failures: 0,
             first_mistake: None,
-            interrupt: CtrlC::default(),
+            sourcing: Vec::new(),
             names: KnownNames::default(),
             is_timing: false,
         }
     }
 
-    /// From here on `interrupt` stops what runs.
-    pub(super) fn set_interrupt(&mut self, interrupt: CtrlC) {
-        self.subject.heed(&interrupt);
+    /// Lets `interrupt` stop the commands from now on.
+    pub fn set_interrupt(&mut self, interrupt: CtrlC) {
+        match &mut self.subject {
+            Subject::Simulated(simulated) => simulated.set_interrupt(&interrupt),
+            Subject::Live(client) => client.set_interrupt(interrupt.flag()),
+        }
         self.interrupt = interrupt;
     }
 
-    /// Says where Ctrl-C has stopped a script or a line, between two commands.
-    pub(super) fn stopped_before(&mut self, line: Option<u64>) -> Flow {
+    /// Returns the names that TAB can complete.
+    pub fn names(&self) -> KnownNames {
+        KnownNames { nodes: self.subject.nodes(), keys: self.names.keys.clone() }
+    }
+
+    /// Reports that Ctrl-C has stopped a script or a line between two commands.
+    pub fn stop_at(&mut self, line: Option<u64>) -> Flow {
         let place = line.map_or("the rest of the line".to_owned(), |line| format!("line {line}"));
         self.output.notice(&format!("stopped before {place}: what was answered is done"));
         Flow::Interrupted
     }
 
-    /// Runs a line that a person has typed. What it did is safe when this returns.
-    pub(super) fn run_typed(&mut self, line: &[u8], mut context: LineContext<'_>) -> io::Result<Flow> {
-        self.interrupt.clear();
-        let flow = self.run(line, &mut context)?;
-        if let Err(error) = self.subject.settle() {
-            self.fail(None, error, &context)?;
+    /// Saves the session if `--save` was given, and closes the cluster. `ran` is the result of its lines.
+    ///
+    /// Failed commands do not make an `interactive` session fail: the user has seen them.
+    pub fn end(mut self, ran: Result<Flow, ShellError>, interactive: bool) -> Result<SessionStatus, ShellError> {
+        let saved = if matches!(ran, Ok(_) | Err(ShellError::Output(_))) { self.save() } else { Ok(()) };
+        self.leave_lesson();
+        let closed = if let Subject::Simulated(simulated) = self.subject { simulated.cluster.close() } else { Ok(0) };
+        if let (Ok(logs), Some(directory)) = (&closed, &self.data_dir) {
+            self.output.notice(&format!("{} synced in {}", open::plural(*logs, "log"), escape::path(directory)));
         }
-        Ok(flow)
+        let was_stopped = match ran {
+            Err(ShellError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => false,
+            ran => ran? == Flow::Interrupted,
+        };
+        closed?;
+        saved?;
+        Ok(if was_stopped { SessionStatus::Interrupted } else { SessionStatus::of(interactive || self.failures == 0) })
     }
 
-    /// Writes the file of `--save`, if there is one. An open lesson is saved only if the session's own cluster is unused.
-    pub(super) fn save(&mut self) -> Result<(), CommandError> {
-        let own = self.lesson.as_mut().and_then(|lesson| lesson.waiting.simulated());
-        if own.is_some_and(|own| !own.undo.is_empty()) {
+    /// Writes the file of `--save`. An open lesson is saved only if the session's own cluster is unused.
+    fn save(&mut self) -> Result<(), CommandError> {
+        if self.lesson.as_ref().is_some_and(|lesson| !lesson.own_cluster.undo.entries.is_empty()) {
             self.leave_lesson();
         }
         if let (Some(target), Some(simulated)) = (&self.save_at_end, self.subject.simulated()) {
-            self.output.aside_answer(&target.write(simulated.export())?);
+            self.output.answer_as_note(&target.write(simulated.export())?);
         }
         Ok(())
     }
 
-    /// What can be completed now.
-    pub(super) fn names(&mut self) -> KnownNames {
-        self.names.nodes = self.subject.nodes();
-        self.names.clone()
+    /// Runs a line that a person has typed, then syncs the data directory.
+    pub fn run_typed(&mut self, line: &[u8], origin: LineOrigin) -> io::Result<Flow> {
+        let context = LineContext { origin, ..LineContext::default() };
+        self.interrupt.set(false);
+        let flow = self.run(line, context)?;
+        let on_disk = self.subject.simulated().filter(|_| self.data_dir.is_some() && self.lesson.is_none());
+        if let Some(Err(error)) = on_disk.map(|simulated| simulated.cluster.sync_host()) {
+            self.fail(None, error.into(), context)?;
+        }
+        Ok(flow)
     }
 
-    /// Whether a command has failed, or a check.
-    pub(super) fn has_failed(&self) -> bool {
-        self.failures > 0
-    }
-
-    /// Ends the subject, and says what there is to say of that. True if no command has failed.
-    pub(super) fn close(mut self) -> Result<bool, ShellError> {
-        self.leave_lesson();
-        let closing = self.subject.close()?;
-        closing.iter().for_each(|closing| self.output.notice(closing));
-        Ok(self.failures == 0)
-    }
-
-    /// Runs a line's commands in order. An error here means that answers cannot be written.
-    pub(super) fn run(&mut self, line: &[u8], context: &mut LineContext<'_>) -> io::Result<Flow> {
+    /// Runs the commands of a line in order. Fails only if the answers cannot be written.
+    pub fn run(&mut self, line: &[u8], context: LineContext) -> io::Result<Flow> {
         let statements = match split::statements(line) {
             Ok(statements) => statements,
             Err(error) => return self.refuse(&escape::abbreviated(line), None, error.into(), context),
@@ -171,11 +182,11 @@ impl Session {
         // `statements` has checked them all.
         for statement in statements.flatten() {
             if self.interrupt.is_set() {
-                return Ok(self.stopped_before(context.number));
+                return Ok(self.stop_at(context.number));
             }
             let failures = self.failures;
-            let flow =
-                self.run_statement(statement, context).or_else(|error| self.fail(Some("lesson"), error, context))?;
+            let ran = self.run_statement(statement, context);
+            let flow = ran.or_else(|error| self.fail(Some("lesson"), error, context))?;
             if flow != Flow::Continue || (context.bail && self.failures > failures) {
                 return Ok(flow);
             }
@@ -183,36 +194,32 @@ impl Session {
         Ok(Flow::Continue)
     }
 
-    /// Runs a command or an input to the lesson. An error is of the lesson or of the output; others have been shown.
-    fn run_statement(&mut self, statement: Statement, context: &mut LineContext<'_>) -> Result<Flow, CommandError> {
+    /// Runs a command, or an input to the lesson. Returns the errors of the lesson and of the output; prints the others.
+    fn run_statement(&mut self, statement: Statement, context: LineContext) -> Result<Flow, CommandError> {
         let text = statement.words.iter().map(as_typed).collect::<Vec<_>>().join(" ");
         match context.origin {
             LineOrigin::Answer if !self.skip_to_exercise()? => return Ok(Flow::Exit),
-            LineOrigin::User | LineOrigin::Page => {
-                if let Some(input) = self.lesson.as_ref().and_then(|lesson| lesson.input(&text)) {
-                    return self.on_lesson_input(input).map(|()| Flow::Continue);
-                }
+            LineOrigin::User | LineOrigin::Page if let Some(input) = self.lesson_input(&text) => {
+                return self.on_lesson_input(input).map(|()| Flow::Continue);
             }
             _ => {}
         }
         let flow = match parse(statement) {
             Err(error) => self.refuse(&text, error.command().map(str::to_owned).as_deref(), error.into(), context),
             Ok(parsed) if self.skips(&parsed.command) => Ok(Flow::Continue),
-            Ok(parsed) => match (self.check_allowed(&parsed, &text, context.origin), parsed) {
-                (Err(error), parsed) => self.refuse(&text, Some(parsed.spec.name), error, context),
-                (Ok(()), ParsedCommand { command: Command::Source { path }, .. }) => {
-                    self.source(&path, context).or_else(|error| self.fail(Some("source"), error, context))
-                }
-                (Ok(()), ParsedCommand { command: Command::Lesson { name: Some(name) }, .. })
-                    if self.subject.simulated().is_some() =>
-                {
-                    let opened = self.start_lesson(&name).map(|()| Flow::Continue);
-                    opened.or_else(|error| self.refuse(&text, Some("lesson"), error, context))
-                }
-                (Ok(()), ParsedCommand { spec, command, opens_file }) => {
-                    self.run_command(TypedCommand { name: spec.name, text, command, opens_file }, context)
-                }
-            },
+            Ok(parsed) if let Err(error) = self.check_allowed(&parsed, &text, context.origin) => {
+                self.refuse(&text, Some(parsed.spec.name), error, context)
+            }
+            Ok(ParsedCommand { command: Command::Source { path }, .. }) => {
+                self.source(&path, context).or_else(|error| self.fail(Some("source"), error, context))
+            }
+            Ok(ParsedCommand { command: Command::Lesson { name: Some(name) }, .. })
+                if self.subject.simulated().is_some() =>
+            {
+                let opened = self.start_lesson(&name).map(|()| Flow::Continue);
+                opened.or_else(|error| self.refuse(&text, Some("lesson"), error, context))
+            }
+            Ok(parsed) => self.run_command(parsed, text, context),
         }?;
         if context.origin != LineOrigin::Lesson && flow == Flow::Continue {
             self.check_exercise()?;
@@ -237,46 +244,48 @@ impl Session {
         if let (LineOrigin::User, Command::Save { path, .. } | Command::Dump { path, .. }) = (origin, &parsed.command) {
             save::check_outside(path, self.data_dir.as_deref())?;
         }
-        let (command, instead) = (parsed.spec.name, "type it at the prompt in a terminal: kvsim");
-        let needs_terminal = ["demo", "benchmark", "history", "timing", "exit"].contains(&command)
-            || matches!(parsed.command, Command::ClearScreen);
-        let place = match origin {
+        let (name, instead) = (parsed.spec.name, "type it at the prompt in a terminal: kvsim");
+        let needs_terminal = needs_terminal(parsed);
+        let (command, place) = match origin {
             LineOrigin::Page if parsed.opens_file => {
                 let instead =
-                    if command == "save" { "kvsim ui --save FILE saves the session at its end" } else { instead };
-                return Err(CommandError::OpensFile { command, instead });
+                    if name == "save" { "kvsim ui --save FILE saves the session at its end" } else { instead };
+                return Err(CommandError::OpensFile { command: name, instead });
             }
-            LineOrigin::Page if needs_terminal => "the browser",
-            LineOrigin::Answer if needs_terminal || parsed.opens_file || command == "lesson" => "a solution",
-            LineOrigin::Lesson if needs_terminal || ["save", "dump", "source", "lesson"].contains(&command) => {
-                "a chapter"
+            LineOrigin::Page if needs_terminal => (name, "the browser"),
+            LineOrigin::Answer if needs_terminal || parsed.opens_file || name == "lesson" => (name, "a solution"),
+            LineOrigin::Lesson if needs_terminal || ["save", "dump", "source", "lesson"].contains(&name) => {
+                (name, "a chapter")
             }
             LineOrigin::Lesson if matches!(&parsed.command, Command::Query(query) if query.has("--save")) => {
-                return Err(
-                    UsageError::NotHere { command: "--save", place: "a chapter", instead: instead.into() }.into()
-                );
+                ("--save", "a chapter")
             }
-            _ => return Ok(self.lesson.as_ref().map_or(Ok(()), |lesson| lesson.check_allowed(parsed))?),
+            _ => return Ok(self.check_exercise_allows(parsed)?),
         };
         Err(UsageError::NotHere { command, place, instead: instead.to_owned() }.into())
     }
 
-    fn run_command(&mut self, asked: TypedCommand, context: &mut LineContext<'_>) -> io::Result<Flow> {
-        asked.command.keys().into_iter().for_each(|key| self.names.use_key(key));
-        let target = match self.findings_target(&asked.command, context.terminal.as_deref_mut()) {
+    /// Executes a command that is allowed, records it and prints its answer.
+    fn run_command(&mut self, parsed: ParsedCommand, text: String, context: LineContext) -> io::Result<Flow> {
+        let name = parsed.spec.name;
+        parsed.command.keys().into_iter().for_each(|key| self.names.use_key(key));
+        // The `--save` of a query is checked before its long work.
+        let confirm = |question: &str| self.editor.as_mut().is_some_and(|editor| editor.confirm(question));
+        let target = match &parsed.command {
+            Command::Query(query) => SaveTarget::of_query(query, "kvsim>", self.data_dir.as_deref(), confirm),
+            _ => Ok(None),
+        };
+        let target = match target {
             Ok(target) => target,
-            Err(error) => return self.refuse(&asked.text, Some(asked.name), error, context),
+            Err(error) => return self.refuse(&text, Some(name), error, context),
         };
-        // These say nothing of the cluster, or not the same every time.
-        let is_recorded = !["save", "exit", "history", "timing", "demo", "benchmark"].contains(&asked.name)
-            && !matches!(asked.command, Command::ClearScreen);
+        // The others say nothing about the cluster, or differ from run to run.
+        let is_recorded = name != "save" && !needs_terminal(&parsed);
         if let Some(simulated) = self.subject.simulated().filter(|_| is_recorded) {
-            simulated.record_command(&asked.text);
+            simulated.record_command(&text);
         }
-        let (name, started) = (asked.name, self.is_timing.then(now));
-        let Some(answer) = self.perform(asked, context.terminal.as_deref_mut()).transpose() else {
-            return Ok(Flow::Continue);
-        };
+        let stopwatch = self.is_timing.then(MonotonicClock::start);
+        let Some(answer) = self.execute(parsed, text, context.origin).transpose() else { return Ok(Flow::Continue) };
         match self.subject.simulated() {
             Some(simulated) if context.is_quiet && !self.interrupt.is_set() => {
                 drop(simulated.cluster.take_clients());
@@ -289,141 +298,139 @@ impl Session {
             Ok(response) => {
                 self.failures += u64::from(!response.ok() && context.origin != LineOrigin::Lesson);
                 self.output.answer(name, &response)?;
-                if let (Some(target), Response::Findings(findings)) = (target, &response) {
-                    match target.write(findings) {
-                        Ok(saved) => self.output.aside_answer(&saved),
+                match (&response, target) {
+                    (Response::Findings(findings), Some(target)) => match target.write_findings(findings) {
+                        Ok(saved) => self.output.answer_as_note(&saved),
                         Err(error) => return self.fail(Some(name), error, context),
-                    }
-                }
-                if let Response::Timing { on } = response {
-                    self.is_timing = on;
+                    },
+                    (Response::Timing { on }, _) => self.is_timing = *on,
+                    _ => {}
                 }
                 if matches!(response, Response::Exit) { Flow::Exit } else { Flow::Continue }
             }
             Err(error) => self.fail(Some(name), error, context)?,
         };
-        self.subject.tell_the_rest(&mut self.output)?;
-        self.print_elapsed(started);
+        match &mut self.subject {
+            Subject::Simulated(simulated) => simulated.report_ended_clients(&mut self.output)?,
+            Subject::Live(client) => client.take_notes().iter().for_each(|note| self.output.note(note)),
+        }
+        if let Some(stopwatch) = stopwatch {
+            self.output.notice(&format!("{} wall clock", timespan(stopwatch.now())));
+        }
         Ok(flow)
     }
 
-    /// Checks the `--save` of a query, before its long work.
-    fn findings_target(
-        &self,
-        command: &Command,
-        terminal: Option<&mut dyn Terminal>,
-    ) -> Result<Option<FindingsTarget>, CommandError> {
-        let Command::Query(query) = command else { return Ok(None) };
-        let confirm = |question: &str| terminal.is_some_and(|terminal| terminal.confirm(question));
-        FindingsTarget::new(query, "kvsim>", self.data_dir.as_deref(), confirm)
-    }
-
-    /// Executes the command, or does what only a terminal can. Nothing is answered when the user does not want it.
-    fn perform(
+    /// Executes a command. Returns `None` if the user declined it, or if it has printed its output itself.
+    fn execute(
         &mut self,
-        mut asked: TypedCommand,
-        mut terminal: Option<&mut dyn Terminal>,
+        mut parsed: ParsedCommand,
+        mut text: String,
+        origin: LineOrigin,
     ) -> Result<Option<Response>, CommandError> {
-        match (&mut asked.command, &mut terminal) {
-            (Command::Lesson { .. }, _) if self.subject.simulated().is_some() => return Ok(Some(lesson::list())),
-            (Command::History { limit }, Some(terminal)) => {
-                return Ok(Some(Response::History(terminal.history(*limit))));
-            }
-            (Command::ClearData { confirmed }, Some(terminal)) if !*confirmed => {
-                *confirmed = self.confirms_clear(&mut **terminal)?;
-                if !*confirmed {
+        let Session { subject, output, interrupt, .. } = self;
+        let mut editor = self.editor.as_mut().filter(|_| origin == LineOrigin::User);
+        match (&mut parsed.command, &mut editor) {
+            (Command::History { limit }, Some(editor)) => return Ok(Some(Response::History(editor.history(*limit)))),
+            // Without a terminal to ask on, the command refuses itself.
+            (Command::ClearData { confirmed: confirmed @ false }, Some(editor)) => {
+                let count = match subject {
+                    Subject::Simulated(simulated) => simulated.cluster.count(),
+                    Subject::Live(client) => client.key_count()?,
+                };
+                if !editor.confirm(&format!("Delete every key ({count}) on every node? [y/N] ")) {
+                    output.notice("nothing was changed");
                     return Ok(None);
                 }
-                asked.text = "clear --data --yes".to_owned();
+                (*confirmed, text) = (true, "clear --data --yes".to_owned());
             }
             _ => {}
         }
-        self.subject.perform(asked, SessionContext { output: &mut self.output, interrupt: &self.interrupt, terminal })
+        let simulated = match subject {
+            Subject::Simulated(simulated) => simulated,
+            Subject::Live(client) => {
+                let answer = |loaded| Response::Live(Box::new(Response::Loaded(loaded)));
+                return client
+                    .execute(parsed.spec.name, parsed.command, &mut |at| output.progress(at, answer))
+                    .map(Some);
+            }
+        };
+        let (cluster, is_prompt) = (&simulated.cluster, editor.is_some());
+        Ok(Some(match parsed.command {
+            Command::Lesson { .. } => lesson::list(),
+            Command::Demo { chapter } => return sandbox::demo_command(chapter, cluster, output, interrupt, editor),
+            Command::Benchmark { ops } => sandbox::benchmark(ops, cluster, output, interrupt, is_prompt)?,
+            Command::Query(query) => {
+                let findings = query::answer(&query, Some(simulated), interrupt)?;
+                simulated.draw_findings(&findings);
+                Response::Findings(Box::new(findings))
+            }
+            Command::Save { path, confirmed } => {
+                let confirm = |question: &str| confirmed || editor.is_some_and(|editor| editor.confirm(question));
+                let target = SaveTarget::new(&path, "choose another name, or add --yes to overwrite it", confirm)?;
+                target.write(simulated.export())?
+            }
+            _ => simulated.execute(parsed, text, output)?,
+        }))
     }
 
-    /// `source FILE`. An `exit` in the file ends only the file.
-    fn source(&mut self, path: &Path, context: &mut LineContext<'_>) -> Result<Flow, CommandError> {
-        let (lines, name) = Lines::of_file(path)?;
-        let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    /// Runs `source FILE`. An `exit` in the file ends only the file.
+    fn source(&mut self, path: &Path, context: LineContext) -> Result<Flow, CommandError> {
+        let (script, path) = (Script::open(path)?, save::resolved(path));
+        let name = &script.name;
         if self.sourcing.contains(&path) || self.sourcing.len() >= MAX_SOURCE_DEPTH {
-            return Err(CommandError::File {
-                path: name,
-                problem: format!("scripts run each other in a circle, or more than {MAX_SOURCE_DEPTH} deep"),
-                changed: "it is not run".to_owned(),
-                remedy: "remove this source command",
-            });
+            let problem = format!("scripts run each other in a circle, or more than {MAX_SOURCE_DEPTH} deep");
+            return Err(file_error(name, &problem, "it is not run", "remove this source command"));
         }
-        if ScriptHeader::from_file(&path).is_ok_and(|shape| shape != ScriptHeader::default()) {
+        if ScriptHeader::from_file(&path).is_ok_and(|header| header != ScriptHeader::default()) {
             self.output.note(&format!("source runs on this cluster; kvsim run {name} obeys the line `# with:`"));
         }
         self.sourcing.push(path);
-        let inner = LineContext {
-            bail: context.bail,
-            terminal: context.terminal.as_deref_mut(),
-            ..LineContext::new(context.origin)
-        };
-        let flow = script::run(self, lines, &name, inner);
+        let flow = script.run(self, context);
         self.sourcing.pop();
         flow.map(|flow| if flow == Flow::Exit { Flow::Continue } else { flow })
     }
 
-    fn print_elapsed(&mut self, started: Option<Instant>) {
-        if let Some(started) = started {
-            let took = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
-            self.output.notice(&format!("{} wall clock", timespan(Time(took))));
-        }
-    }
-
-    /// Whether the user wants all data deleted. Without anyone to ask it is refused when executed.
-    fn confirms_clear(&mut self, terminal: &mut dyn Terminal) -> Result<bool, CommandError> {
-        let question = format!("Delete every key ({}) on every node? [y/N] ", self.subject.count()?);
-        let confirmed = terminal.confirm(&question);
-        if !confirmed {
-            self.output.notice("nothing was changed");
-        }
-        Ok(confirmed)
-    }
-
-    /// Records and shows a command that is not executed.
+    /// Records and prints the error of a command that is not executed.
     fn refuse(
         &mut self,
         text: &str,
-        command: Option<&str>,
+        name: Option<&str>,
         error: CommandError,
-        context: &LineContext<'_>,
+        context: LineContext,
     ) -> io::Result<Flow> {
         if let Some(simulated) = self.subject.simulated() {
             simulated.record_command(text);
             simulated.record_answer(Err(&error));
         }
-        self.fail(command, error, context)
+        self.fail(name, error, context)
     }
 
-    fn fail(&mut self, command: Option<&str>, error: CommandError, context: &LineContext<'_>) -> io::Result<Flow> {
+    /// Prints and counts the error of the command `name`.
+    fn fail(&mut self, name: Option<&str>, error: CommandError, context: LineContext) -> io::Result<Flow> {
         match error {
             CommandError::Output(error) => return Err(error),
-            _ if context.origin == LineOrigin::Lesson => self.output.expected_failure(command, &error)?,
+            _ if context.origin == LineOrigin::Lesson => self.output.expected_failure(name, &error)?,
             _ => {
                 self.failures += 1;
                 if matches!(error, CommandError::Usage(_) | CommandError::File { .. }) {
                     self.first_mistake.get_or_insert_with(|| error_line(&error, context.number));
                 }
-                self.output.failure(command, &error, context.number);
+                self.output.failure(name, &error, context.number);
             }
         }
         Ok(if matches!(error, CommandError::Stopped { .. }) { Flow::Interrupted } else { Flow::Continue })
     }
 }
 
-/// Returns a word so that it reads back the same.
+/// Returns true for a command that makes sense only for a person at a terminal.
+fn needs_terminal(ParsedCommand { spec, command, .. }: &ParsedCommand) -> bool {
+    ["demo", "benchmark", "history", "timing", "exit"].contains(&spec.name) || matches!(command, Command::ClearScreen)
+}
+
+/// Returns a word in a form that reads back the same.
 fn as_typed(word: &Word) -> String {
     let plain = escape::escaped(&word.bytes);
     if word.quoted || plain.as_bytes() != word.bytes { escape::word(&word.bytes) } else { plain }
 }
 
 const MAX_SOURCE_DEPTH: usize = 16;
-
-#[expect(clippy::disallowed_methods, reason = "timing is of the wall clock, and only told")]
-fn now() -> Instant {
-    Instant::now()
-}

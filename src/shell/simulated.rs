@@ -1,83 +1,161 @@
-//! A simulated cluster as a session's subject, with what is needed to undo and to save the session.
+//! A simulated cluster in a session, with everything that is needed to undo and to save the session.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::path::PathBuf;
 
-use super::interrupt::CtrlC;
-use super::replay_script::ReplayScript;
-use super::save::{SaveTarget, SessionExport};
-use super::subject::{SessionContext, Subject, TypedCommand};
-use super::undo::{Rewound, UndoLog};
-use super::{Printer, ShellError, open, sandbox};
-use crate::cluster::Cluster;
+use super::save::SessionExport;
+use super::undo::UndoLog;
+use super::{CtrlC, Printer};
+use crate::cluster::{Backing, Cluster, ClusterConfig, OpenReport};
 use crate::command::findings::Findings;
 use crate::command::render::{TextStyle, duration_literal, text};
-use crate::command::{Command, CommandError, Response, escape};
+use crate::command::{Command, CommandError, ParsedCommand, Response, escape};
+use crate::demo::ChapterStep;
+use crate::error::Error;
 use crate::page::svg;
 use crate::sim::recording::RecordedEvent;
-use crate::types::Time;
+use crate::types::{Levels, Time};
 
-/// An open cluster.
-pub(super) struct SimSession {
-    pub(super) cluster: Cluster,
-    pub(super) undo: UndoLog,
-    pub(super) script: ReplayScript,
+/// An open cluster that is being recorded.
+pub struct SimSession {
+    pub cluster: Cluster,
+    pub undo: UndoLog,
+    pub script: ReplayScript,
     /// The title of the recording.
-    pub(super) title: String,
-    directory: Option<PathBuf>,
+    pub title: String,
     picture: Picture,
-    /// The moment since which time runs by itself, in `kvsim ui`.
+    /// The time at which `kvsim ui` began to let time run.
     running_since: Option<Time>,
 }
 
 /// The picture that `save FILE.svg` writes.
 enum Picture {
-    Ring { key: Option<Vec<u8>> },
-    Drawn { svg: String },
+    /// The ring at the time of saving, perhaps with the position of a key.
+    Ring(Option<Vec<u8>>),
+    Svg(String),
 }
 
 impl SimSession {
-    /// Starts to record a cluster that was just opened.
-    pub(super) fn new(mut cluster: Cluster, journal: UndoLog, directory: Option<PathBuf>) -> SimSession {
+    /// Opens a cluster and starts to record it.
+    pub fn open(config: ClusterConfig, backing: Backing) -> Result<(Box<SimSession>, OpenReport), Error> {
+        let undo = UndoLog::new(config.clone(), &backing);
+        let (mut cluster, opened) = Cluster::open(config, backing)?;
         cluster.start_recording();
-        let script = ReplayScript::new(cluster.config(), cluster.members().len());
-        let picture = Picture::Ring { key: None };
-        SimSession { cluster, undo: journal, script, title: String::new(), directory, picture, running_since: None }
+        let script = ReplayScript::new(cluster.config(), cluster.members().len(), opened.is_new);
+        let (title, picture) = (String::new(), Picture::Ring(None));
+        Ok((Box::new(SimSession { cluster, undo, script, title, picture, running_since: None }), opened))
     }
 
-    pub(super) fn export(&self) -> SessionExport {
-        SessionExport {
-            recordings: vec![self.cluster.recording(&self.title)],
-            script: Ok(self.script.finish(self.cluster.event_hash())),
-            svg: match &self.picture {
-                Picture::Ring { key } => svg::ring(&self.cluster, key.as_deref()),
-                Picture::Drawn { svg } => svg.clone(),
-            },
+    pub fn set_interrupt(&mut self, interrupt: &CtrlC) {
+        self.cluster.set_interrupt(interrupt.flag());
+        self.undo.interrupt = interrupt.clone();
+    }
+
+    /// Executes a command that was typed as `text`, and adds it to the undo log and to the script.
+    pub fn execute(
+        &mut self,
+        parsed: ParsedCommand,
+        text: String,
+        out: &mut Printer,
+    ) -> Result<Response, CommandError> {
+        let (cluster, bar) = (&mut self.cluster, &mut |milestone| out.bar(milestone));
+        let undone = match parsed.command {
+            Command::Back { count } => self.undo.back(cluster, count, bar)?,
+            Command::GoTo { time } if time < cluster.now() => self.undo.go_to(cluster, time, bar)?,
+            _ => return self.go_forward(parsed, &text, out),
+        };
+        self.picture = Picture::Ring(None);
+        self.script.push(&text);
+        self.record_command(&text);
+        Ok(Response::WentBack { undone, now: self.cluster.now() })
+    }
+
+    fn go_forward(&mut self, parsed: ParsedCommand, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
+        let ParsedCommand { spec, command, opens_file } = parsed;
+        let is_for_script =
+            !["help", "history", "timing", "exit"].contains(&spec.name) && !matches!(command, Command::ClearScreen);
+        let before = self.cluster.event_hash();
+        let answer = self.undo.execute(&mut self.cluster, text, command, &mut |at| out.progress(at, Response::Loaded));
+        let was_refused = matches!(answer, Err(CommandError::Usage(_) | CommandError::File { .. }));
+        if is_for_script && !(was_refused && self.cluster.event_hash() == before) {
+            self.script.push(text);
+            if self.cluster.stopped().0.is_some() {
+                self.script.caveats.insert(format!("'{text}' was stopped, and the script runs it to its end"));
+            } else if opens_file {
+                let need =
+                    if spec.name == "dump" { "fails while its file exists" } else { "needs its file, as it was" };
+                self.script.caveats.insert(format!("'{text}' {need}"));
+            }
         }
+        self.picture = match &answer {
+            Ok(Response::Ring { .. }) => Picture::Ring(None),
+            Ok(Response::Where { key, .. }) => Picture::Ring(Some(key.clone())),
+            Ok(Response::Explained { key, put, explanation }) => {
+                Picture::Svg(svg::explanation(key, put.as_deref(), explanation))
+            }
+            _ => return answer,
+        };
+        answer
     }
 
-    /// Adds an answer to the recording, without line breaks in sentences: the page makes its own.
-    pub(super) fn record_answer(&mut self, answer: Result<&Response, &CommandError>) {
-        let look = TextStyle::default();
+    /// Makes the plots of a query the picture to save.
+    pub fn draw_findings(&mut self, findings: &Findings) {
+        self.picture = Picture::Svg(svg::findings(findings));
+    }
+
+    /// Prints the report of simulated clients, if they have ended meanwhile.
+    pub fn report_ended_clients(&mut self, output: &mut Printer) -> io::Result<()> {
+        let Some(response) = self.cluster.take_clients().map(Response::ClientsEnded) else { return Ok(()) };
+        self.stop_time();
+        self.record_answer(Ok(&response));
+        output.answer("clients", &response)
+    }
+
+    pub fn export(&self) -> SessionExport {
+        let svg = match &self.picture {
+            Picture::Ring(key) => svg::ring(&self.cluster, key.as_deref()),
+            Picture::Svg(svg) => svg.clone(),
+        };
+        let script = Ok(self.script.finish(self.cluster.event_hash()));
+        SessionExport { recordings: vec![self.cluster.recording(&self.title)], script, svg }
+    }
+
+    pub fn record_command(&mut self, text: &str) {
+        self.cluster.narrate(|| RecordedEvent::Command { text: cut(text) });
+    }
+
+    /// Adds an answer to the recording. Its sentences have no line breaks, since the page makes its own.
+    pub fn record_answer(&mut self, answer: Result<&Response, &CommandError>) {
+        let style = TextStyle::default();
         let (bytes, plots) = match answer {
             Ok(Response::Findings(findings)) => {
                 let rest = Response::Findings(Box::new(Findings { plots: Vec::new(), ..(**findings).clone() }));
-                (text::render(&rest, look), findings.plots.iter().map(svg::plot).collect())
+                (text::render(&rest, style), findings.plots.iter().map(svg::plot).collect())
             }
-            Ok(response) => (text::render(response, look), Vec::new()),
-            Err(error) => (text::error(error, None, look), Vec::new()),
+            Ok(response) => (text::render(response, style), Vec::new()),
+            Err(error) => (text::error(error, None, style), Vec::new()),
         };
         let whole = bytes.split(|byte| *byte == b'\n').map(escape::escaped).collect::<Vec<_>>().join("\n");
         let ok = answer.is_ok_and(Response::ok);
         self.cluster.narrate(|| RecordedEvent::Answer { text: cut(whole.trim_end()), ok, plots });
     }
 
-    pub(super) fn record_command(&mut self, text: &str) {
-        self.cluster.narrate(|| RecordedEvent::Command { text: cut(text) });
+    /// Adds a paragraph, question or exercise to the recording.
+    pub fn record_step(&mut self, step: &ChapterStep) {
+        let event = match step.clone() {
+            ChapterStep::Say(text) => RecordedEvent::Say { text, conclusion: false },
+            ChapterStep::Conclude(text) => RecordedEvent::Say { text, conclusion: true },
+            ChapterStep::Question(question) => RecordedEvent::Question(question),
+            ChapterStep::Exercise(exercise) => {
+                RecordedEvent::Exercise { text: exercise.task(), hint: exercise.hint, solution: exercise.solution }
+            }
+            ChapterStep::Type(..) => return,
+        };
+        self.cluster.narrate(|| event);
     }
 
     /// Lets time pass. All calls up to [`SimSession::stop_time`] count as one `advance`.
-    pub(super) fn run_time(&mut self, duration: Time) {
+    pub fn run_time(&mut self, duration: Time) {
         if self.running_since.is_none() {
             self.record_command("advance");
         }
@@ -86,143 +164,82 @@ impl SimSession {
         self.cluster.amend_transcript(RecordedEvent::Command { text: self.advance_since(since) });
     }
 
-    pub(super) fn stop_time(&mut self) {
-        if let Some(since) = self.running_since.take() {
-            let text = self.advance_since(since);
-            self.script.push(&text);
-            self.undo.end_advance(&mut self.cluster, text, since);
-        }
+    pub fn stop_time(&mut self) {
+        let Some(since) = self.running_since.take() else { return };
+        let text = self.advance_since(since);
+        self.script.push(&text);
+        self.undo.end_advance(&mut self.cluster, &text, since);
     }
 
     fn advance_since(&self, since: Time) -> String {
         format!("advance {}", duration_literal(self.cluster.now().since(since)))
     }
 
-    /// Undoes everything since the journal's checkpoint. Returns false if there was nothing.
-    pub(super) fn return_to_checkpoint(&mut self, interrupt: &CtrlC) -> Result<bool, CommandError> {
-        let Some(travelled) = self.undo.return_to_checkpoint(interrupt)? else { return Ok(false) };
-        self.script.return_to_checkpoint();
-        self.arrive(travelled);
-        Ok(true)
+    /// Makes the present state the earliest that `back` and `goto` can reach.
+    pub fn set_checkpoint(&mut self) {
+        (self.undo.checkpoint, self.script.checkpoint) = (self.undo.entries.len(), self.script.lines.len());
     }
 
-    /// From here on `back` and `goto` stop at the present state.
-    pub(super) fn set_checkpoint(&mut self) {
-        self.undo.set_checkpoint();
-        self.script.set_checkpoint();
-    }
-
-    fn arrive(&mut self, Rewound { undone, mut cluster, transcript_end }: Rewound) -> Response {
-        cluster.take_transcript(&mut self.cluster, transcript_end);
-        self.cluster = cluster;
-        self.picture = Picture::Ring { key: None };
-        Response::WentBack { undone, now: self.cluster.now() }
-    }
-
-    fn execute(&mut self, asked: TypedCommand, output: &mut Printer) -> Result<Response, CommandError> {
-        let TypedCommand { text, command, opens_file, .. } = asked;
-        let is_for_script = !matches!(
-            command,
-            Command::Help { .. }
-                | Command::History { .. }
-                | Command::Timing { .. }
-                | Command::ClearScreen
-                | Command::Exit
-        );
-        let is_dump = matches!(command, Command::Dump { .. });
-        let before = self.cluster.event_hash();
-        let progress = &mut |milestone| output.progress(milestone, Response::Loaded);
-        let answer = self.undo.execute(&mut self.cluster, (text.clone(), command), progress);
-        let was_refused = matches!(answer, Err(CommandError::Usage(_) | CommandError::File { .. }));
-        if is_for_script && !(was_refused && self.cluster.event_hash() == before) {
-            self.script.push(&text);
-            if self.cluster.stopped().0.is_some() {
-                self.script.lacks(format!("'{text}' was stopped, and the script runs it to its end"));
-            } else if opens_file {
-                let need = if is_dump { "fails while its file exists" } else { "needs its file, as it was" };
-                self.script.lacks(format!("'{text}' {need}"));
-            }
+    /// Undoes the commands since the checkpoint. Returns false if there are none.
+    pub fn return_to_checkpoint(&mut self) -> Result<bool, CommandError> {
+        let has_changes = self.undo.entries.len() > self.undo.checkpoint;
+        if has_changes {
+            self.undo.rewind(&mut self.cluster, self.undo.checkpoint, None, &mut |_| Ok(()))?;
+            self.script.lines.truncate(self.script.checkpoint);
+            self.picture = Picture::Ring(None);
         }
-        match &answer {
-            Ok(Response::Ring { .. }) => self.picture = Picture::Ring { key: None },
-            Ok(Response::Where { key, .. }) => self.picture = Picture::Ring { key: Some(key.clone()) },
-            Ok(Response::Explained { key, put, explanation }) => {
-                self.picture = Picture::Drawn { svg: svg::explanation(key, put.as_deref(), explanation) };
-            }
-            _ => {}
-        }
-        answer
+        Ok(has_changes)
     }
 }
 
-impl Subject for SimSession {
-    fn simulated(&mut self) -> Option<&mut SimSession> {
-        Some(self)
-    }
+/// The commands of a session as a script that reaches the same event hash.
+#[derive(Default)]
+pub struct ReplayScript {
+    lines: String,
+    /// The length of `lines` at the checkpoint of a lesson.
+    checkpoint: usize,
+    /// True while a lesson types its own commands.
+    pub is_lesson_typing: bool,
+    /// The reasons why the script alone cannot repeat the session, as sentences.
+    caveats: BTreeSet<String>,
+}
 
-    fn heed(&mut self, interrupt: &CtrlC) {
-        self.cluster.set_interrupt(interrupt.flag());
-    }
-
-    fn nodes(&self) -> Vec<String> {
-        self.cluster.members()
-    }
-
-    fn count(&mut self) -> Result<u64, CommandError> {
-        Ok(self.cluster.count())
-    }
-
-    fn perform(&mut self, asked: TypedCommand, desk: SessionContext<'_>) -> Result<Option<Response>, CommandError> {
-        let SessionContext { output, interrupt, terminal } = desk;
-        let bar = &mut |milestone| {
-            output.bar(milestone);
-            Ok(())
-        };
-        let travelled = match asked.command {
-            Command::Back { count } => self.undo.back(count, interrupt, bar)?,
-            Command::GoTo { time } if time < self.cluster.now() => self.undo.go_to(time, interrupt, bar)?,
-            Command::Demo { chapter } => return sandbox::demo(chapter, &self.cluster, output, interrupt, terminal),
-            Command::Benchmark { ops } => {
-                return sandbox::benchmark(ops, &self.cluster, output, interrupt, terminal.is_some()).map(Some);
-            }
-            Command::Query(query) => {
-                let findings = super::inevitable::answer(&query, Some(self), interrupt)?;
-                self.picture = Picture::Drawn { svg: svg::findings(&findings) };
-                return Ok(Some(Response::Findings(Box::new(findings))));
-            }
-            Command::Save { path, confirmed } => {
-                let confirm = |question: &str| confirmed || terminal.is_some_and(|terminal| terminal.confirm(question));
-                let target = SaveTarget::new(&path, "choose another name, or add --yes to overwrite it", confirm)?;
-                return target.write(self.export()).map(Some);
-            }
-            _ => return self.execute(asked, output).map(Some),
-        };
-        let response = self.arrive(travelled);
-        self.script.push(&asked.text);
-        self.record_command(&asked.text);
-        Ok(Some(response))
-    }
-
-    /// Clients that have ended while the command ran.
-    fn tell_the_rest(&mut self, output: &mut Printer) -> io::Result<()> {
-        let Some(response) = self.cluster.take_clients().map(Response::ClientsEnded) else { return Ok(()) };
-        self.stop_time();
-        self.record_answer(Ok(&response));
-        output.answer("clients", &response)
-    }
-
-    /// The host's files are synced.
-    fn settle(&mut self) -> Result<(), CommandError> {
-        if self.directory.is_some() {
-            self.cluster.sync_host()?;
+impl ReplayScript {
+    /// Begins the script of a cluster that was just opened with `nodes` nodes.
+    fn new(config: &ClusterConfig, nodes: usize, is_new: bool) -> ReplayScript {
+        let ClusterConfig { copies, vnodes, seed, latency, levels: Levels { read, write }, .. } = config;
+        let usual = ClusterConfig::default();
+        let latency = if *latency == usual.latency { String::new() } else { format!(" --latency {latency}") };
+        let mut lines =
+            format!("# with: --nodes {nodes} --replicas {copies} --vnodes {vnodes} --seed {seed}{latency}\n");
+        if config.levels != usual.levels {
+            lines += &format!("consistency --read {} --write {}\n", read.name(), write.name());
         }
-        Ok(())
+        let flags = [
+            (config.sync != usual.sync).then(|| format!(" --sync {}", config.sync.name())),
+            (config.timeout != usual.timeout).then(|| format!(" --timeout {}us", config.timeout.0)),
+            (config.cache_entries != usual.cache_entries).then(|| format!(" --cache-entries {}", config.cache_entries)),
+            (config.max_value != usual.max_value).then(|| format!(" --max-value {}", config.max_value)),
+        ];
+        let flags: String = flags.into_iter().flatten().collect();
+        let recovered =
+            "the script lacks what the data directory held at the start, so it ends with another event hash";
+        let caveats = [
+            latency.contains("file:").then(|| format!("the script needs the file of{latency}")),
+            (!flags.is_empty()).then(|| format!("the script cannot hold these flags, so run it with them:{flags}")),
+            (!is_new).then(|| recovered.to_owned()),
+        ];
+        ReplayScript { lines, caveats: caveats.into_iter().flatten().collect(), ..ReplayScript::default() }
     }
 
-    /// Syncs and closes every log, and says so if there are files.
-    fn close(self: Box<Self>) -> Result<Option<String>, ShellError> {
-        let logs = self.cluster.close()?;
-        Ok(self.directory.map(|directory| open::closing(logs, &directory)))
+    fn push(&mut self, line: &str) {
+        self.lines.extend([line, if self.is_lesson_typing { TYPED_BY_LESSON } else { "" }, "\n"]);
+    }
+
+    /// Returns the script and its caveats.
+    fn finish(&self, event_hash: u64) -> (String, Vec<String>) {
+        let notes: String = self.caveats.iter().map(|note| format!("# note: {note}\n")).collect();
+        (format!("{}{notes}# event hash {event_hash:016x}\n", self.lines), self.caveats.iter().cloned().collect())
     }
 }
 
@@ -233,5 +250,7 @@ fn cut(text: &str) -> String {
     }
 }
 
-/// Of one command or answer: enough for a table of a hundred nodes.
+/// The limit of one recorded command or answer: enough for a table of a hundred nodes.
 const MAX_RECORDED_BYTES: usize = 12_000;
+/// The end of the lines in a script that the student did not type. Marking skips them.
+pub const TYPED_BY_LESSON: &str = "  # typed by the lesson";

@@ -1,57 +1,57 @@
 //! Undo by replay: `back` and `goto`.
 //!
-//! A run follows from its seed, the files that it found and its commands (DET-1). So kvsim reaches an earlier state by
-//! executing the commands before it again, on a new cluster. Commands that changed nothing are left out. A command that
-//! was stopped in the middle is stopped at the same place. The event hash proves after each command that the replay is exact.
+//! A run follows from its seed, the files that it found and its commands. So kvsim reaches an earlier state by executing
+//! the commands before it again, on a new cluster. Commands that changed nothing are left out. A command that was stopped
+//! in the middle is stopped at the same place. After each command the event hash proves that the replay is exact.
 //!
 //! On a data directory the replay is a [rewrite] that starts from a [`Snapshot`]. If it fails or is stopped, the session
 //! goes on with the old cluster and the old files.
 //!
-//! Caveats: a file that was loaded is read again, and has to be as it was. The commands are kept with their values, as
-//! long as the session lasts.
+//! A file that was loaded is read again, so it must not change. The commands stay in memory with their values until the
+//! session ends.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 
+use tempfile::SpooledTempFile;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::interrupt::CtrlC;
-use super::snapshot::Snapshot;
+use super::CtrlC;
 use crate::answers::{PastCommand, SessionHistory};
 use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, ReplayPoint};
 use crate::command::{Command, CommandError, ProgressFn, Response, UsageError, escape, execute, repeat};
 use crate::storage::directory::{LockedDir, rewrite};
-use crate::storage::disk::MemoryDisk;
+use crate::storage::disk::{Disk, MemoryDisk};
 use crate::types::Time;
 
-/// The commands so far.
-#[derive(Debug)]
-pub(super) struct UndoLog {
-    /// How the cluster was made.
+/// The commands that have changed a session's cluster.
+#[derive(Default)]
+pub struct UndoLog {
     config: ClusterConfig,
     /// The data directory, and its state before the cluster was opened.
     directory: Option<(LockedDir, io::Result<Snapshot>)>,
-    /// Why a rewrite could be neither committed nor rolled back. The next start may then discard what is written now.
+    /// The error of a rewrite that was neither committed nor rolled back. The next start may discard later writes.
     failure: Option<String>,
-    done: Vec<UndoEntry>,
-    /// Commands that the cluster refused without any event, each with the length of `done` then. `inevitable` needs them.
+    pub entries: Vec<UndoEntry>,
+    /// Commands that the cluster refused without any event, each with the length of `entries` then; for `inevitable`.
     refused: Vec<(usize, UndoEntry)>,
     /// True if `dump` is to read its keys and write no file.
-    pub(super) is_dry_run: bool,
-    /// The number of commands that a lesson has played. They cannot be undone.
-    checkpoint: usize,
+    pub is_dry_run: bool,
+    /// The number of entries that a lesson has played. They cannot be undone.
+    pub checkpoint: usize,
+    /// The flag that stops a replay.
+    pub interrupt: CtrlC,
 }
 
 /// A command that changed something.
-#[derive(Clone, Debug)]
-struct UndoEntry {
-    /// As it was typed.
+pub struct UndoEntry {
+    /// The command as it was typed.
     text: String,
     command: Command,
     /// The hash of the file that it loaded.
     file: Option<u64>,
-    /// Where it was stopped.
+    /// The point at which it was stopped.
     stop: Option<ReplayPoint>,
     began: Time,
     /// The event hash at its end.
@@ -61,246 +61,240 @@ struct UndoEntry {
 }
 
 impl UndoEntry {
-    /// Returns why the file that it loaded cannot be loaded again.
+    /// Returns the entry of a command that has just ended on `cluster`.
+    fn new(cluster: &Cluster, text: &str, command: Command, began: Time) -> UndoEntry {
+        let (hash, position) = (cluster.event_hash(), cluster.transcript_position());
+        UndoEntry { text: text.to_owned(), command, file: None, stop: None, began, hash, position }
+    }
+
+    /// Returns the reason why the file that it loaded cannot be loaded again.
     fn changed_file(&self) -> Option<String> {
         let Command::Load { path, .. } = &self.command else { return None };
-        (self.file.is_none() || hash_of(path).ok() != self.file)
+        (self.file.is_none() || hash_of(path) != self.file)
             .then(|| format!("{} has changed since it was loaded, or is a pipe", escape::path(path)))
     }
 }
 
-/// What was taken back, and the cluster without it.
-pub(super) struct Rewound {
-    /// As they were typed, in order.
-    pub(super) undone: Vec<String>,
-    pub(super) cluster: Cluster,
-    /// The position in the transcript of the first command that was undone.
-    pub(super) transcript_end: u64,
-}
+/// The commands that were undone, as they were typed and in their order.
+type Undone = Result<Vec<String>, CommandError>;
 
 impl UndoLog {
-    /// Starts a journal for a cluster that is about to be opened, in `directory` or in memory.
-    pub(super) fn new(config: ClusterConfig, directory: Option<&LockedDir>) -> UndoLog {
-        let directory = directory.map(|locked| (locked.clone(), Snapshot::take(&*locked.disk)));
-        UndoLog {
-            config,
-            directory,
-            failure: None,
-            done: Vec::new(),
-            refused: Vec::new(),
-            is_dry_run: false,
-            checkpoint: 0,
-        }
+    /// Starts the log of a cluster that is about to be opened on `backing`.
+    pub fn new(config: ClusterConfig, backing: &Backing) -> UndoLog {
+        let locked = if let Backing::Directory { locked, .. } = backing { Some(locked) } else { None };
+        let directory = locked.map(|locked| (locked.clone(), Snapshot::take(&*locked.disk)));
+        UndoLog { config, directory, ..UndoLog::default() }
     }
 
-    /// Executes a command, and notes it if it changes anything.
-    pub(super) fn execute(
+    /// Executes a command, and logs it if it changes anything.
+    pub fn execute(
         &mut self,
         cluster: &mut Cluster,
-        (text, command): (String, Command),
+        text: &str,
+        command: Command,
         progress: ProgressFn<'_>,
     ) -> Result<Response, CommandError> {
         if !matches!(command, Command::Exit) {
             self.check_sound()?;
         }
-        let (before, began) = (mark(cluster), cluster.now());
-        let file = if let Command::Load { path, .. } = &command { hash_of(path).ok() } else { None };
+        let (began, hash, is_dump) = (cluster.now(), cluster.event_hash(), matches!(command, Command::Dump { .. }));
+        let file = if let Command::Load { path, .. } = &command { hash_of(path) } else { None };
         cluster.begin_command(None);
-        let answer = if self.is_dry_run && matches!(command, Command::Dump { .. }) {
+        let answer = if self.is_dry_run && is_dump {
             repeat(cluster, command.clone(), progress);
             Ok(Response::Clock { now: cluster.now(), event_hash: cluster.event_hash() })
         } else {
             execute(cluster, command.clone(), progress)
         };
-        let (stopped, looks) = cluster.stopped();
-        // How far a dump came may have depended on where it wrote to.
-        let stop = if matches!(command, Command::Dump { .. }) { Some(looks) } else { stopped };
         if !is_inspection(&command) {
-            let done = UndoEntry {
-                text,
-                command,
-                file,
-                stop: stop.map(ReplayPoint::Poll),
-                began,
-                hash: cluster.event_hash(),
-                position: cluster.transcript_position(),
-            };
-            if answer.is_ok() || mark(cluster) != before {
-                self.done.push(done);
+            // A dump may have ended early because of its file, which a replay does not write.
+            let (stopped, polls) = cluster.stopped();
+            let stop = if is_dump { Some(polls) } else { stopped }.map(ReplayPoint::Poll);
+            let entry = UndoEntry { file, stop, ..UndoEntry::new(cluster, text, command, began) };
+            if answer.is_ok() || (cluster.now(), entry.hash) != (began, hash) {
+                self.entries.push(entry);
             } else if matches!(answer, Err(CommandError::Cluster(_))) {
-                self.refused.push((self.done.len(), done));
+                self.refused.push((self.entries.len(), entry));
             }
         }
         answer
     }
 
-    /// Returns the session for replays in memory. An error is a sentence with a hint.
-    pub(super) fn history(&mut self, event_hash: u64) -> Result<SessionHistory<'_>, String> {
-        let files = MemoryDisk::new();
-        if let Some((_, snapshot)) = &mut self.directory {
-            let restored = match snapshot {
-                Ok(snapshot) if snapshot.size() > MAX_REPLAYED_BYTES => Err("it is too large".to_owned()),
-                Ok(snapshot) => snapshot.restore(&files).map_err(|error| error.to_string()),
-                Err(error) => Err(error.to_string()),
-            };
-            restored.map_err(|why| format!("the data directory cannot be replayed: {why}; try kvsim --ephemeral"))?;
-        }
-        let refused = self.refused.iter().map(|(place, done)| (*place, done));
-        let mut all: Vec<_> = refused.chain(self.done.iter().enumerate()).collect();
-        all.sort_by_key(|(place, _)| *place);
-        if let Some(why) = all.iter().find_map(|(_, done)| done.changed_file()) {
-            return Err(format!("{why}; restore the file"));
-        }
-        let commands = all.into_iter().map(|(_, UndoEntry { text, command, stop, .. })| PastCommand {
-            text,
-            command,
-            stop: *stop,
-        });
-        Ok(SessionHistory { config: &self.config, files, commands: commands.collect(), event_hash })
-    }
-
-    /// Ends an `advance` that was played in parts since `began`, and notes it.
-    pub(super) fn end_advance(&mut self, cluster: &mut Cluster, text: String, began: Time) {
+    /// Ends an `advance` that was played in parts since `began`, and logs it.
+    pub fn end_advance(&mut self, cluster: &mut Cluster, text: &str, began: Time) {
         cluster.advance(Time(0));
         cluster.begin_command(None);
         let command = Command::Advance { duration: cluster.now().since(began) };
-        let (hash, position) = (cluster.event_hash(), cluster.transcript_position());
-        self.done.push(UndoEntry { text, command, file: None, stop: None, began, hash, position });
+        self.entries.push(UndoEntry::new(cluster, text, command, began));
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.done.is_empty()
-    }
-
-    pub(super) fn set_checkpoint(&mut self) {
-        self.checkpoint = self.done.len();
-    }
-
-    /// Undoes the commands since the checkpoint, if there are any.
-    pub(super) fn return_to_checkpoint(&mut self, interrupt: &CtrlC) -> Result<Option<Rewound>, CommandError> {
-        (self.done.len() > self.checkpoint)
-            .then(|| self.rewind(self.checkpoint, None, interrupt, &mut |_| Ok(())))
-            .transpose()
-    }
-
-    /// Takes back the last `count` commands that were no mere questions, and what followed them.
-    pub(super) fn back(
-        &mut self,
-        count: usize,
-        interrupt: &CtrlC,
-        progress: ProgressFn<'_>,
-    ) -> Result<Rewound, CommandError> {
-        let counted: Vec<usize> = (self.checkpoint..self.done.len())
-            .filter(|at| self.done.get(*at).is_some_and(|done| !is_read(&done.command)))
-            .collect();
-        let first = counted.len().checked_sub(count).and_then(|at| counted.get(at));
-        let Some(first) = first.copied() else {
-            return Err(UsageError::NothingToUndo { asked: count, there: counted.len() }.into());
+    /// Returns the session for replays in memory. An error is a sentence with a hint.
+    pub fn history(&mut self, event_hash: u64) -> Result<SessionHistory<'_>, String> {
+        let files = MemoryDisk::new();
+        let restored = match self.directory.as_mut().map(|(_, snapshot)| snapshot) {
+            None => Ok(()),
+            Some(Ok(snapshot)) if snapshot.size() > MAX_REPLAYED_BYTES => Err("it is too large".to_owned()),
+            Some(Ok(snapshot)) => snapshot.restore(&files).map_err(|error| error.to_string()),
+            Some(Err(error)) => Err(error.to_string()),
         };
-        self.rewind(first, None, interrupt, progress)
-    }
-
-    /// Goes back to `time`, which is past: the command that was under way then is stopped there.
-    pub(super) fn go_to(
-        &mut self,
-        time: Time,
-        interrupt: &CtrlC,
-        progress: ProgressFn<'_>,
-    ) -> Result<Rewound, CommandError> {
-        let count = self.done.partition_point(|done| done.began < time);
-        if self.checkpoint > 0 && count <= self.checkpoint {
-            let why = "the lesson has played up to a later time".to_owned();
-            return Err(CommandError::CannotUndo { why, remedy: "type again to start over" });
+        restored.map_err(|why| format!("the data directory cannot be replayed: {why}; try kvsim --ephemeral"))?;
+        let refused = self.refused.iter().map(|(index, entry)| (*index, entry));
+        let mut all: Vec<_> = refused.chain(self.entries.iter().enumerate()).collect();
+        all.sort_by_key(|(index, _)| *index);
+        if let Some(why) = all.iter().find_map(|(_, entry)| entry.changed_file()) {
+            return Err(format!("{why}; restore the file"));
         }
-        self.rewind(count, Some(time), interrupt, progress)
+        let commands = all.iter().map(|(_, it)| PastCommand { text: &it.text, command: &it.command, stop: it.stop });
+        Ok(SessionHistory { config: &self.config, files, commands: commands.collect(), event_hash })
     }
 
-    /// Keeps the first `count` commands, the last of them only `until` then.
-    fn rewind(
-        &mut self,
-        count: usize,
-        until: Option<Time>,
-        interrupt: &CtrlC,
-        progress: ProgressFn<'_>,
-    ) -> Result<Rewound, CommandError> {
+    /// Undoes the last `count` commands that were not reads, and everything after them.
+    pub fn back(&mut self, cluster: &mut Cluster, count: usize, progress: ProgressFn<'_>) -> Undone {
+        let entries = self.entries.iter().enumerate().skip(self.checkpoint);
+        let changes: Vec<usize> = entries.filter(|(_, entry)| !is_read(&entry.command)).map(|(at, _)| at).collect();
+        let first = changes.len().checked_sub(count).and_then(|at| changes.get(at));
+        let first = first.ok_or(UsageError::NothingToUndo { asked: count, there: changes.len() })?;
+        self.rewind(cluster, *first, None, progress)
+    }
+
+    /// Goes back to a past `time`. The command that was running then is stopped there.
+    pub fn go_to(&mut self, cluster: &mut Cluster, time: Time, progress: ProgressFn<'_>) -> Undone {
+        let count = self.entries.partition_point(|entry| entry.began < time);
+        if self.checkpoint > 0 && count <= self.checkpoint {
+            return Err(cannot_undo("the lesson has played up to a later time", "type again to start over"));
+        }
+        self.rewind(cluster, count, Some(time), progress)
+    }
+
+    /// Replaces `cluster` by one that has run the first `count` entries, the last of them only `until` that time.
+    pub fn rewind(&mut self, cluster: &mut Cluster, count: usize, until: Option<Time>, bar: ProgressFn<'_>) -> Undone {
         self.check_sound()?;
-        let replayed = self.reset().and_then(|backing| self.replay(backing, count, until, interrupt, progress));
+        let replayed = self.reset().and_then(|backing| self.replay(backing, count, until, bar));
         if let Some((locked, _)) = &self.directory {
             let end = if replayed.is_ok() { rewrite::commit } else { rewrite::recover };
             self.failure = end(&*locked.disk).err().map(|error| error.to_string());
             self.check_sound()?;
         }
-        let cluster = replayed?;
-        self.refused.retain(|(place, _)| *place < count || *place == count && until.is_none());
-        let transcript_end = self.done.get(count).map_or(u64::MAX, |done| done.position);
-        let undone = self.done.drain(count..).filter(|done| !matches!(done.command, Command::Check { .. }));
-        let undone = undone.map(|done| done.text).collect();
-        if let (Some(last), Some(time)) = (self.done.last_mut(), until) {
+        let mut replayed = replayed?;
+        replayed.take_transcript(cluster, self.entries.get(count).map_or(u64::MAX, |entry| entry.position));
+        *cluster = replayed;
+        self.refused.retain(|(index, _)| *index < count || *index == count && until.is_none());
+        let undone = self.entries.split_off(count).into_iter();
+        if let (Some(last), Some(time)) = (self.entries.last_mut(), until) {
             (last.stop, last.hash) = (Some(ReplayPoint::Time(time)), cluster.event_hash());
         }
-        Ok(Rewound { undone, cluster, transcript_end })
+        Ok(undone.filter(|entry| !matches!(entry.command, Command::Check { .. })).map(|entry| entry.text).collect())
     }
 
     fn check_sound(&self) -> Result<(), CommandError> {
         self.failure.clone().map_or(Ok(()), |why| Err(CommandError::UndoFailed { why }))
     }
 
-    /// Returns files that are as the session found them.
+    /// Returns a backing whose files are as the session found them.
     fn reset(&mut self) -> Result<Backing, CommandError> {
         let Some((locked, snapshot)) = &mut self.directory else { return Ok(Backing::Memory) };
-        let snapshot = snapshot.as_mut().map_err(|error| CommandError::CannotUndo {
-            why: format!("the data directory could not be copied at the start ({error})"),
-            remedy: "next time, set TMPDIR to a place with room for it",
+        let snapshot = snapshot.as_mut().map_err(|error| {
+            let why = format!("the data directory could not be copied at the start ({error})");
+            cannot_undo(&why, "next time, set TMPDIR to a place with room for it")
         })?;
         let restored = rewrite::begin(&*locked.disk).and_then(|()| snapshot.restore(&*locked.disk));
-        restored.map_err(|error| CommandError::CannotUndo { why: error.to_string(), remedy: NEEDS_ROOM })?;
+        restored.map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))?;
         Ok(Backing::Directory { locked: locked.clone(), copies: None, vnodes: None })
     }
 
-    /// Opens a cluster, and executes the first `count` commands on it.
+    /// Opens a cluster, and executes the first `count` entries on it.
     fn replay(
         &self,
         backing: Backing,
         count: usize,
         until: Option<Time>,
-        interrupt: &CtrlC,
         progress: ProgressFn<'_>,
     ) -> Result<Cluster, CommandError> {
         let (mut cluster, _) = Cluster::open(self.config.clone(), backing)?;
         if failed_disks(&cluster) > 0 {
-            return Err(CommandError::CannotUndo { why: "the disk is full".to_owned(), remedy: NEEDS_ROOM });
+            return Err(cannot_undo("the disk is full", NEEDS_ROOM));
         }
-        cluster.set_interrupt(interrupt.flag());
+        cluster.set_interrupt(self.interrupt.flag());
         cluster.start_recording();
-        for (nth, done) in (1..=count).zip(&self.done) {
-            if let Some(why) = done.changed_file() {
-                return Err(CommandError::CannotUndo {
-                    why,
-                    remedy: "restore the file, or go back to before the load",
-                });
+        for (nth, entry) in (1..=count).zip(&self.entries) {
+            if let Some(why) = entry.changed_file() {
+                return Err(cannot_undo(&why, "restore the file, or go back to before the load"));
             }
             let cut = until.filter(|_| nth == count).map(|time| (time, failed_disks(&cluster)));
-            cluster.begin_command(cut.map(|(time, _)| ReplayPoint::Time(time)).or(done.stop));
-            repeat(&mut cluster, done.command.clone(), progress);
+            cluster.begin_command(cut.map(|(time, _)| ReplayPoint::Time(time)).or(entry.stop));
+            repeat(&mut cluster, entry.command.clone(), progress);
             cluster.begin_command(None);
-            // They were reported when they ended.
+            // The clients were reported when they first ended.
             drop(cluster.take_clients());
-            if interrupt.is_set() {
+            if self.interrupt.is_set() {
                 return Err(CommandError::Stopped { command: "going back", holds: ": nothing was changed".to_owned() });
             }
             let is_exact = match cut {
-                None => cluster.event_hash() == done.hash,
+                None => cluster.event_hash() == entry.hash,
                 // No hash is known for the middle of a command. Only the real disk can have changed its course.
                 Some((time, failed)) => cluster.now() >= time && failed_disks(&cluster) <= failed,
             };
             if !is_exact {
-                let why = format!("'{}' ends differently this time", escape::abbreviated(done.text.as_bytes()));
-                let remedy = "free some space if the disk is full, or go back to before that command";
-                return Err(CommandError::CannotUndo { why, remedy });
+                let why = format!("'{}' ends differently this time", escape::abbreviated(entry.text.as_bytes()));
+                return Err(cannot_undo(
+                    &why,
+                    "free some space if the disk is full, or go back to before that command",
+                ));
             }
         }
         Ok(cluster)
     }
+}
+
+/// A copy of the files of a data directory, in memory or, if it is large, in a temporary file without a name.
+struct Snapshot {
+    /// The name and size of each file, in the order of `bytes`.
+    files: Vec<(String, u64)>,
+    bytes: SpooledTempFile,
+}
+
+impl Snapshot {
+    fn take(disk: &dyn Disk) -> io::Result<Snapshot> {
+        let (mut files, mut bytes) = (Vec::new(), SpooledTempFile::new(MAX_SNAPSHOT_IN_MEMORY));
+        for name in rewrite::files(disk)? {
+            let file = disk.open(&name)?;
+            let size = file.size()?;
+            for (offset, mut chunk) in chunks(size) {
+                file.read_at(offset, &mut chunk)?;
+                bytes.write_all(&chunk)?;
+            }
+            files.push((name, size));
+        }
+        Ok(Snapshot { files, bytes })
+    }
+
+    /// Returns the size of all files, in bytes.
+    fn size(&self) -> u64 {
+        self.files.iter().map(|(_, size)| size).sum()
+    }
+
+    /// Writes the files to `disk`, which must have none of them.
+    fn restore(&mut self, disk: &dyn Disk) -> io::Result<()> {
+        self.bytes.rewind()?;
+        for (name, size) in &self.files {
+            rewrite::create_parent(disk, name)?;
+            let file = disk.create(name)?;
+            for (_, mut chunk) in chunks(*size) {
+                self.bytes.read_exact(&mut chunk)?;
+                file.append(&chunk)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns an offset and a buffer for each part of a file of `size` bytes.
+fn chunks(size: u64) -> impl Iterator<Item = (u64, Vec<u8>)> {
+    (0..size).step_by(CHUNK_BYTES as usize).map(move |at| (at, vec![0; CHUNK_BYTES.min(size - at) as usize]))
+}
+
+fn cannot_undo(why: &str, remedy: &'static str) -> CommandError {
+    CommandError::CannotUndo { why: why.to_owned(), remedy }
 }
 
 /// Counts the nodes whose log has failed while no disk fault is injected.
@@ -309,55 +303,42 @@ fn failed_disks(cluster: &Cluster) -> usize {
     failed.filter(|node| !node.faults.iter().any(|fault| matches!(fault, Fault::Disk { .. }))).count()
 }
 
-/// Each thread of `inevitable` holds a copy of the files, and recovers it for every replay.
-const MAX_REPLAYED_BYTES: u64 = 32 << 20;
-const NEEDS_ROOM: &str = "check that the disk has room for a second copy of the data";
-
-/// What differs where a command that failed has changed something.
-fn mark(cluster: &Cluster) -> (Time, u64) {
-    (cluster.now(), cluster.event_hash())
-}
-
-/// Whether a command leaves the cluster as it is, whatever comes of it.
-pub(super) fn is_inspection(command: &Command) -> bool {
+/// Returns true for a command that never changes the cluster.
+#[rustfmt::skip]
+pub fn is_inspection(command: &Command) -> bool {
     use Command as C;
-    #[rustfmt::skip]
-    let only_looks = matches!(
+    matches!(
         command,
         C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Where { .. } | C::Keys { .. } | C::Count | C::Nodes
         | C::Show | C::Stats | C::Status { .. } | C::Members { .. } | C::Leader | C::Ring { .. } | C::Metrics
         | C::Events { .. } | C::Clock | C::Consistency { read: None, write: None } | C::ClearScreen | C::Timing { .. }
         | C::History { .. } | C::Help { .. } | C::Exit
-    );
-    only_looks
-}
-
-/// Reads change caches and clocks, and `check` flushes logs, but nobody means them by what is to be taken back.
-fn is_read(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Get { .. }
-            | Command::GetMany { .. }
-            | Command::Exists { .. }
-            | Command::ExplainGet { .. }
-            | Command::Dump { .. }
-            | Command::Check { .. }
     )
 }
 
-fn hash_of(path: &Path) -> io::Result<u64> {
-    if !path.metadata()?.is_file() {
-        // A pipe can be read only once, and that is for `load`.
-        return Err(io::ErrorKind::NotSeekable.into());
-    }
-    let (mut file, mut hash, mut buffer) = (File::open(path)?, Xxh3::new(), vec![0; 1 << 16]);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(hash.digest()),
-            read => hash.update(buffer.get(..read).unwrap_or_default()),
-        }
-    }
+/// Returns true for a command that `back` does not count, although reads change caches and `check` flushes logs.
+fn is_read(command: &Command) -> bool {
+    use Command as C;
+    matches!(command, C::Get { .. } | C::GetMany { .. } | C::Exists { .. } | C::ExplainGet { .. })
+        || matches!(command, C::Dump { .. } | C::Check { .. })
 }
+
+/// Returns the hash of a plain file. A pipe has none: it can be read only once, and that is for `load`.
+fn hash_of(path: &Path) -> Option<u64> {
+    let mut file = path.is_file().then(|| File::open(path))?.ok()?;
+    let (mut hash, mut buffer) = (Xxh3::new(), vec![0; 1 << 16]);
+    while let count @ 1.. = file.read(&mut buffer).ok()? {
+        hash.update(&buffer[..count]);
+    }
+    Some(hash.digest())
+}
+
+const CHUNK_BYTES: u64 = 1 << 20;
+/// The bytes of a snapshot that stay in memory. Data that a person has typed fits, and needs no room on a disk.
+const MAX_SNAPSHOT_IN_MEMORY: usize = 32 << 20;
+/// The limit of a snapshot for `inevitable`: each of its threads holds a copy, and recovers it for every replay.
+const MAX_REPLAYED_BYTES: u64 = 32 << 20;
+const NEEDS_ROOM: &str = "check that the disk has room for a second copy of the data";
 
 #[cfg(test)]
 mod tests;

@@ -467,8 +467,8 @@ fn settle(disk: &dyn Disk, listing: &DirListing) -> io::Result<()> {
     disk.sync_dir("")
 }
 
-const LOCK: &str = "LOCK";
-const FORMAT: &str = "FORMAT";
+pub(crate) const LOCK: &str = "LOCK";
+pub(crate) const FORMAT: &str = "FORMAT";
 const FORMAT_TMP: &str = "FORMAT.tmp";
 /// The first line of FORMAT.
 const TITLE: &str = "kvsim data directory";

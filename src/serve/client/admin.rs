@@ -1,156 +1,113 @@
-//! What an operator has the cluster do. Any node has it done by the leader, and answers when it is over; the client waits.
+//! Operators' commands. Any node passes them to the leader, and answers when they have ended.
 //!
-//! Caveat: Ctrl-C ends the waiting, not what is done.
+//! Ctrl-C ends the client's wait, not the command.
 
 use serde_json::Value as Json;
 
+use super::backend::{items, number};
 use super::http::{NoResponse, NodeRequest};
 use super::keys::percent_encoded;
-use super::{LiveClient, NodeAddr};
-use crate::cluster::{MoveTracker, PairReport, RepairReport, RingChangeReport, StoredKeys};
-use crate::command::Response;
+use super::{LiveClient, NodeAddr, unanswered};
+use crate::cluster::{MoveTracker, PairReport, RepairReport, RingChangeReport};
+use crate::command::{Backend, Response};
 use crate::error::Error;
 use crate::protocol::ring_change::{Change, RepairStats};
 use crate::topology::{Topology, TopologyRecord};
 use crate::types::Time;
 
 impl LiveClient {
-    /// Takes nodes out of the ring, one after the other; several only when all are down.
-    pub(super) fn remove(&mut self, ids: Vec<String>, force: bool) -> Result<Response, Error> {
+    /// Removes nodes from the ring, one after the other. Several can be removed only if all of them are down.
+    pub(super) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<Response, Error> {
         let started = self.http.now();
-        self.check_leavers(&ids)?;
-        // A count that fails must not keep a node in the ring.
-        let held = self.holdings().ok();
-        let (mut pairs, mut gone) = (Vec::new(), Vec::new());
-        for label in &ids {
+        labels.iter().try_for_each(|label| self.select(Some(label)).map(drop))?;
+        if labels.len() != 1
+            && let Some(node) = self.reachable()?.into_iter().find(|node| labels.contains(&node.label))
+        {
+            return Err(Error::LeavingNodeUp { label: node.label });
+        }
+        // A failed count must not keep a node in the ring.
+        let (stored, mut pairs) = (self.stored_keys().ok(), Vec::new());
+        for (done, label) in labels.iter().enumerate() {
             let path = format!("/members/{}/remove?force={force}", percent_encoded(label.as_bytes()));
-            let done = self.have_done(&path, Some(label)).map_err(|error| behind(&gone, error))?;
-            self.is_stale = true;
-            gone.push(label.as_str());
-            pairs.extend(pairs_of(&done));
+            pairs.extend(pairs_of(
+                &self.post_to_any(&path, Some(label)).map_err(|error| after(&labels[..done], error))?,
+            ));
+            self.refresh_at = Time(0);
         }
         let took = self.http.now().since(started);
-        let mut report = held.and_then(|held| self.removal_report(&ids, &held, pairs.clone(), took));
-        if let Some(report) = report.as_mut().filter(|_| force) {
-            report
-                .notes
-                .push("writes that only a dead node still had are lost; no other node can list them".to_owned());
-        }
-        Ok(report.map_or(Response::Removed { nodes: ids, pairs, took }, Response::NodeRemoved))
-    }
-
-    /// Compares what the nodes have moved with the ring and the keys before the removal.
-    fn removal_report(
-        &self,
-        ids: &[String],
-        held: &StoredKeys,
-        pairs: Vec<PairReport>,
-        took: Time,
-    ) -> Option<RingChangeReport> {
-        let empty = Topology::empty(self.routing.copies, self.settings.vnodes);
+        // The report compares what the nodes have moved with the ring and the keys before the removal.
+        let (before, empty) = (self.routing.members.clone(), Topology::empty(self.routing.copies, self.config.vnodes));
         let topology = |members| Topology::new(TopologyRecord { members, ..empty.record().clone() });
-        let before = self.routing.members.clone();
-        let (leavers, after): (Vec<_>, _) =
-            before.iter().cloned().partition(|node| ids.contains(&node.label.to_string()));
-        let change = Change::ForceRemove(leavers.iter().map(|node| node.id).collect());
-        let account = MoveTracker::open(&topology(before), &change, held)?;
-        Some(RingChangeReport { is_remote: true, ..account.report(&topology(after), pairs, &[], held, took) })
-    }
-
-    fn check_leavers(&mut self, ids: &[String]) -> Result<(), Error> {
-        ids.iter().try_for_each(|label| self.find(label).map(drop))?;
-        if ids.len() == 1 {
-            return Ok(());
-        }
-        let pages = self.all_pages("/status")?;
-        let is_leaver_up = |(node, page): &&(NodeAddr, Option<Json>)| page.is_some() && ids.contains(&node.label);
-        match pages.iter().find(is_leaver_up) {
-            Some((node, _)) => Err(Error::LeavingNodeUp { label: node.label.clone() }),
-            None => Ok(()),
-        }
-    }
-
-    /// Has the replicas of every range compared and made equal.
-    pub(super) fn repair(&mut self) -> Result<RepairReport, Error> {
-        let started = self.http.now();
-        let done = self.have_done("/repair", None)?;
-        let number = |name: &str| done[name].as_u64().unwrap_or_default();
-        let left_out = done["left_out"].as_array().into_iter().flatten();
-        Ok(RepairReport {
-            pairs: pairs_of(&done),
-            left_out: left_out.filter_map(|label| label.as_str().map(str::to_owned)).collect(),
-            compared: RepairStats {
-                groups: 0,
-                digests: number("digests"),
-                tombstones: number("tombstones"),
-                dropped: number("dropped"),
-            },
-            took: self.http.now().since(started),
-        })
-    }
-
-    /// Deletes every key, and says how many there were. Peers that do not know each other are told one by one.
-    pub(super) fn clear(&mut self) -> Result<u64, Error> {
-        let count = self.count()?;
-        if !self.settings.is_static {
-            self.have_done("/clear", None)?;
-            return Ok(count);
-        }
-        // All or nothing, as far as that can be known.
-        for (peer, page) in self.all_pages("/status")? {
-            if page.is_none() {
-                let asked = format!("{} does not answer: nothing was changed", peer.describe());
-                return Err(Error::NoNodeAnswered { asked, remedy: "start it again".to_owned() });
-            }
-        }
-        let mut cleared = Vec::new();
-        let peers = self.routing.contacts();
-        for peer in &peers {
-            let answer = self.http.ask(peer, NodeRequest::post("/clear"), LONGEST);
-            let answer = answer.map_err(|silence| unanswered(peer, &silence));
-            let done = answer.and_then(|answer| if answer.is_done() { Ok(()) } else { Err(answer.error()) });
-            done.map_err(|error| behind(&cleared, error))?;
-            cleared.push(peer.label.as_str());
-        }
-        Ok(count)
-    }
-
-    /// Puts it to a node that answers now, rather not to `leaver`, and waits until it is done.
-    fn have_done(&mut self, path: &str, leaver: Option<&str>) -> Result<Json, Error> {
-        let pages = self.all_pages("/status")?;
-        let mut able: Vec<NodeAddr> =
-            pages.into_iter().filter(|(_, page)| page.is_some()).map(|(node, _)| node).collect();
-        able.sort_by_key(|node| Some(&*node.label) == leaver);
-        let Some(node) = able.first() else {
-            return Err(Error::NoNodes);
+        let (left, rest): (Vec<_>, _) = before.iter().cloned().partition(|it| labels.contains(&it.label.to_string()));
+        let change = Change::ForceRemove(left.iter().map(|member| member.id).collect());
+        let tracker = stored.as_ref().and_then(|stored| MoveTracker::open(&topology(before), &change, stored));
+        let Some((tracker, stored)) = tracker.zip(stored) else {
+            return Ok(Response::Removed { nodes: labels, pairs, took });
         };
-        let answer = self.http.ask(node, NodeRequest::post(path), LONGEST);
-        let answer = answer.map_err(|silence| unanswered(node, &silence))?;
-        if answer.is_done() { Ok(answer.json()) } else { Err(answer.error()) }
+        let mut report =
+            RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], &stored, took) };
+        let warning = "writes that only a dead node still had are lost; no other node can list them";
+        report.notes.extend(force.then(|| warning.to_owned()));
+        Ok(Response::NodeRemoved(report))
     }
-}
 
-/// An error behind what was done before it.
-fn behind(done: &[&str], error: Error) -> Error {
-    match done {
-        [] => error,
-        done => Error::Relayed { text: format!("{error} (before it, {} was done)", done.join(" and ")) },
+    /// Runs anti-entropy: the replicas of every range are compared and made equal.
+    pub(super) fn repair(&mut self) -> Result<Response, Error> {
+        let (started, result) = (self.http.now(), self.post_to_any("/repair", None)?);
+        let [digests, tombstones, dropped] = ["digests", "tombstones", "dropped"].map(|name| number(&result, name));
+        let left_out = items(&result, "left_out").filter_map(Json::as_str).map(str::to_owned).collect();
+        let (compared, took) =
+            (RepairStats { groups: 0, digests, tombstones, dropped }, self.http.now().since(started));
+        Ok(Response::Repaired(RepairReport { pairs: pairs_of(&result), left_out, compared, took }))
     }
-}
 
-fn unanswered(node: &NodeAddr, silence: &NoResponse) -> Error {
-    let asked = format!("{} does not answer: {}", node.describe(), silence.why());
-    match silence {
-        NoResponse::Unreached(_) => {
-            Error::NoNodeAnswered { asked: asked + ": nothing was changed", remedy: "try again".to_owned() }
+    /// Deletes every key. The peers of a static ring are cleared one by one.
+    pub(super) fn clear(&mut self) -> Result<Response, Error> {
+        let cleared = Response::Cleared(self.key_count()?);
+        if !self.flags.is_static {
+            return self.post_to_any("/clear", None).map(|_| cleared);
         }
-        _ => Error::WriteUnanswered { asked },
+        // All or nothing, as far as that can be known beforehand.
+        if let Some((peer, _)) = self.all_pages("/status")?.iter().find(|(_, page)| page.is_none()) {
+            return Err(unanswered(format!("{peer} does not answer: nothing was changed"), "start it again"));
+        }
+        for (done, peer) in self.routing.nodes().iter().enumerate() {
+            self.post(peer, "/clear").map_err(|error| after(&self.nodes()[..done], error))?;
+        }
+        Ok(cleared)
+    }
+
+    /// Returns the nodes that answer now, at least one.
+    fn reachable(&mut self) -> Result<Vec<NodeAddr>, Error> {
+        Ok(self.all_pages("/status")?.into_iter().filter_map(|(node, page)| page.map(|_| node)).collect())
+    }
+
+    /// Posts a command to a node that answers now; to the `leaving` node only if no other does.
+    fn post_to_any(&mut self, path: &str, leaving: Option<&str>) -> Result<Json, Error> {
+        let node = self.reachable()?.into_iter().min_by_key(|node| Some(&*node.label) == leaving);
+        self.post(&node.ok_or(Error::NoNodes)?, path)
+    }
+
+    fn post(&self, node: &NodeAddr, path: &str) -> Result<Json, Error> {
+        match self.http.send(node, NodeRequest::new("POST", path), CHANGE_TIMEOUT) {
+            Ok(response) => response.into_json(),
+            Err(it @ NoResponse::Unreached(_)) => {
+                Err(unanswered(it.describe(node) + ": nothing was changed", "try again"))
+            }
+            Err(failure) => Err(Error::WriteUnanswered { asked: failure.describe(node) }),
+        }
     }
 }
 
-fn pairs_of(done: &Json) -> Vec<PairReport> {
-    serde_json::from_value(done["pairs"].clone()).unwrap_or_default()
+/// Adds to an error the nodes for which the command was `done` before it.
+fn after(done: &[String], error: Error) -> Error {
+    let text = format!("{error} (before it, {} was done)", done.join(" and "));
+    if done.is_empty() { error } else { Error::Relayed { text } }
 }
 
-/// How long a change of the ring may take.
-const LONGEST: Time = Time(125_000_000);
+fn pairs_of(result: &Json) -> Vec<PairReport> {
+    serde_json::from_value(result["pairs"].clone()).unwrap_or_default()
+}
+
+/// The longest wait for a ring change.
+const CHANGE_TIMEOUT: Time = Time(125_000_000);

@@ -1,6 +1,6 @@
 //! The command line's flags of `kvsim client`.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use super::NodeAddr;
 
@@ -21,32 +21,27 @@ pub struct ClientFlags {
 }
 
 impl ClientFlags {
-    /// A peer that is named twice.
-    pub fn twin(&self) -> Option<&str> {
-        let is_twin = |at: usize| self.peers.iter().take(at).any(|peer| Some(peer) == self.peers.get(at));
-        (0..self.peers.len()).find(|at| is_twin(*at)).and_then(|at| self.peers.get(at)).map(|peer| &*peer.address)
+    /// Returns the address of the first peer that is named twice.
+    pub fn duplicate_peer(&self) -> Option<&str> {
+        self.peers.iter().enumerate().find(|(at, peer)| self.peers[..*at].contains(peer)).map(|(_, it)| &*it.address)
     }
 }
 
-/// A host and a port. A node of this machine is called by its port, as nodes call themselves unless told otherwise.
-fn peer(text: &str) -> Result<NodeAddr, String> {
-    let parts = text.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
-    let Some((host, port)) = parts.filter(|(host, port)| is_host(host) && *port > 0) else {
-        return Err("it is HOST:PORT, as 127.0.0.1:8081".to_owned());
-    };
+/// Parses a host and a port. A node on this machine is named after its port, as it names itself by default.
+fn peer(text: &str) -> Result<NodeAddr, &'static str> {
+    let parts = text.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(host, port)| (host, port.parse::<u16>()));
+    let Some((host, Ok(port @ 1..))) = parts else { return Err("it is HOST:PORT, as 127.0.0.1:8081") };
     let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
     let address = format!("{}:{port}", host.to_ascii_lowercase());
     let is_here = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
     Ok(NodeAddr { label: if is_here { port.to_string() } else { address.clone() }, address, identity: None })
 }
 
-/// A name, an address, or one of version 6 in brackets.
+/// Returns true for a name, an IPv4 address, or an IPv6 address in brackets.
 fn is_host(host: &str) -> bool {
-    let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
-    let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    match inner {
-        Some(inner) => inner.parse::<std::net::Ipv6Addr>().is_ok(),
-        None => !host.is_empty() && host.chars().all(is_name),
+    match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        Some(inner) => inner.parse::<Ipv6Addr>().is_ok(),
+        None => !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-')),
     }
 }
 
@@ -70,12 +65,12 @@ mod tests {
     }
 
     #[test]
-    fn a_twin_is_found_however_it_is_spelled() {
+    fn a_duplicate_is_found_however_it_is_spelled() {
         let flags = |peers: &[&str]| {
             let peers = peers.iter().map(|text| peer(text).unwrap()).collect();
             ClientFlags { peers, is_static: false, commands: None }
         };
-        assert_eq!(flags(&["a:1", "localhost:1", "127.0.0.1:1"]).twin(), Some("127.0.0.1:1"));
-        assert_eq!(flags(&["a:1", "b:1"]).twin(), None);
+        assert_eq!(flags(&["a:1", "localhost:1", "127.0.0.1:1"]).duplicate_peer(), Some("127.0.0.1:1"));
+        assert_eq!(flags(&["a:1", "b:1"]).duplicate_peer(), None);
     }
 }

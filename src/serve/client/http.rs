@@ -1,8 +1,6 @@
-//! Questions to nodes over HTTP. Each is put by a thread of its own, so that Ctrl-C and the end of patience end the
-//! waiting for it, whatever the node does.
+//! HTTP requests to nodes. Each has its own thread, so that Ctrl-C or a timeout ends the wait, whatever the node does.
 //!
-//! Caveat: a thread whose answer nobody waits for any more ends with its connection, at the latest after
-//! [`LONGEST_PATIENCE`].
+//! A thread whose response is no longer awaited ends with its connection, at the latest after [`MAX_DURATION`].
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -21,216 +19,172 @@ use crate::error::Error;
 use crate::serve::http::Identity;
 use crate::types::Time;
 
-/// What is asked of a node.
-#[derive(Clone, Debug)]
-pub(super) struct NodeRequest {
-    method: &'static str,
-    path: String,
-    body: Vec<u8>,
+/// An HTTP request to a node.
+#[derive(Clone)]
+pub struct NodeRequest {
+    pub method: &'static str,
+    pub path: String,
+    pub body: Vec<u8>,
 }
 
 impl NodeRequest {
-    pub(super) fn new(method: &'static str, path: impl Into<String>, body: Vec<u8>) -> NodeRequest {
-        NodeRequest { method, path: path.into(), body }
+    /// Returns a request without a body.
+    pub fn new(method: &'static str, path: &str) -> NodeRequest {
+        NodeRequest { method, path: path.to_owned(), body: Vec::new() }
     }
 
-    pub(super) fn get(path: impl Into<String>) -> NodeRequest {
-        NodeRequest::new("GET", path, Vec::new())
-    }
-
-    pub(super) fn post(path: impl Into<String>) -> NodeRequest {
-        NodeRequest::new("POST", path, Vec::new())
-    }
-
-    /// Whether it may change something.
-    pub(super) fn is_write(&self) -> bool {
-        self.method != "GET"
+    /// Sends the request for `node` to `address`, and blocks until the response is there.
+    pub fn send(&self, agent: &Agent, address: &str, node: Option<Identity>) -> Result<NodeResponse, ureq::Error> {
+        let request = Request::builder().method(self.method).uri(format!("http://{address}{}", self.path));
+        let request =
+            node.into_iter().flat_map(Identity::headers).fold(request, |it, (name, value)| it.header(name, value));
+        let (head, mut body) = agent.run(request.body(&self.body)?)?.into_parts();
+        let body = body.with_config().limit(MAX_RESPONSE_BYTES).read_to_vec()?;
+        Ok(NodeResponse { status: head.status.as_u16(), headers: head.headers, body })
     }
 }
 
-/// What a node has said.
-#[derive(Debug)]
-pub(super) struct NodeResponse {
-    pub(super) status: u16,
+pub struct NodeResponse {
+    pub status: u16,
     headers: HeaderMap,
-    pub(super) body: Vec<u8>,
+    pub body: Vec<u8>,
 }
 
 impl NodeResponse {
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
+    /// Returns the value of a header field; empty if it is missing.
+    pub fn header(&self, name: &str) -> &str {
+        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
-    /// Its JSON; null where it is none.
-    pub(super) fn json(&self) -> Json {
+    /// Returns true if `node` has sent it, or if no node was expected.
+    pub fn is_from(&self, node: Option<Identity>) -> bool {
+        node.is_none_or(|node| Identity::from_headers(&self.headers).is_some_and(|sender| sender.matches(node)))
+    }
+
+    /// Returns the body as JSON; null if it is none.
+    pub fn json(&self) -> Json {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 
-    pub(super) fn is_done(&self) -> bool {
+    pub fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
-    /// The code of an error; empty where it has none.
-    pub(super) fn code(&self) -> String {
+    /// Returns the code of an error; empty if it has none.
+    pub fn code(&self) -> String {
         self.json()["code"].as_str().unwrap_or_default().to_owned()
     }
 
-    /// The error that it is, in the node's words.
-    pub(super) fn error(&self) -> Error {
-        let words = self.json();
-        let message = words["message"].as_str().map_or_else(|| format!("HTTP status {}", self.status), str::to_owned);
+    /// Returns the error that the response reports, in the node's words.
+    pub fn error(&self) -> Error {
+        let message = self.json()["message"].as_str().map_or(format!("HTTP status {}", self.status), str::to_owned);
         Error::Relayed { text: format!("{} {message}", self.code()).trim_start().to_owned() }
+    }
+
+    /// Returns the body of a successful response as JSON, or else its error.
+    pub fn into_json(self) -> Result<Json, Error> {
+        if self.is_success() { Ok(self.json()) } else { Err(self.error()) }
     }
 }
 
-/// Why there is no answer.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum NoResponse {
-    /// Nothing has reached the node.
+/// The reason why a request has no response.
+#[derive(Debug, thiserror::Error)]
+pub enum NoResponse {
+    /// The request has not reached the node.
+    #[error("{0}")]
     Unreached(String),
-    /// The node may have received it.
+    /// The node may have received the request.
+    #[error("{0}")]
     Unsure(String),
-    /// Another node listens there: what was asked has not reached the one that it is for.
-    Another,
-    /// Ctrl-C.
+    #[error("another node listens there")]
+    OtherNode,
+    #[error("the command was stopped")]
     Stopped,
 }
 
 impl NoResponse {
-    pub(super) fn why(&self) -> &str {
-        match self {
-            NoResponse::Unreached(why) | NoResponse::Unsure(why) => why,
-            NoResponse::Another => "another node listens there",
-            NoResponse::Stopped => "the command was stopped",
-        }
+    /// Returns a clause about the failure of `node`.
+    pub fn describe(&self, node: &NodeAddr) -> String {
+        format!("{node} does not answer: {self}")
     }
 }
 
-/// Asks, and waits.
+/// Sends requests, and waits for them until a timeout or Ctrl-C.
 #[derive(Debug)]
-pub(super) struct HttpClient {
+pub struct HttpClient {
     agent: Agent,
     clock: MonotonicClock,
-    interrupt: Arc<AtomicBool>,
+    pub interrupt: Arc<AtomicBool>,
 }
 
 impl HttpClient {
-    pub(super) fn new() -> HttpClient {
-        HttpClient { agent: agent(), clock: MonotonicClock::start(), interrupt: Arc::default() }
+    pub fn new() -> HttpClient {
+        HttpClient { agent: new_agent(), clock: MonotonicClock::start(), interrupt: Arc::default() }
     }
 
-    pub(super) fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
-        self.interrupt = interrupt;
-    }
-
-    pub(super) fn is_interrupted(&self) -> bool {
+    pub fn is_interrupted(&self) -> bool {
         self.interrupt.load(Ordering::Relaxed)
     }
 
-    /// The time, by the clock that nobody sets.
-    pub(super) fn now(&self) -> Time {
+    /// Returns the time on a monotonic clock.
+    pub fn now(&self) -> Time {
         self.clock.now()
     }
 
-    pub(super) fn ask(
-        &self,
-        node: &NodeAddr,
-        question: NodeRequest,
-        patience: Time,
-    ) -> Result<NodeResponse, NoResponse> {
-        let mut answers = self.ask_all(vec![(node.clone(), question, patience)]);
-        answers.pop().unwrap_or(Err(NoResponse::Stopped))
+    pub fn send(&self, node: &NodeAddr, request: NodeRequest, timeout: Time) -> Result<NodeResponse, NoResponse> {
+        self.send_all(vec![(node, request, timeout)]).swap_remove(0)
     }
 
-    /// Asks all at once, and waits for each as long as there is patience with it: their answers in the order of the
-    /// questions.
-    pub(super) fn ask_all(
-        &self,
-        questions: Vec<(NodeAddr, NodeRequest, Time)>,
-    ) -> Vec<Result<NodeResponse, NoResponse>> {
-        if self.is_interrupted() {
-            return questions.iter().map(|_| Err(NoResponse::Stopped)).collect();
-        }
-        let started = self.now();
-        let (sender, answers) = channel();
-        let mut waiting: Vec<(Time, Option<Result<NodeResponse, NoResponse>>)> = Vec::new();
-        for (at, (node, question, patience)) in questions.into_iter().enumerate() {
-            waiting.push((started.plus(patience), None));
-            let (sender, agent) = (sender.clone(), self.agent.clone());
-            // Nobody may wait for it any more.
-            thread::spawn(move || drop(sender.send((at, put_to(&agent, &node, &question)))));
-        }
-        loop {
-            let unheard = waiting.iter().filter(|(_, answer)| answer.is_none()).map(|(until, _)| *until);
-            let now = self.now();
-            let Some(until) = unheard.max().filter(|until| now < *until && !self.is_interrupted()) else { break };
-            let wait = until.since(now).min(LOOK_EVERY);
-            let Ok((at, answer)) = answers.recv_timeout(Duration::from_micros(wait.0)) else { continue };
-            if let Some((_, place)) = waiting.get_mut(at) {
-                *place = Some(answer);
+    /// Sends all requests at once, each with its timeout. Returns the results in the order of the requests.
+    pub fn send_all(&self, requests: Vec<(&NodeAddr, NodeRequest, Time)>) -> Vec<Result<NodeResponse, NoResponse>> {
+        let (started, (sender, receiver), mut waiting) = (self.now(), channel(), Vec::new());
+        for (index, (node, request, timeout)) in requests.into_iter().enumerate() {
+            waiting.push((started.plus(timeout), None));
+            let (sender, agent, node) = (sender.clone(), self.agent.clone(), node.clone());
+            if !self.is_interrupted() {
+                thread::spawn(move || drop(sender.send((index, send_with_retry(&agent, &node, &request)))));
             }
         }
-        let late = || match self.is_interrupted() {
-            true => NoResponse::Stopped,
-            false => NoResponse::Unsure("no answer in time".to_owned()),
-        };
-        waiting.into_iter().map(|(_, answer)| answer.unwrap_or_else(|| Err(late()))).collect()
-    }
-}
-
-fn put_to(agent: &Agent, node: &NodeAddr, question: &NodeRequest) -> Result<NodeResponse, NoResponse> {
-    let answer = match put_once(agent, node, question) {
-        // A kept connection that the node has closed, or had before it was started again, says nothing of it now.
-        Err(ureq::Error::Io(error)) if error.kind() != ErrorKind::ConnectionRefused => {
-            put_once(&self::agent(), node, question)
+        while let Some(&(deadline, _)) = waiting.iter().filter(|(_, result)| result.is_none()).max_by_key(|it| it.0)
+            && self.now() < deadline
+            && !self.is_interrupted()
+        {
+            let wait = Duration::from_micros(deadline.since(self.now()).min(INTERRUPT_CHECK).0);
+            receiver.recv_timeout(wait).into_iter().for_each(|(index, result)| waiting[index].1 = Some(result));
         }
-        answer => answer,
-    }
-    .map_err(silence)?;
-    let who = Identity::from_headers(&answer.headers);
-    match node.identity {
-        Some(asked) if !who.is_some_and(|who| who.matches(asked)) => Err(NoResponse::Another),
-        _ => Ok(answer),
+        let late =
+            || Err(if self.is_interrupted() { NoResponse::Stopped } else { NoResponse::Unsure(TOO_LATE.into()) });
+        waiting.into_iter().map(|(_, result)| result.unwrap_or_else(late)).collect()
     }
 }
 
-fn put_once(agent: &Agent, node: &NodeAddr, question: &NodeRequest) -> Result<NodeResponse, ureq::Error> {
-    let NodeRequest { method, path, body } = question;
-    let mut request = Request::builder().method(*method).uri(format!("http://{}{path}", node.address));
-    for (name, value) in node.identity.map(Identity::headers).unwrap_or_default() {
-        request = request.header(name, value);
-    }
-    let mut answer = agent.run(request.body(body.clone())?)?;
-    let (status, headers) = (answer.status().as_u16(), answer.headers().clone());
-    let body = answer.body_mut().with_config().limit(MAX_BYTES).read_to_vec()?;
-    Ok(NodeResponse { status, headers, body })
+fn send_with_retry(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Result<NodeResponse, NoResponse> {
+    use ureq::Error::{BadUri, ConnectionFailed, HostNotFound, Io, Timeout};
+    let send = |agent: &Agent| request.send(agent, &node.address, node.identity);
+    let response = match send(agent) {
+        // The node may have closed a kept connection, or may have restarted. Only a new connection tells.
+        Err(Io(error)) if error.kind() != ErrorKind::ConnectionRefused => send(&new_agent()),
+        response => response,
+    };
+    Err(match response {
+        Ok(response) if response.is_from(node.identity) => return Ok(response),
+        Ok(_) => NoResponse::OtherNode,
+        Err(Io(io)) if io.kind() == ErrorKind::ConnectionRefused => NoResponse::Unreached("connection refused".into()),
+        Err(error @ (HostNotFound | ConnectionFailed | BadUri(_))) => NoResponse::Unreached(error.to_string()),
+        Err(Timeout(_)) => NoResponse::Unsure(TOO_LATE.into()),
+        Err(error) => NoResponse::Unsure(error.to_string()),
+    })
 }
 
-fn silence(error: ureq::Error) -> NoResponse {
-    match error {
-        ureq::Error::Io(error) if error.kind() == ErrorKind::ConnectionRefused => {
-            NoResponse::Unreached("connection refused".to_owned())
-        }
-        ureq::Error::HostNotFound | ureq::Error::ConnectionFailed | ureq::Error::BadUri(_) => {
-            NoResponse::Unreached(error.to_string())
-        }
-        ureq::Error::Timeout(_) => NoResponse::Unsure("no answer in time".to_owned()),
-        error => NoResponse::Unsure(error.to_string()),
-    }
+fn new_agent() -> Agent {
+    let config = Agent::config_builder().timeout_global(Some(MAX_DURATION)).http_status_as_error(false);
+    config.max_redirects(0).proxy(None).build().into()
 }
 
-fn agent() -> Agent {
-    let config = Agent::config_builder()
-        .timeout_global(Some(LONGEST_PATIENCE))
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .proxy(None);
-    config.build().into()
-}
-
-/// How soon Ctrl-C is heard.
-const LOOK_EVERY: Time = Time(20_000);
-/// How long any answer may take: as long as a change of the ring, and more.
-const LONGEST_PATIENCE: Duration = Duration::from_secs(130);
-/// An answer has at most so many bytes: the largest value, or a page of keys, and room.
-const MAX_BYTES: u64 = 64 << 20;
+const TOO_LATE: &str = "no answer in time";
+/// The interval at which a waiting client checks for Ctrl-C.
+const INTERRUPT_CHECK: Time = Time(20_000);
+/// The limit of any request: more than a ring change may take.
+const MAX_DURATION: Duration = Duration::from_secs(130);
+/// The limit of a response: room for the largest value, or for a page of keys.
+const MAX_RESPONSE_BYTES: u64 = 64 << 20;

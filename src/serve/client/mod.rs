@@ -1,21 +1,22 @@
 //! `kvsim client`: the prompt's commands on live nodes.
 //!
-//! # Promise
-//! A request for a key goes to its primary, by the ring that the nodes have; where that does not answer, to the next of
-//! its preference list, then to any other. A node that does not answer is named once, and asked last for a while. What is
-//! asked of a key ends within twice the patience with one node, whatever the nodes do, and at once on Ctrl-C.
+//! A request for a key goes to its primary. If that does not answer, it goes to the next node of the preference list,
+//! then to any other. A node that does not answer is reported once, and asked last for a while. A request for a key
+//! ends within twice the wait for one node, and at once on Ctrl-C.
 //!
-//! # How it works
-//! Any node tells the ring; tokens and owners follow from it by the nodes' own code ([`Ring`](crate::ring::Ring)). The ring is
-//! asked for again every second while commands come, and at once where a node's answer does not fit it; so nodes that join
-//! later are found. `--static` takes the peers for the whole ring, with one copy of each key: then nobody else can be asked.
+//! Any node can report the ring's members, and the client computes the tokens with the nodes' own
+//! [`Ring`](crate::ring::Ring). It fetches the ring again every second while commands come, and at once when an answer
+//! does not fit it. So it finds nodes that join later. With `--static` the peers are the whole ring, with one copy of
+//! each key, and only a key's owner is asked.
 //!
 //! # Caveats
-//! - A write that a node may have received before it fell silent is asked for again at the next node: a newer version of
-//!   the same value. One that comes between is hidden by it.
-//! - What is asked of every key (`keys`, `count`, `stats`, `removenode`) lists the tables of all nodes that answer, and takes memory for
-//!   every key; meanwhile others may write.
-//! - A node counts as silent after its patience, a quarter more than `--timeout`: it is told that one, and answers by then.
+//! - A write that a node may have received before it fell silent is repeated at the next node, with a newer version.
+//!   That hides another client's write in between.
+//! - `keys`, `count`, `stats` and `removenode` list the tables of all nodes that answer. This takes memory for every
+//!   key, and others may write meanwhile.
+//! - A node counts as silent after a quarter more than `--timeout`. It is given that timeout, and answers by then.
+//!
+//! Tests: `client/tests.rs` against fake nodes, `tests/cli_client.rs` against real processes.
 
 mod admin;
 mod backend;
@@ -24,327 +25,284 @@ mod http;
 mod key_scan;
 mod keys;
 mod routing_table;
-mod status;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use serde_json::Value as Json;
 
 pub use self::flags::ClientFlags;
-use self::http::{HttpClient, NoResponse, NodeRequest, NodeResponse};
+pub(super) use self::http::NodeRequest;
+use self::http::{HttpClient, NoResponse, NodeResponse};
 use self::routing_table::RoutingTable;
+use crate::cluster::ClusterConfig;
 use crate::command::error::lines_are;
 use crate::command::render::counted;
 use crate::command::{Command, CommandError, ProgressFn, Response, alternative, execute};
 use crate::error::{Error, unchanged};
 use crate::serve::http::Identity;
-use crate::types::{Levels, Time};
+use crate::types::Time;
 
-/// Someone who can be asked.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+/// A node that can be asked.
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeAddr {
-    /// What the node is called.
+    /// The name of the node.
     pub label: String,
-    /// Where it listens: `host:port`.
+    /// The address as `host:port`.
     pub address: String,
-    /// Who is to answer there; `None`: whoever does.
+    /// The node that must answer there; `None` accepts any.
     pub identity: Option<Identity>,
 }
 
-impl NodeAddr {
-    fn describe(&self) -> String {
-        format!("node {} ({})", self.label, self.address)
+impl fmt::Display for NodeAddr {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {} ({})", self.label, self.address)
     }
-}
-
-/// What a client is started with.
-#[derive(Clone, Debug)]
-pub struct ClientSettings {
-    /// Whom it asks first.
-    pub peers: Vec<NodeAddr>,
-    /// Whether these are the whole ring, with one copy of each key.
-    pub is_static: bool,
-    /// Tokens of a peer of such a ring.
-    pub vnodes: u16,
-    /// How many replicas have to answer.
-    pub levels: Levels,
-    /// Time an operation has, at the nodes too.
-    pub timeout: Time,
 }
 
 /// A client of live nodes.
 #[derive(Debug)]
 pub struct LiveClient {
-    settings: ClientSettings,
+    flags: ClientFlags,
+    /// Its levels, its timeout, and the virtual nodes of a static ring.
+    config: ClusterConfig,
     http: HttpClient,
     routing: RoutingTable,
-    /// When the ring was asked for last.
-    fetched: Time,
-    /// Whether an answer did not fit the ring.
-    is_stale: bool,
-    /// By address: who did not answer, and until when it is asked last.
+    /// The time at which the ring is fetched again; zero after an answer that did not fit it.
+    refresh_at: Time,
+    /// The addresses that did not answer, each with the time until which it is asked last.
     silent: BTreeMap<String, Time>,
-    /// The nodes that did not answer when keys were listed last.
+    /// The nodes that did not answer the last listing of keys.
     unlisted: Vec<String>,
     notes: Vec<String>,
 }
 
 impl LiveClient {
-    /// A client, and what there is to say of whom it has reached. E145 where nobody answers.
-    pub fn connect(settings: ClientSettings) -> Result<(LiveClient, String), Error> {
-        let chart = RoutingTable::of_peers(&settings.peers, settings.vnodes);
-        let mut client = LiveClient {
-            http: HttpClient::new(),
-            routing: chart,
-            fetched: Time(0),
-            is_stale: false,
-            silent: BTreeMap::new(),
-            unlisted: Vec::new(),
-            notes: Vec::new(),
-            settings,
-        };
-        let opening = client.open()?;
+    /// Asks the peers for the ring. Returns the client, and a line that describes the nodes it has reached.
+    ///
+    /// # Errors
+    /// E145 if no peer answers, or none knows a ring.
+    pub fn connect(flags: ClientFlags, config: ClusterConfig) -> Result<(LiveClient, String), Error> {
+        let (http, routing) = (HttpClient::new(), RoutingTable::of_peers(&flags.peers, config.vnodes));
+        let (silent, unlisted, notes) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut client = LiveClient { flags, config, http, routing, refresh_at: Time(0), silent, unlisted, notes };
+        client.fetch_first_ring()?;
+        let opening = client.opening();
         Ok((client, opening))
     }
 
-    /// Once this is set, what runs ends.
+    /// Sets the flag that stops the running command.
     pub fn set_interrupt(&mut self, interrupt: Arc<AtomicBool>) {
-        self.http.set_interrupt(interrupt);
+        self.http.interrupt = interrupt;
     }
 
-    /// The names of the nodes.
+    /// Returns the names of the nodes.
     pub fn nodes(&self) -> Vec<String> {
         self.routing.labels()
     }
 
-    /// Commands that a new user may try.
-    pub fn suggestions(&self) -> &'static str {
-        match self.settings.is_static {
-            true => "Try: put apple 1 | get apple | where apple | nodes | help",
-            false => "Try: put apple 1 | get apple | where apple | members | help",
-        }
+    /// Returns commands for a new user to try.
+    pub fn suggestions(&self) -> String {
+        let overview = if self.flags.is_static { "nodes" } else { "members" };
+        format!("Try: put apple 1 | get apple | where apple | {overview} | help")
     }
 
-    /// What there was to say since this was asked last: complete sentences.
+    /// Returns the sentences for the user that have collected since the last call.
     pub fn take_notes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.notes)
     }
 
-    /// Executes the command called `name`. What it changes, and where a refusal is the nodes' own, is theirs to say.
-    pub fn execute(
-        &mut self,
-        name: &'static str,
-        command: Command,
-        progress: ProgressFn<'_>,
-    ) -> Result<Response, CommandError> {
+    /// Executes the command called `name`. Errors of the nodes keep their own text.
+    pub fn execute(&mut self, name: &'static str, command: Command, bar: ProgressFn) -> Result<Response, CommandError> {
         if let Some(instead) = alternative(name) {
             return Err(CommandError::NotLive { command: name, of: "live nodes", instead });
         }
-        if self.settings.is_static && NEEDS_A_CLUSTER.contains(&name) {
+        if self.flags.is_static && ["members", "leader", "removenode", "repair"].contains(&name) {
             let instead = "start them with --join, and the client without --static";
             return Err(CommandError::NotLive { command: name, of: "peers that do not know each other", instead });
         }
         self.refresh();
-        match execute(self, command, progress) {
-            // The session looks at these.
+        match execute(self, command, bar) {
+            // The session acts on these.
             Ok(answer @ (Response::Exit | Response::Timing { .. })) => Ok(answer),
             Ok(answer) => Ok(Response::Live(Box::new(answer))),
-            Err(error) if self.http.is_interrupted() => Err(stopped(name, error)),
-            Err(error) => Err(error),
+            Err(error) => Err(if self.http.is_interrupted() { stopped(name, error) } else { error }),
         }
     }
 
-    /// Asks all peers for the ring, takes the newest, and says whom of it can be reached.
-    fn open(&mut self) -> Result<String, Error> {
-        let peers = self.settings.peers.clone();
+    /// Asks all peers for the ring, takes the newest, and notes the peers that are of no use.
+    fn fetch_first_ring(&mut self) -> Result<(), Error> {
+        let peers = self.flags.peers.clone();
         let pages = self.pages(&peers, "/ring");
-        let told: Vec<(&NodeAddr, Option<RoutingTable>)> =
-            pages.iter().map(|(peer, page)| (peer, page.as_ref().and_then(RoutingTable::read))).collect();
-        // Of several clusters that of the first who answers.
-        let cluster = told.iter().find_map(|(_, chart)| chart.as_ref()?.cluster);
-        let strangers: Vec<NodeAddr> = told
-            .iter()
-            .filter(|(_, chart)| chart.as_ref().is_some_and(|chart| chart.cluster != cluster))
-            .map(|(peer, _)| (*peer).clone())
-            .collect();
-        let unheard: Vec<&NodeAddr> = pages.iter().filter(|(_, page)| page.is_none()).map(|(peer, _)| peer).collect();
-        if unheard.len() == peers.len() {
+        if pages.iter().all(|(_, page)| page.is_none()) {
             let asked = format!("{} {} not answer", addresses(&peers), if peers.len() == 1 { "does" } else { "do" });
-            let remedy = "start them (kvsim node PORT), or name others with --peers".to_owned();
-            return Err(Error::NoNodeAnswered { asked, remedy });
+            return Err(unanswered(asked, "start them (kvsim node PORT), or name others with --peers"));
         }
-        if self.settings.is_static {
-            for (peer, members) in told.iter().filter_map(|(peer, chart)| Some((peer, chart.as_ref()?.members.len()))) {
-                if members > 1 {
-                    self.notes.push(of_a_ring(peer, members));
-                }
-            }
+        let rings: Vec<_> = pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
+        // Among several clusters, the first peer's counts.
+        let cluster = rings.iter().flatten().find_map(|ring| ring.cluster);
+        let foreign: Vec<bool> =
+            rings.iter().map(|ring| ring.as_ref().is_some_and(|it| it.cluster != cluster)).collect();
+        if self.flags.is_static {
+            let sizes = peers.iter().zip(&rings).filter_map(|(peer, ring)| Some((peer, ring.as_ref()?.members.len())));
+            self.notes.extend(sizes.filter(|(_, size)| *size > 1).map(|(peer, size)| not_static(peer, size)));
         } else {
-            let of_cluster = told.into_iter().filter_map(|(_, chart)| chart).filter(|chart| chart.cluster == cluster);
-            let newest = of_cluster.max_by_key(|chart| chart.epoch);
-            self.routing = newest.ok_or_else(|| Error::NoNodeAnswered {
-                asked: format!("nobody knows a ring of those that answer ({})", addresses(&peers)),
-                remedy: "wait until they have joined, or name others with --peers".to_owned(),
-            })?;
+            let newest = rings.into_iter().flatten().filter(|ring| ring.cluster == cluster).max_by_key(|it| it.epoch);
+            let asked = format!("nobody knows a ring of those that answer ({})", addresses(&peers));
+            let remedy = "wait until they have joined, or name others with --peers";
+            self.routing = newest.ok_or_else(|| unanswered(asked, remedy))?;
         }
-        self.fetched = self.http.now();
-        for peer in unheard {
-            self.notes.push(format!("{} does not answer", self.name_of(peer).describe()));
+        self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
+        let members = self.routing.nodes();
+        let member_at = |peer: &NodeAddr| members.iter().find(|member| member.address == peer.address);
+        for (peer, _) in pages.iter().filter(|(_, page)| page.is_none()) {
+            self.notes.push(format!("{} does not answer", member_at(peer).unwrap_or(peer)));
         }
-        let members = self.routing.contacts();
-        for (peer, page) in &pages {
-            if strangers.contains(peer) && !self.settings.is_static {
-                self.notes.push(format!("{} is of another cluster: nothing is asked of it", peer.describe()));
-            } else if page.is_some() && !members.iter().any(|member| member.address == peer.address) {
-                self.notes.push(format!("{} is not of that ring: no key is asked of it", peer.describe()));
+        for ((peer, page), is_foreign) in pages.iter().zip(foreign) {
+            if is_foreign && !self.flags.is_static {
+                self.notes.push(format!("{peer} is of another cluster: nothing is asked of it"));
+            } else if page.is_some() && member_at(peer).is_none() {
+                self.notes.push(format!("{peer} is not of that ring: no key is asked of it"));
             }
         }
-        Ok(self.opening(&members))
+        Ok(())
     }
 
-    fn opening(&mut self, members: &[NodeAddr]) -> String {
-        let pages = self.pages(members, "/status");
-        let statuses = || pages.iter().filter_map(|(_, page)| page.as_ref());
-        let reached: Vec<&str> =
-            pages.iter().filter(|(_, page)| page.is_some()).map(|(node, _)| &*node.label).collect();
-        let of_all = match (reached.len(), self.routing.members.len()) {
-            (some, all) if some == all => String::new(),
-            (some, _) => format!("{some} of "),
+    /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; epoch 9, leader a`.
+    fn opening(&mut self) -> String {
+        let (pages, all) = (self.pages(&self.routing.nodes(), "/status"), self.routing.members.len());
+        let reached: Vec<&str> = pages.iter().filter(|(_, page)| page.is_some()).map(|(it, _)| &*it.label).collect();
+        let some_of = if reached.len() == all { String::new() } else { format!("{} of ", reached.len()) };
+        let (nodes, copies) = (counted(all as u64, "node"), counted(self.routing.copies.into(), "replica"));
+        let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status["term"].as_u64());
+        let ring = match newest.and_then(|status| status["leader"].as_str()) {
+            _ if self.flags.is_static => "a ring of the client's own".to_owned(),
+            Some(leader) => format!("epoch {}, leader {leader}", self.routing.epoch.0),
+            None => format!("epoch {}, no leader", self.routing.epoch.0),
         };
-        let nodes = counted(self.routing.members.len() as u64, "node");
-        let copies = counted(u64::from(self.routing.copies), "replica");
-        let start = format!("{of_all}{nodes} ({}), {copies}, wall clock", listed(&reached));
-        if self.settings.is_static {
-            return format!("{start}; a ring of the client's own");
-        }
-        let newest = statuses().max_by_key(|status| status["term"].as_u64());
-        let leader = newest.and_then(|status| status["leader"].as_str());
-        let leader = leader.map_or("no leader".to_owned(), |leader| format!("leader {leader}"));
-        format!("{start}; epoch {}, {leader}", self.routing.epoch.0)
+        format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", listed(&reached))
     }
 
-    /// The node at that address, by the name that the ring has for it.
-    fn name_of(&self, peer: &NodeAddr) -> NodeAddr {
-        let known = self.routing.contacts().into_iter().find(|member| member.address == peer.address);
-        known.unwrap_or_else(|| peer.clone())
-    }
-
-    /// Asks each of some nodes, at once, and takes note of who answers.
-    fn ask_each(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<Option<NodeResponse>> {
-        let question = |node: &NodeAddr| (node.clone(), NodeRequest::get(path), self.timeout_for(node));
-        let answers = self.http.ask_all(nodes.iter().map(question).collect());
-        let mut heard = Vec::new();
-        for (node, answer) in std::iter::zip(nodes, answers) {
-            match &answer {
-                Ok(_) => drop(self.silent.remove(&node.address)),
-                Err(silence) => drop(self.mark_silent(node, silence)),
-            }
-            heard.push(answer.ok().filter(NodeResponse::is_done));
-        }
-        heard
-    }
-
-    /// A page of each of some nodes; none of one that does not answer with JSON.
-    fn pages(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<(NodeAddr, Option<Json>)> {
-        let answers = self.ask_each(nodes, path).into_iter();
-        let pages = answers.map(|answer| answer.map(|answer| answer.json()).filter(Json::is_object));
-        std::iter::zip(nodes.iter().cloned(), pages).collect()
-    }
-
-    /// Asks for the ring, if it is time for that. Nobody is waited for long: the old ring still leads to nodes.
+    /// Fetches the ring if that is due. It waits only briefly, since the old ring still leads to nodes.
     fn refresh(&mut self) {
-        let is_due = self.is_stale || self.http.now().since(self.fetched) >= REFRESHED_EVERY;
-        if self.settings.is_static || !is_due {
+        if self.flags.is_static || self.http.now() < self.refresh_at {
             return;
         }
-        let mut all = self.routing.contacts();
-        let is_new = |peer: &&NodeAddr| !all.iter().any(|member| member.address == peer.address);
-        let others: Vec<NodeAddr> = self.settings.peers.iter().filter(is_new).cloned().collect();
-        all.extend(others);
-        all.sort_by_key(|node| self.silent.contains_key(&node.address));
-        for node in all.iter().take(MAX_ASKED) {
-            let Ok(answer) = self.http.ask(node, NodeRequest::get("/ring"), SHORT_PATIENCE) else { continue };
-            let is_newer =
-                |chart: &RoutingTable| chart.cluster == self.routing.cluster && chart.epoch >= self.routing.epoch;
-            if let Some(chart) = RoutingTable::read(&answer.json()).filter(is_newer) {
-                self.routing = chart;
-                break;
-            }
+        let members = self.routing.nodes();
+        let others = self.flags.peers.iter().filter(|peer| members.iter().all(|it| it.address != peer.address));
+        let mut nodes: Vec<&NodeAddr> = members.iter().chain(others).collect();
+        nodes.sort_by_key(|node| self.silent.contains_key(&node.address));
+        let fetch = |node| self.http.send(node, NodeRequest::new("GET", "/ring"), SHORT_TIMEOUT).ok();
+        let mut rings = nodes.into_iter().take(MAX_ASKED).filter_map(|node| RoutingTable::read(&fetch(node)?.json()));
+        if let Some(ring) = rings.find(|ring| ring.cluster == self.routing.cluster && ring.epoch >= self.routing.epoch)
+        {
+            self.routing = ring;
         }
-        self.is_stale = false;
-        self.fetched = self.http.now();
+        self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
     }
 
-    /// The node of that name.
-    fn find(&self, label: &str) -> Result<NodeAddr, Error> {
-        let known = self.routing.contacts().into_iter().find(|node| node.label == label);
-        known.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.routing.labels() })
+    /// Gets `path` from all `nodes` at once. Returns the successful responses in the order of the nodes.
+    fn get_each(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<Option<NodeResponse>> {
+        let requests = nodes.iter().map(|node| (node, NodeRequest::new("GET", path), self.timeout_for(node)));
+        let responses = self.http.send_all(requests.collect());
+        nodes.iter().zip(&responses).for_each(|(node, response)| _ = self.observe(node, response.as_ref().err()));
+        responses.into_iter().map(|response| response.ok().filter(NodeResponse::is_success)).collect()
     }
 
-    /// How long a node is waited for: one that did not answer last time not for long.
+    /// Gets a page from each of `nodes`. A node that does not answer with a JSON object has none.
+    fn pages(&mut self, nodes: &[NodeAddr], path: &str) -> Vec<(NodeAddr, Option<Json>)> {
+        let pages =
+            self.get_each(nodes, path).into_iter().map(|response| Some(response?.json()).filter(Json::is_object));
+        nodes.iter().cloned().zip(pages).collect()
+    }
+
+    /// Gets a page from every node. Fails with E145 if none answers.
+    fn all_pages(&mut self, path: &str) -> Result<Vec<(NodeAddr, Option<Json>)>, Error> {
+        let nodes = self.routing.nodes();
+        let pages = self.pages(&nodes, path);
+        if pages.iter().any(|(_, page)| page.is_some()) && !self.http.is_interrupted() {
+            return Ok(pages);
+        }
+        Err(unanswered(format!("no node answers ({})", addresses(&nodes)), "start nodes again: kvsim node PORT"))
+    }
+
+    /// Returns the node called `label`, or all nodes without a label.
+    fn select(&self, label: Option<&str>) -> Result<Vec<NodeAddr>, Error> {
+        let Some(label) = label else { return Ok(self.routing.nodes()) };
+        let node = self.routing.nodes().into_iter().find(|node| node.label == label);
+        Ok(vec![node.ok_or_else(|| Error::UnknownNode { label: label.to_owned(), known: self.nodes() })?])
+    }
+
+    /// Returns the longest wait for a node. It is short if the node did not answer last time.
     fn timeout_for(&self, node: &NodeAddr) -> Time {
-        let patience = Time(self.settings.timeout.0.saturating_add(self.settings.timeout.0 / 4));
-        if self.silent.contains_key(&node.address) { patience.min(SHORT_PATIENCE) } else { patience }
+        let timeout = Time(self.config.timeout.0.saturating_add(self.config.timeout.0 / 4));
+        if self.silent.contains_key(&node.address) { timeout.min(SHORT_TIMEOUT) } else { timeout }
     }
 
-    /// Whether the node is to be asked last.
+    /// Returns true if the node is to be asked last.
     fn is_silent(&self, node: &NodeAddr) -> bool {
         self.silent.get(&node.address).is_some_and(|until| self.http.now() < *until)
     }
 
-    /// Takes note that a node did not answer, unless Ctrl-C is why. True for one that did before.
-    fn mark_silent(&mut self, node: &NodeAddr, silence: &NoResponse) -> bool {
-        if *silence == NoResponse::Stopped {
-            return false;
+    /// Records that a node has answered, or its `failure` to. Returns true if it has newly fallen silent.
+    fn observe(&mut self, node: &NodeAddr, failure: Option<&NoResponse>) -> bool {
+        match failure {
+            None => drop(self.silent.remove(&node.address)),
+            Some(NoResponse::Stopped) => {}
+            Some(_) => {
+                self.refresh_at = Time(0);
+                return self.silent.insert(node.address.clone(), self.http.now().plus(SILENT_FOR)).is_none();
+            }
         }
-        self.is_stale = true;
-        self.silent.insert(node.address.clone(), self.http.now().plus(SILENT_FOR)).is_none()
+        false
     }
 }
 
-/// What became of a command that Ctrl-C has ended.
+/// Turns the error of a command that Ctrl-C has stopped into one that says how far it came.
 fn stopped(command: &'static str, error: CommandError) -> CommandError {
+    let changes_data = ["put", "mput", "del", "load", "clear", "removenode", "repair"].contains(&command);
     let holds = match error {
         CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
         CommandError::Cluster(Error::WriteUnanswered { .. }) => ": what was asked may or may not be done".to_owned(),
-        CommandError::Cluster(_) => unchanged(CHANGE_DATA.contains(&command)).to_owned(),
+        CommandError::Cluster(_) => unchanged(changes_data).to_owned(),
         error => return error,
     };
     CommandError::Stopped { command, holds }
 }
 
-fn of_a_ring(node: &NodeAddr, members: usize) -> String {
-    format!("{} is in a ring of {members} nodes: leave --static out to ask by that", node.describe())
+/// Returns E145.
+fn unanswered(asked: String, remedy: &str) -> Error {
+    Error::NoNodeAnswered { asked, remedy: remedy.to_owned() }
 }
 
-/// `127.0.0.1:8081, 127.0.0.1:8082`, the first ones.
+/// Returns the note on a peer of `--static` that is part of a cluster.
+fn not_static(node: &NodeAddr, members: usize) -> String {
+    format!("{node} is in a ring of {members} nodes: leave --static out to ask by that")
+}
+
 fn addresses(nodes: &[NodeAddr]) -> String {
     listed(&nodes.iter().map(|node| &*node.address).collect::<Vec<_>>())
 }
 
+/// Joins the first names with commas, and counts the rest.
 fn listed(names: &[&str]) -> String {
-    let first = names.get(..NAMED_NODES.min(names.len())).unwrap_or_default().join(", ");
-    match names.len().saturating_sub(NAMED_NODES) {
-        0 => first,
-        more => format!("{first} and {more} more"),
+    match names.split_at(MAX_LISTED.min(names.len())) {
+        (all, []) => all.join(", "),
+        (first, rest) => format!("{} and {} more", first.join(", "), rest.len()),
     }
 }
 
-/// Commands that change data.
-const CHANGE_DATA: [&str; 7] = ["put", "mput", "del", "load", "clear", "removenode", "repair"];
-/// Commands for nodes that know each other.
-const NEEDS_A_CLUSTER: [&str; 4] = ["members", "leader", "removenode", "repair"];
-/// How often the ring is asked for, while commands come.
-const REFRESHED_EVERY: Time = Time::SECOND;
-/// How long a node is waited for that did not answer last time, or that is only to tell the ring.
-const SHORT_PATIENCE: Time = Time(250_000);
-/// Nodes that are asked for the ring at one time.
+/// The interval at which the ring is fetched while commands come.
+const REFRESH_INTERVAL: Time = Time::SECOND;
+/// The wait for a node that did not answer last time, or that is only asked for the ring.
+const SHORT_TIMEOUT: Time = Time(250_000);
+/// The number of nodes that one refresh asks for the ring.
 const MAX_ASKED: usize = 3;
-/// How long a node that did not answer is asked last.
+/// The time for which a node that did not answer is asked last.
 const SILENT_FOR: Time = Time(5_000_000);
-/// Nodes that are named one by one.
-const NAMED_NODES: usize = 8;
+/// The number of nodes that a message names one by one.
+const MAX_LISTED: usize = 8;

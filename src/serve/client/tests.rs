@@ -1,4 +1,4 @@
-//! Routing, against nodes that are only their words.
+//! Routing, against fake nodes that give canned responses.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::*;
 use crate::cluster::RequestOptions;
 use crate::command::Backend;
-use crate::types::{Key, Level, Levels};
+use crate::types::{Key, Level};
 
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
 type Words = dyn Fn(&str, &[u8]) -> Option<(u16, String, String)> + Send;
@@ -95,14 +95,9 @@ fn client(peers: &[&str], is_static: bool) -> LiveClient {
 }
 
 fn connect(peers: &[&str], is_static: bool) -> Result<LiveClient, Error> {
-    let settings = ClientSettings {
-        peers: peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect(),
-        is_static,
-        vnodes: 64,
-        levels: Levels::default(),
-        timeout: Time(400_000),
-    };
-    LiveClient::connect(settings).map(|(client, _)| client)
+    let peers = peers.iter().map(|address| contact(address.rsplit_once(':').unwrap().1, address)).collect();
+    let config = ClusterConfig { vnodes: 64, timeout: Time(400_000), ..ClusterConfig::default() };
+    LiveClient::connect(ClientFlags { peers, is_static, commands: None }, config).map(|(client, _)| client)
 }
 
 fn ok(replicas: &[&str], body: &str) -> Option<(u16, String, String)> {
@@ -144,7 +139,7 @@ fn a_key_is_asked_of_its_primary_with_level_and_lifetime() {
     let key = key_of(&client, "b");
     assert_eq!(get(&mut client, &key).unwrap(), "from b");
     let options = RequestOptions { level: Some(Level::All), ttl: Some(Time(5_000)), ..RequestOptions::default() };
-    let written = client.write("PUT", &key, b"v".to_vec(), &options).unwrap();
+    let written = client.write(&key, Some(b"v"), &options).unwrap();
     assert_eq!(written.stored_on(), ["a"], "not the node that was asked");
     assert_eq!((written.replicas, written.needed), (vec!["b".to_owned(), "a".to_owned()], 1));
     assert_eq!(written.version.to_string(), "7.1.2");
@@ -178,7 +173,7 @@ fn another_node_at_the_address_is_not_the_one_that_was_asked() {
         assert_eq!(get(&mut client, &key).unwrap(), "from a");
         let note = format!("node b ({}) does not answer, for another node listens there: asked a", b.address);
         assert_eq!(client.take_notes(), [note]);
-        let written = client.write("PUT", &key, b"v".to_vec(), &RequestOptions::default());
+        let written = client.write(&key, Some(b"v"), &RequestOptions::default());
         assert!(written.is_ok() && a.asked("PUT").len() == 1);
     }
 }
@@ -194,7 +189,7 @@ fn a_peer_of_another_cluster_is_named_and_left_alone() {
     let port = b.address.rsplit_once(':').unwrap().1;
     let note = format!("node {port} ({}) is of another cluster: nothing is asked of it", b.address);
     assert_eq!(client.take_notes(), [note]);
-    client.is_stale = true;
+    client.refresh_at = Time(0);
     client.refresh();
     assert_eq!(client.nodes(), ["a"]);
 }
@@ -238,8 +233,7 @@ fn only_what_may_have_arrived_is_doubtful() {
     };
     let fake = Fake::serve(listener, Box::new(words));
     let mut client = client(&[&fake.address], true);
-    let put =
-        |client: &mut LiveClient| client.write("PUT", b"k", b"v".to_vec(), &RequestOptions::default()).unwrap_err();
+    let put = |client: &mut LiveClient| client.write(b"k", Some(b"v"), &RequestOptions::default()).unwrap_err();
     let error = put(&mut client);
     assert_eq!(error.code(), "KV-E202", "{error}");
     let error = get(&mut client, b"k").unwrap_err();
@@ -307,7 +301,7 @@ fn ctrl_c_ends_the_waiting() {
     };
     let fake = Fake::serve(listener, Box::new(words));
     let mut client = client(&[&fake.address], true);
-    client.settings.timeout = Time(60_000_000);
+    client.config.timeout = Time(60_000_000);
     let interrupt = Arc::new(AtomicBool::new(false));
     client.set_interrupt(Arc::clone(&interrupt));
     let asked = Arc::clone(&fake.asked);

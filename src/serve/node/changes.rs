@@ -1,192 +1,173 @@
-//! What nodes and operators want of the ring: a process joins, a node leaves. The leader sees to it, one change at a time.
+//! Answers RPCs. The leader runs joins and operators' commands as ring changes, one at a time.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
+use tokio::sync::oneshot;
 
-use super::super::service;
-use super::event_loop::{AwaitedChange, ChangePurpose, NodeLoop, Responder, RpcReply};
-use super::words::{JoinResponse, RpcRequest};
-use crate::error::{Error, outcome};
+use super::event_loop::NodeLoop;
+use super::rpc::{JoinResponse, RpcRequest};
+use crate::error::Error;
+use crate::error::outcome::{self, NodeFacts};
 use crate::node::{Rejection, admission};
-use crate::protocol::agent::ChangeId;
-use crate::protocol::ring_change::{Change, ChangeOutcome, PairStats, RepairStats, TransferStats};
-use crate::topology::Topology;
+use crate::protocol::agent::{AgentEvent, ChangeId};
+use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
+use crate::serve::service::AdminChange;
 use crate::types::{NodeId, Time, check_label};
 use crate::wire::PeerAddr;
 
+pub enum RpcReply {
+    Done(Json),
+    /// The request is for the leader, which is this other node.
+    Redirect(PeerAddr),
+}
+
+type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
+
+/// The RPCs that wait for an answer.
+#[derive(Default)]
+pub struct PendingChanges {
+    /// The RPC whose ring change is running.
+    running: Option<(ChangeId, ChangePurpose, RpcResponder)>,
+    /// The RPCs that wait for the leader to finish a task of its own, each with its deadline.
+    pub queued: Vec<(RpcRequest, RpcResponder, Time)>,
+}
+
+enum ChangePurpose {
+    /// An operator's command. It is answered when the change has ended.
+    Admin(AdminChange),
+    /// The join of this node. It is answered once a committed topology names the node.
+    Join(NodeId),
+}
+
 impl NodeLoop {
-    pub(super) fn on_change_ended(&mut self, change: ChangeId, ended: ChangeOutcome) {
-        match ended {
-            ChangeOutcome::Complete(moved) => self.answer_change(change, |engine, wish| match wish {
-                ChangePurpose::Operator(wish) => Ok(engine.tell_moved(wish, &moved)),
-                ChangePurpose::Join(number) => Ok(engine.admission(*number)),
-            }),
-            ChangeOutcome::Aborted { silent } => self.answer_change(change, |engine, wish| {
-                let label = engine.name(silent);
-                let is_repair = matches!(wish, ChangePurpose::Operator(service::AdminChange::Repair));
-                Err(if is_repair { Error::NodeDown { label } } else { Error::ChangeAborted { label } })
-            }),
-        }
+    pub fn on_rpc(&mut self, request: RpcRequest, reply: RpcResponder) {
+        self.try_rpc((request, reply, self.now().monotonic.plus(QUEUE_TIMEOUT)));
     }
 
-    fn answer_change(
-        &mut self,
-        change: ChangeId,
-        answer: impl FnOnce(&NodeLoop, &ChangePurpose) -> Result<Json, Error>,
-    ) {
-        if let Some(AwaitedChange { wish, reply, .. }) = self.asked.take_if(|asked| asked.change == change) {
-            let _ = reply.send(answer(self, &wish).map(RpcReply::Done));
-        }
+    pub fn retry_rpcs(&mut self) {
+        std::mem::take(&mut self.changes.queued).into_iter().for_each(|rpc| self.try_rpc(rpc));
     }
 
-    /// A topology is agreed on: if it names who would join, that one may begin.
-    pub(super) fn answer_joiner(&mut self, topology: &Topology) {
-        let is_named = |asked: &mut AwaitedChange| matches!(asked.wish, ChangePurpose::Join(number) if topology.label(number).is_some());
-        if let Some(AwaitedChange { wish: ChangePurpose::Join(number), reply, .. }) = self.asked.take_if(is_named) {
-            let _ = reply.send(Ok(RpcReply::Done(self.admission(number))));
-        }
-    }
-
-    /// What a change has come to, for who asked for it.
-    fn tell_moved(&self, wish: &service::AdminChange, moved: &TransferStats) -> Json {
-        let pair = |((from, to), pair): (&(NodeId, NodeId), &PairStats)| json!({ "from": self.name(*from), "to": self.name(*to), "keys": pair.keys, "bytes": pair.bytes });
-        let pairs: Vec<Json> = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(pair).collect();
-        let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
-        let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
-        match wish {
-            service::AdminChange::Remove { label, .. } => json!({ "removed": label, "pairs": pairs }),
-            service::AdminChange::Repair => json!({
-                "pairs": pairs, "left_out": left_out, "digests": digests, "tombstones": tombstones, "dropped": dropped,
-            }),
-            service::AdminChange::Clear => json!({ "cleared": true }),
-        }
-    }
-
-    pub(super) fn on_call(&mut self, wish: RpcRequest, reply: Responder<Result<RpcReply, Error>>) {
-        let until = self.now().monotonic.plus(TURN_PATIENCE);
-        self.take_call(QueuedRpc { wish, reply, until });
-    }
-
-    fn take_call(&mut self, call: QueuedRpc) {
-        let agent = self.node.agent();
-        if !matches!(call.wish, RpcRequest::Peers) && !agent.election().is_leader() {
-            let leader = agent.leader().and_then(|leader| self.addresses.get(leader));
-            let elsewhere = leader.cloned().map(RpcReply::Elsewhere);
-            let _ = call.reply.send(elsewhere.ok_or_else(no_leader));
-            return;
-        }
-        let begun = match &call.wish {
-            RpcRequest::Peers => {
-                let _ = call.reply.send(Ok(RpcReply::Done(json!(self.addresses.book().0))));
-                return;
+    fn try_rpc(&mut self, (request, reply, deadline): (RpcRequest, RpcResponder, Time)) {
+        let (agent, changes) = (self.node.agent(), &self.changes);
+        // The leader's own tasks end soon, so it is worth waiting for them.
+        let may_wait =
+            changes.running.is_none() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
+        let begun = match &request {
+            RpcRequest::Peers => return drop(reply.send(Ok(RpcReply::Done(json!(self.addresses.to_vec()))))),
+            _ if !agent.election().is_leader() => {
+                let leader = agent.leader().and_then(|leader| self.addresses.get(leader)).cloned();
+                let remedy = "bring back a majority of the voters, or try again in a few seconds";
+                let unknown = || no_leader("nobody is elected, as far as this node knows", remedy);
+                return drop(reply.send(leader.map(RpcReply::Redirect).ok_or_else(unknown)));
             }
             RpcRequest::Join { label, address } => self.begin_join(label, address),
-            RpcRequest::Change(wish) => {
-                self.begin_wanted(wish).map(|change| (change, ChangePurpose::Operator(wish.clone())))
-            }
+            RpcRequest::Change(command) => self.begin_admin(command),
         };
         match begun {
-            // There is one change at a time, so nobody else waits.
-            Ok((change, wish)) => self.asked = Some(AwaitedChange { change, wish, reply: call.reply }),
-            // The leader sees to something of its own accord: that is over soon, and nobody's concern.
-            Err(Error::ChangeInProgress { .. })
-                if self.asked.is_none() && self.calls.len() < MAX_CALLS && self.now().monotonic < call.until =>
-            {
-                self.calls.push_back(call);
-            }
-            Err(error) => drop(call.reply.send(Err(error))),
+            Ok((change, purpose)) => self.changes.running = Some((change, purpose, reply)),
+            Err(Error::ChangeInProgress { .. }) if may_wait => self.changes.queued.push((request, reply, deadline)),
+            Err(error) => drop(reply.send(Err(error))),
         }
     }
 
-    /// Those who wait for their turn ask again.
-    pub(super) fn retry_calls(&mut self) {
-        std::mem::take(&mut self.calls).into_iter().for_each(|call| self.take_call(call));
-    }
-
-    /// As the leader: begins to take a process into the ring. One that asks again, because it has heard no answer or has
-    /// lost what it had, has to wait until that is over: what its number has promised must not be forgotten.
+    /// Begins to add a process to the ring. If it asks a second time, it has to wait until this change has ended:
+    /// it may have lost its state, and the promises made under its number must not be forgotten.
     fn begin_join(&mut self, label: &str, address: &str) -> Result<(ChangeId, ChangePurpose), Error> {
         check_label(label)?;
-        let settled = self.node.agent().election().committed();
-        let member =
-            admission(settled, label, settled.record().vnodes).map_err(|rejection| self.rejected(rejection))?;
-        let number = member.id;
-        let change = self.begin(Change::Add(member))?;
-        // Known before the others are told of it: they ask it at once.
-        let (label, address, since) = (label.to_owned(), address.to_owned(), self.now().wall);
-        self.learn(&[PeerAddr { node: number, label, address, since }]);
-        Ok((change, ChangePurpose::Join(number)))
+        let (now, committed) = (self.now(), self.node.agent().election().committed());
+        let member = admission(committed, label, committed.record().vnodes).map_err(|why| self.rejected(why))?;
+        let node = member.id;
+        let change = self.node.change_ring(&now, Change::Add(member)).map_err(|why| self.rejected(why))?;
+        // The others need its address before they hear of it, since they ask it at once.
+        self.merge_addresses(&[PeerAddr {
+            node,
+            label: label.to_owned(),
+            address: address.to_owned(),
+            since: now.wall,
+        }]);
+        Ok((change, ChangePurpose::Join(node)))
     }
 
-    fn admission(&self, number: NodeId) -> Json {
-        let topology = self.topology();
-        let record = topology.record();
-        json!(JoinResponse {
-            cluster: self.cluster(),
-            copies: record.copies,
-            vnodes: record.vnodes,
-            number: number.0,
-            contact: self.me().0,
-            book: self.addresses.book().0,
-        })
-    }
-
-    fn begin_wanted(&mut self, wish: &service::AdminChange) -> Result<ChangeId, Error> {
+    fn begin_admin(&mut self, command: &AdminChange) -> Result<(ChangeId, ChangePurpose), Error> {
         let now = self.now();
-        let change = match wish {
-            service::AdminChange::Remove { label, force } => {
-                let leavers = BTreeSet::from([self.member(label)?]);
-                self.node.removal(&now, &leavers, *force).map_err(|rejection| self.rejected(rejection))?
+        let change = match command {
+            AdminChange::Remove { label, force } => {
+                let members = &self.node.agent().election().committed().record().members;
+                let known = members.iter().map(|member| member.label.to_string()).collect();
+                let member = members.iter().find(|member| *member.label == **label);
+                let leaving = BTreeSet::from([member.ok_or(Error::UnknownNode { label: label.clone(), known })?.id]);
+                self.node.removal(&now, &leaving, *force).map_err(|why| self.rejected(why))?
             }
-            service::AdminChange::Repair => Change::Repair,
-            service::AdminChange::Clear => Change::Clear(self.node.version(&now)),
+            AdminChange::Repair => Change::Repair,
+            AdminChange::Clear => Change::Clear(self.node.version(&now)),
         };
-        self.begin(change)
-    }
-
-    fn member(&self, label: &str) -> Result<NodeId, Error> {
-        let members = &self.node.agent().election().committed().record().members;
-        let unknown = || {
-            let known = members.iter().map(|member| member.label.to_string()).collect();
-            Error::UnknownNode { label: label.to_owned(), known }
-        };
-        members.iter().find(|member| *member.label == *label).map(|member| member.id).ok_or_else(unknown)
-    }
-
-    fn begin(&mut self, change: Change) -> Result<ChangeId, Error> {
-        let now = self.now();
-        self.node.change_ring(&now, change).map_err(|rejection| self.rejected(rejection))
+        let change = self.node.change_ring(&now, change).map_err(|why| self.rejected(why))?;
+        Ok((change, ChangePurpose::Admin(command.clone())))
     }
 
     fn rejected(&self, rejection: Rejection) -> Error {
         outcome::rejected(rejection, &|node| self.name(node))
     }
 
-    /// The change is the next leader's.
-    pub(super) fn on_change_left(&mut self, change: ChangeId) {
-        self.answer_change(change, |_, _| {
-            let text =
-                "KV-E204 the leader has stepped down: the next one resumes the change, or rolls it back; look at /ring";
-            Err(Error::Relayed { text: text.to_owned() })
+    /// Answers the running RPC, if the event decides it.
+    pub fn on_agent_event(&mut self, event: AgentEvent) {
+        if let AgentEvent::Committed(_) = event {
+            self.update_membership();
+        }
+        let Some((running, purpose, _)) = &self.changes.running else { return };
+        let answer = match (event, purpose) {
+            (AgentEvent::Committed(topology), ChangePurpose::Join(node)) if topology.label(*node).is_some() => {
+                Ok(self.join_response(*node))
+            }
+            (AgentEvent::ChangeEnded { change, ended }, _) if change == *running => match (ended, purpose) {
+                (ChangeOutcome::Complete(_), ChangePurpose::Join(node)) => Ok(self.join_response(*node)),
+                (ChangeOutcome::Complete(moved), ChangePurpose::Admin(command)) => Ok(self.report(command, &moved)),
+                (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Repair)) => {
+                    Err(Error::NodeDown { label: self.name(silent) })
+                }
+                (ChangeOutcome::Aborted { silent }, _) => Err(Error::ChangeAborted { label: self.name(silent) }),
+            },
+            (AgentEvent::ChangeAbandoned { change, .. }, _) if change == *running => {
+                Err(Error::Relayed { text: STEPPED_DOWN.to_owned() })
+            }
+            _ => return,
+        };
+        let _ = self.changes.running.take().map(|(.., reply)| reply.send(answer.map(RpcReply::Done)));
+    }
+
+    fn join_response(&self, NodeId(number): NodeId) -> Json {
+        let (copies, vnodes) = (self.topology().record().copies, self.topology().record().vnodes);
+        let (cluster, book) = (self.cluster(), self.addresses.to_vec());
+        json!(JoinResponse { cluster, copies, vnodes, number, contact: self.me().0, book })
+    }
+
+    /// Returns the result of an operator's command.
+    fn report(&self, command: &AdminChange, moved: &TransferStats) -> Json {
+        let pairs = moved.pairs.iter().filter(|(_, pair)| pair.keys > 0).map(|((from, to), pair)| {
+            json!({ "from": self.name(*from), "to": self.name(*to), "keys": pair.keys, "bytes": pair.bytes })
         });
+        let pairs: Vec<Json> = pairs.collect();
+        let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
+        let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
+        match command {
+            AdminChange::Remove { label, .. } => json!({ "removed": label, "pairs": pairs }),
+            AdminChange::Repair => json!({
+                "pairs": pairs, "left_out": left_out, "digests": digests, "tombstones": tombstones, "dropped": dropped,
+            }),
+            AdminChange::Clear => json!({ "cleared": true }),
+        }
     }
 }
 
-/// Somebody's wish that waits until the leader has nothing else in hand.
-#[derive(Debug)]
-pub(super) struct QueuedRpc {
-    wish: RpcRequest,
-    reply: Responder<Result<RpcReply, Error>>,
-    until: Time,
+/// Returns the error for an RPC that has not reached a leader.
+pub fn no_leader(why: &str, remedy: &str) -> Error {
+    Error::NoLeader { why: why.to_owned(), remedy: remedy.to_owned() }
 }
 
-/// How long a wish waits for its turn.
-const TURN_PATIENCE: Time = Time(10_000_000);
-/// Wishes that wait at once.
-const MAX_CALLS: usize = 16;
-
-fn no_leader() -> Error {
-    let why = "nobody is elected, as far as this node knows".to_owned();
-    Error::NoLeader { why, remedy: "bring back a majority of the voters, or try again in a few seconds".to_owned() }
-}
+const STEPPED_DOWN: &str =
+    "KV-E204 the leader has stepped down: the next one resumes the change, or rolls it back; look at /ring";
+/// The longest wait of an RPC for the leader's own task to end.
+const QUEUE_TIMEOUT: Time = Time(10_000_000);
+const MAX_QUEUED: usize = 16;

@@ -1,181 +1,141 @@
-//! The thread that a node is: it takes in what arrives, has the [`Node`] do what follows, commits once for all of it, and
-//! hands on what came of it.
+//! The node's thread: it passes all waiting inputs to the [`Node`], commits once for all of them, and sends the outputs.
 //!
-//! # Promise
-//! Every question is answered: when its operation ends, at its deadline, or when the node stops. Nothing leaves before the
-//! commit that it depends on.
-//!
-//! # Caveats
-//! The thread waits for the disk, and for nothing else. While it does, what arrives waits in a queue of bounded length.
+//! Every request is answered: when its operation ends, at its deadline, or when the node stops. No output leaves before
+//! the commit that it depends on. The thread blocks only on the disk; meanwhile inputs wait in a bounded queue.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use serde_json::Value as Json;
-use tokio::sync::{mpsc::UnboundedSender, oneshot};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::super::service::{self, CallOptions};
-use super::NodeSettings;
+use super::NodeError;
 use super::address_book::AddressBook;
-use super::backlog::BytePermit;
-use super::changes::QueuedRpc;
-use super::data_dir::is_member;
-use super::operations::{ClientReply, KeyAction, Operations};
-use super::peers::{BATCH_BYTES, Peers};
-use super::words::RpcRequest;
+use super::changes::PendingChanges;
+use super::data_dir::NodeDir;
+use super::handle::NodeHandle;
+use super::operations::{KeyRequest, PendingOperations};
+use super::peers::{BATCH_BYTES, ByteBudget, Peers};
 use crate::clock::time::{MonotonicClock, ProcessClock};
 use crate::error::Error;
-use crate::node::{self, Node, NodeOutput, Now};
-use crate::protocol::agent::{self, AgentEvent, ChangeId};
+use crate::error::outcome::NodeFacts;
+use crate::node::{Node, NodeEvent, NodeOutput, Now};
+use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, RequestId};
-use crate::storage::directory::{Directory, Note};
+use crate::serve::http::Identity;
 use crate::sync::Arc;
-use crate::topology::Topology;
-use crate::types::{Key, NodeId, Time};
+use crate::topology::{Stage, Topology};
+use crate::types::{NodeId, Time};
 use crate::wire::{Envelope, Frame, PeerAddr, PeerList};
 
-/// Where an answer goes. Nobody may be there any more.
-pub(super) type Responder<T> = oneshot::Sender<T>;
-
-/// What comes to a node.
-pub(super) enum NodeInput {
-    /// From other nodes.
-    Frames(Vec<Frame>, BytePermit),
-    /// From a client.
-    Ask { key: Key, ask: KeyAction, terms: CallOptions, reply: ClientReply, _place: BytePermit },
-    /// Reads the state of the node.
-    Inspect(Box<dyn FnOnce(&NodeLoop) + Send>),
-    /// From another node, or from a process that is to be one.
-    Call(RpcRequest, Responder<Result<RpcReply, Error>>),
-    /// Nothing more comes: what is under way ends.
-    Stop,
+/// An input to the event loop. A permit holds its share of the queue's [`ByteBudget`].
+pub enum NodeInput {
+    /// Messages of other nodes.
+    Frames(Vec<Frame>, OwnedSemaphorePermit),
+    /// A client's request.
+    Request(KeyRequest, OwnedSemaphorePermit),
+    /// A rare task, such as a status page or an RPC.
+    Run(Box<dyn FnOnce(&mut NodeLoop) + Send>),
 }
 
-/// What is said to a call.
-#[derive(Debug)]
-pub(super) enum RpcReply {
-    /// It is done; these are the words.
-    Done(Json),
-    /// The leader is another, and where.
-    Elsewhere(PeerAddr),
-}
-
-/// A change that somebody waits for.
-#[derive(Debug)]
-pub(super) struct AwaitedChange {
-    pub(super) change: ChangeId,
-    pub(super) wish: ChangePurpose,
-    pub(super) reply: Responder<Result<RpcReply, Error>>,
-}
-
-/// What a change is for.
-#[derive(Debug)]
-pub(super) enum ChangePurpose {
-    /// An operator's wish: answered when the change is over.
-    Operator(service::AdminChange),
-    /// A process is to be this node: answered when that is agreed on.
-    Join(NodeId),
-}
-
-/// How a node has ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum NodeExit {
-    /// It was told to.
+/// The reason why a node has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum NodeExit {
+    /// The process got a signal.
     Stopped,
-    /// It is in the ring no more.
+    /// The node was removed from the ring.
     Left,
-    /// It was to join, and the ring has gone on without it.
-    CalledOff,
+    /// The ring has gone on without the joining node.
+    JoinAborted,
 }
 
-/// One node at work.
-pub(super) struct NodeLoop {
-    pub(super) node: Node,
-    pub(super) label: Arc<str>,
-    pub(super) addresses: AddressBook,
-    pub(super) operations: Operations,
-    pub(super) directory: Directory,
-    pub(super) settings: Arc<NodeSettings>,
+/// A running node.
+pub struct NodeLoop {
+    pub node: Node,
+    pub dir: NodeDir,
+    pub addresses: AddressBook,
+    pub operations: PendingOperations,
+    pub changes: PendingChanges,
+    pub is_stopping: bool,
+    /// True once the node's join can no longer be aborted.
+    pub is_member: bool,
     peers: Peers,
-    wall: ProcessClock,
-    steady: MonotonicClock,
+    clocks: (MonotonicClock, ProcessClock),
     inputs: Receiver<NodeInput>,
-    /// The change that somebody waits for.
-    pub(super) asked: Option<AwaitedChange>,
-    /// Wishes that wait for their turn.
-    pub(super) calls: VecDeque<QueuedRpc>,
-    /// When the others are told again where this node is.
+    /// The time at which the addresses are next sent to all peers.
     announce_at: Time,
-    /// Who was seen to be out of the ring when that was done last.
-    gone: BTreeSet<NodeId>,
-    pub(super) is_stopping: bool,
-    /// Whether the ring cannot do without it: see [`is_member`].
-    pub(super) is_member: bool,
-    /// When it was seen that the node is out of the ring.
+    /// The nodes that were out of the ring at the last announcement.
+    removed: BTreeSet<NodeId>,
+    /// The time at which this node saw that it is out of the ring.
     left_at: Option<Time>,
 }
 
 impl NodeLoop {
-    pub(super) fn new(
-        node: Node,
-        label: Arc<str>,
-        directory: Directory,
-        addresses: AddressBook,
-        settings: Arc<NodeSettings>,
-        (inputs, notes): (Receiver<NodeInput>, UnboundedSender<String>),
-        steady: MonotonicClock,
-    ) -> NodeLoop {
-        let peers = Peers::new(directory.format.cluster_uid, notes);
-        let mut engine = NodeLoop {
+    /// Opens the node `number`, which listens at `address`. Without a number it is the first of a new cluster.
+    pub fn open(dir: NodeDir, number: Option<NodeId>, address: &str) -> Result<(NodeLoop, NodeHandle), NodeError> {
+        let (me, clocks) = (number.unwrap_or(NodeId(1)), (MonotonicClock::start(), ProcessClock::new()));
+        let (now, mut addresses) = (Now::new(clocks.0.now(), clocks.1.now()), dir.load_addresses()?);
+        addresses.set_own(PeerAddr {
+            node: me,
+            label: dir.label.to_string(),
+            address: address.into(),
+            since: now.wall,
+        });
+        let others = || addresses.0.values().filter(|peer| peer.node != me);
+        let node = dir.open_node(me, number.is_none(), others().next().map(|peer| peer.node), now)?;
+        let mut peers = Peers { cluster: dir.cluster(), links: BTreeMap::new(), print: dir.settings.print };
+        others().for_each(|peer| peers.set_address(peer.clone()));
+        // If this fails, the peers send their addresses again.
+        let _ = dir.save_addresses(&addresses);
+        let ((sender, inputs), identity) =
+            (sync_channel(MAX_INPUTS), Identity { cluster: dir.cluster(), node: Some(me) });
+        let mut event_loop = NodeLoop {
             node,
-            label,
+            dir,
             addresses,
-            operations: Operations::default(),
-            directory,
-            settings,
-            peers,
-            wall: ProcessClock::new(),
-            steady,
-            inputs,
-            asked: None,
-            calls: VecDeque::new(),
-            announce_at: Time(0),
-            gone: BTreeSet::new(),
+            operations: PendingOperations::default(),
+            changes: PendingChanges::default(),
             is_stopping: false,
             is_member: false,
+            peers,
+            clocks,
+            inputs,
+            announce_at: Time(0),
+            removed: BTreeSet::new(),
             left_at: None,
         };
-        engine.note_membership();
-        let me = engine.me();
-        engine.addresses.iter().filter(|listing| listing.node != me).for_each(|known| engine.peers.set_address(known));
-        engine.save_addresses();
-        engine
+        event_loop.update_membership();
+        Ok((event_loop, NodeHandle { identity, inputs: sender, budget: ByteBudget::new() }))
     }
 
-    /// The number of its cluster, in hexadecimal.
-    pub(super) fn cluster(&self) -> String {
-        format!("{:016x}", self.directory.format.cluster_uid)
+    /// Returns the number of the cluster in hexadecimal.
+    pub fn cluster(&self) -> String {
+        format!("{:016x}", self.dir.cluster())
     }
 
-    pub(super) fn now(&self) -> Now {
-        Now::new(self.steady.now(), self.wall.now())
+    pub fn now(&self) -> Now {
+        Now::new(self.clocks.0.now(), self.clocks.1.now())
     }
 
-    pub(super) fn me(&self) -> NodeId {
+    pub fn me(&self) -> NodeId {
         self.node.replica().id()
     }
 
-    /// The topology that the node knows to be agreed on.
-    pub(super) fn topology(&self) -> Arc<Topology> {
+    /// Returns the newest committed topology that the node knows.
+    pub fn topology(&self) -> Arc<Topology> {
         self.node.replica().topology()
     }
 
-    /// Works until it is stopped, or is out of the ring. Then the log is synced and closed.
-    pub(super) fn run(mut self) -> Result<NodeExit, Error> {
-        let now = self.now();
-        if self.is_alone() {
-            self.node.hurry(&now);
+    pub fn is_serving(&self) -> bool {
+        self.is_member && self.node.replica().store().failure().is_none()
+    }
+
+    /// Runs until the node is stopped or is out of the ring, then syncs and closes its log.
+    pub fn run(mut self) -> Result<NodeExit, Error> {
+        // A node that is alone has no leader to wait for.
+        if matches!(&*self.topology().nodes(), [only] if only.id == self.me()) {
+            self.node.hurry(&self.now());
         }
         loop {
             self.receive_inputs();
@@ -185,75 +145,74 @@ impl NodeLoop {
             }
             self.flush_outputs();
             if !self.is_member {
-                self.note_membership();
+                self.update_membership();
             }
-            self.retry_calls();
-            self.announce(now);
-            if let Some(ending) = self.ending(now) {
-                return self.close().map(|()| ending);
+            self.retry_rpcs();
+            if self.announce_at <= now.monotonic {
+                self.announce(now.monotonic);
+            }
+            if let Some(exit) = self.exit(now.monotonic) {
+                return self.close().map(|()| exit);
             }
         }
     }
 
-    /// Whether nobody else is in the ring: then there is no leader to wait for.
-    fn is_alone(&self) -> bool {
-        matches!(&*self.topology().nodes(), [only] if only.id == self.me())
+    /// Begins a graceful stop: the running operations may still end.
+    pub fn stop(&mut self) {
+        if !mem::replace(&mut self.is_stopping, true) {
+            self.node.leave(&self.now());
+        }
     }
 
-    /// Whether it was told to stop, or is out of the ring, and what it had to do is done.
-    fn ending(&mut self, now: Now) -> Option<NodeExit> {
-        let is_out = self.is_out();
-        if is_out && !self.is_member && !self.is_stopping {
-            return Some(NodeExit::CalledOff);
+    /// Returns the reason to end, once there is one and the node's work is done.
+    fn exit(&mut self, now: Time) -> Option<NodeExit> {
+        let (me, agent, is_idle) = (self.me(), self.node.agent(), self.node.tasks().len() == 0);
+        if !self.is_removed(me) && !agent.membership().is_removed(me) {
+            return (self.is_stopping && is_idle).then_some(NodeExit::Stopped);
         }
-        if is_out {
-            // Others may yet ask what it answered, and it may lead the change that takes it out.
-            if self.left_at.is_none() {
-                self.fetch_farewell();
+        if !self.is_member && !self.is_stopping {
+            return Some(NodeExit::JoinAborted);
+        }
+        if self.left_at.is_none() {
+            // It may know this only from gossip. Its next start needs the topology that says so.
+            for &to in self.addresses.0.keys().filter(|node| **node != me) {
+                let body = Body::Agent(AgentMessage::Fetch);
+                self.send_all(&[Envelope { from: me, to, request_id: RequestId::Agent, body }]);
             }
-            let left_at = *self.left_at.get_or_insert(now.monotonic);
-            let is_needed = self.node.agent().change().is_some() && now.monotonic < left_at.plus(LONGEST_FAREWELL);
-            let is_done = now.monotonic >= left_at.plus(FAREWELL) && self.node.tasks().len() == 0 && !is_needed;
-            return is_done.then_some(NodeExit::Left);
         }
-        (self.is_stopping && self.node.tasks().len() == 0).then_some(NodeExit::Stopped)
+        // Others may still ask it, and it may lead the change that removes it.
+        let linger = if agent.change().is_some() { MAX_LINGER } else { LINGER };
+        (now >= self.left_at.get_or_insert(now).plus(linger) && is_idle).then_some(NodeExit::Left)
     }
 
-    /// Whether the ring has gone on without it: by its topology, or because gossip says so.
-    fn is_out(&self) -> bool {
+    /// Returns true if `node` was in the ring, and is no longer.
+    fn is_removed(&self, node: NodeId) -> bool {
         let topology = self.topology();
-        let is_out = self.me() < topology.record().next_node && topology.label(self.me()).is_none();
-        is_out || self.node.agent().membership().is_removed(self.me())
+        node < topology.record().next_node && topology.label(node).is_none()
     }
 
-    /// Notes, durably, that the ring cannot do without the node from here on.
-    fn note_membership(&mut self) {
-        self.is_member |= is_member(&self.topology(), self.me());
+    /// Records durably that the node is a member, once its join can no longer be aborted.
+    pub fn update_membership(&mut self) {
+        let (topology, me) = (self.topology(), self.me());
+        let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
+        self.is_member |=
+            topology.record().members.iter().any(|it| it.id == me) || is_late && topology.label(me).is_some();
         if self.is_member {
-            // Where it fails it is tried again with the next topology.
-            let _ = self.directory.set_has_nodes(true);
+            // After a failure the next topology tries again.
+            let _ = self.dir.directory.set_has_nodes(true);
         }
     }
 
-    /// Who heard by gossip that it is out asks for the topology which says so: the next start is to know.
-    fn fetch_farewell(&self) {
-        let others = self.addresses.iter().map(|listing| listing.node).filter(|node| *node != self.me());
-        for to in others {
-            let body = Body::Agent(agent::AgentMessage::Fetch);
-            self.send_all(&[Envelope { from: self.me(), to, request_id: RequestId::Agent, body }]);
-        }
-    }
-
-    /// Waits for what comes next, until the node has something to do, and takes in all that is there.
+    /// Waits for an input or for the node's next timer, then handles the inputs that are there.
     fn receive_inputs(&mut self) {
         let wait = self.node.wake_at().min(self.announce_at).since(self.now().monotonic);
-        let longest = if self.calls.is_empty() { LONGEST_WAIT } else { TURN_CHECK };
-        match self.inputs.recv_timeout(Duration::from_micros(wait.0.min(longest.0))) {
+        let max_wait = if self.changes.queued.is_empty() { MAX_WAIT } else { RPC_RETRY };
+        match self.inputs.recv_timeout(Duration::from_micros(wait.min(max_wait).0)) {
             Ok(input) => self.on_input(input),
             Err(RecvTimeoutError::Timeout) => return,
             Err(RecvTimeoutError::Disconnected) => return self.stop(),
         }
-        for _ in 0..MAX_AT_ONCE {
+        for _ in 0..MAX_INPUTS_PER_COMMIT {
             let Ok(input) = self.inputs.try_recv() else { return };
             self.on_input(input);
         }
@@ -261,89 +220,48 @@ impl NodeLoop {
 
     fn on_input(&mut self, input: NodeInput) {
         match input {
-            NodeInput::Frames(frames, _place) => frames.into_iter().for_each(|frame| self.on_frame(frame)),
-            NodeInput::Ask { key, ask, terms, reply, .. } => self.on_ask(key, ask, terms, reply),
-            NodeInput::Inspect(look) => look(self),
-            NodeInput::Call(wish, reply) => self.on_call(wish, reply),
-            NodeInput::Stop => self.stop(),
+            NodeInput::Frames(frames, _permit) => frames.into_iter().for_each(|frame| match frame {
+                Frame::Envelope(envelope) => self.node.receive(&self.now(), envelope),
+                Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
+            }),
+            NodeInput::Request(request, _permit) => self.on_request(request),
+            NodeInput::Run(task) => task(self),
         }
     }
 
-    fn stop(&mut self) {
-        if !self.is_stopping {
-            self.is_stopping = true;
-            self.node.leave(&self.now());
-        }
-    }
-
-    pub(super) fn is_serving(&self) -> bool {
-        self.is_member && self.node.replica().store().failure().is_none()
-    }
-
-    fn on_frame(&mut self, frame: Frame) {
-        match frame {
-            Frame::Envelope(envelope) => self.node.receive(&self.now(), envelope),
-            Frame::Peers(PeerList(told)) => self.learn(&told),
-        }
-    }
-
-    /// Others have told where somebody is.
-    pub(super) fn learn(&mut self, told: &[PeerAddr]) {
-        let me = self.me();
-        let own = self.addresses.get(me).cloned();
-        let news = self.addresses.learn(told);
-        for listing in news.iter().filter_map(|node| self.addresses.get(*node)).filter(|listing| listing.node != me) {
-            self.peers.set_address(listing);
-        }
-        if let Some(own) = own.filter(|_| news.contains(&me)) {
+    pub fn merge_addresses(&mut self, heard: &[PeerAddr]) {
+        let (me, own) = (self.me(), self.addresses.get(self.me()).cloned());
+        let changed = self.addresses.merge(heard);
+        let moved = changed.iter().filter(|node| **node != me).filter_map(|node| self.addresses.get(*node));
+        moved.for_each(|peer| self.peers.set_address(peer.clone()));
+        if let Some(own) = own.filter(|_| changed.contains(&me)) {
             // An earlier process of this node had a clock that was ahead.
-            self.addresses.settle(me, &own.label, &own.address, own.since);
+            self.addresses.set_own(own);
         }
-        if !news.is_empty() {
-            self.save_addresses();
+        if !changed.is_empty() {
+            let _ = self.dir.save_addresses(&self.addresses);
             self.announce_at = Time(0);
         }
     }
 
-    fn save_addresses(&self) {
-        // What is not kept is told again.
-        let _ = self.directory.write_note(Note::Peers, &self.addresses.to_text());
-    }
-
-    /// Tells the others where this node is, and where they are: one may be new, or have moved.
-    fn announce(&mut self, now: Now) {
-        if now.monotonic < self.announce_at {
-            return;
+    /// Sends all addresses to all peers, since a node may be new or may have moved.
+    fn announce(&mut self, now: Time) {
+        self.announce_at = now.plus(ANNOUNCE_INTERVAL);
+        // A removed node is forgotten one announcement later: it has to hear of its removal first.
+        for node in mem::take(&mut self.removed) {
+            if self.is_removed(node) {
+                self.peers.links.remove(&node);
+                self.addresses.0.remove(&node);
+            }
         }
-        self.announce_at = now.monotonic.plus(ANNOUNCED_EVERY);
-        self.forget_removed();
+        self.removed = self.addresses.0.keys().copied().filter(|node| self.is_removed(*node)).collect();
         let mut frame = Vec::new();
-        // A book of listings that were taken in has no flaw.
-        if self.addresses.book().encode(&mut frame).is_ok() {
-            self.peers.send_to_all(&frame);
+        if PeerList(self.addresses.to_vec()).encode(&mut frame).is_ok() {
+            self.peers.links.keys().for_each(|node| self.peers.send(*node, frame.clone()));
         }
     }
 
-    /// Who is out of the ring since the last time is not sent anything any more. Not at once: it has to hear that it is out.
-    fn forget_removed(&mut self) {
-        let topology = self.topology();
-        let is_gone = |node: NodeId| node < topology.record().next_node && topology.label(node).is_none();
-        let forgotten = std::mem::take(&mut self.gone);
-        self.peers.forget(|node| forgotten.contains(&node) && is_gone(node));
-        self.addresses.retain(|node| !(forgotten.contains(&node) && is_gone(node)));
-        self.gone = self.addresses.iter().map(|listing| listing.node).filter(|node| is_gone(*node)).collect();
-    }
-
-    /// What a node is called, for people.
-    pub(super) fn name(&self, node: NodeId) -> String {
-        let topology = self.topology();
-        let label = topology.label(node).map(|label| label.to_string());
-        label
-            .or_else(|| self.addresses.get(node).map(|known| known.label.clone()))
-            .unwrap_or_else(|| node.0.to_string())
-    }
-
-    /// Hands on what came of all that was taken in. Commits share what is staged until then.
+    /// Handles the node's outputs and commits, until it has no more. Then sends its messages.
     fn flush_outputs(&mut self) {
         let (mut envelopes, mut outputs) = (Vec::new(), Vec::new());
         loop {
@@ -354,11 +272,11 @@ impl NodeLoop {
                     NodeOutput::Send(envelope) if envelope.to == self.me() => self.node.receive(&self.now(), envelope),
                     NodeOutput::Send(envelope) => envelopes.push(envelope),
                     NodeOutput::Answer(answer) => self.on_answer(*answer),
-                    NodeOutput::Event(node::NodeEvent::Agent(event)) => self.on_event(event),
+                    NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
                     NodeOutput::Event(_) => {}
                 }
             }
-            // Not before it has heard all that it says to itself.
+            // A commit begins only after the node has received all messages to itself.
             if is_quiet && self.node.begin_commit().is_none() {
                 return self.send_all(&envelopes);
             }
@@ -366,39 +284,25 @@ impl NodeLoop {
         }
     }
 
-    /// Sends what came of one commit: to each node at once, or in parts.
+    /// Sends messages in as few batches as their size allows.
     fn send_all(&self, envelopes: &[Envelope]) {
         let mut batches: BTreeMap<NodeId, Vec<u8>> = BTreeMap::new();
         for envelope in envelopes {
             let batch = batches.entry(envelope.to).or_default();
-            // What cannot be a frame, a page that is too long, is lost: its deadline is told.
+            // A page that is too long for a frame is lost, and its request times out.
             let _ = envelope.encode(batch);
             if batch.len() >= BATCH_BYTES {
-                self.peers.send(envelope.to, std::mem::take(batch));
+                self.peers.send(envelope.to, mem::take(batch));
             }
         }
-        for (to, batch) in batches {
-            self.peers.send(to, batch);
-        }
+        batches.into_iter().for_each(|(to, batch)| self.peers.send(to, batch));
     }
 
-    fn on_event(&mut self, event: AgentEvent) {
-        match event {
-            AgentEvent::Committed(topology) => {
-                self.note_membership();
-                self.answer_joiner(&topology);
-            }
-            AgentEvent::ChangeEnded { change, ended } => self.on_change_ended(change, ended),
-            AgentEvent::ChangeAbandoned { change, .. } => self.on_change_left(change),
-            _ => {}
-        }
-    }
-
-    /// Says in the log that all is well with it, and closes it.
+    /// Records a clean stop in the log, and closes it.
     fn close(self) -> Result<(), Error> {
         let store = self.node.replica().store();
-        // A log that has failed says so when it is synced. The clock's record tells that those before it were: then damage
-        // there is no torn end.
+        // The clock record proves that everything before it was synced, so recovery takes damage there for no torn end.
+        // A failed log reports its error in the last sync.
         let _ = store.sync();
         let _ = store.log_clock(self.now().wall);
         let _ = store.log_boot(None);
@@ -408,15 +312,26 @@ impl NodeLoop {
     }
 }
 
-/// Inputs that share a commit.
-const MAX_AT_ONCE: usize = 1_024;
-/// How often the others are told where this node is.
-const ANNOUNCED_EVERY: Time = Time(5_000_000);
-/// How long a node that is out of the ring still listens.
-const FAREWELL: Time = Time(2_000_000);
-/// How long it does at most, while it leads the change that takes it out.
-const LONGEST_FAREWELL: Time = Time(15_000_000);
-/// Looks this often at least whether those who wait for their turn may begin.
-const TURN_CHECK: Time = Time(20_000);
-/// Looks for a stop this often at least.
-const LONGEST_WAIT: Time = Time(1_000_000);
+impl NodeFacts for NodeLoop {
+    fn name(&self, node: NodeId) -> String {
+        let label = self.topology().label(node).map(|label| label.to_string());
+        label.or_else(|| Some(self.addresses.get(node)?.label.clone())).unwrap_or_else(|| node.0.to_string())
+    }
+
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.node.agent().membership().is_up(node)
+    }
+}
+
+/// The capacity of the queue of inputs.
+const MAX_INPUTS: usize = 65_536;
+const MAX_INPUTS_PER_COMMIT: usize = 1_024;
+const ANNOUNCE_INTERVAL: Time = Time(5_000_000);
+/// The time for which a removed node still listens.
+const LINGER: Time = Time(2_000_000);
+/// The same, while it leads the change that removes it.
+const MAX_LINGER: Time = Time(15_000_000);
+/// The interval at which queued RPCs are tried again.
+const RPC_RETRY: Time = Time(20_000);
+/// The longest sleep of the loop.
+const MAX_WAIT: Time = Time(1_000_000);

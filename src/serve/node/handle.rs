@@ -1,93 +1,88 @@
-//! A running node as its endpoint sees it: questions are put into the node's queue, and wait for their answers.
+//! The HTTP server's view of a running node: it queues each request for the event loop, and awaits the answer.
 
 use std::sync::mpsc::SyncSender;
 
 use serde_json::Value as Json;
 use tokio::sync::oneshot;
 
-use super::super::http::Identity;
-use super::super::service::{
+use super::changes::{RpcReply, no_leader};
+use super::event_loop::{NodeInput, NodeLoop};
+use super::operations::{KeyOutcome, KeyRequest};
+use super::peers::ByteBudget;
+use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
+use crate::error::Error;
+use crate::node::ClientOp;
+use crate::serve::http::Identity;
+use crate::serve::service::{
     AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, Service, StatusView, WriteResult,
 };
-use super::backlog::ByteBudget;
-use super::event_loop::{NodeInput, NodeLoop, Responder, RpcReply};
-use super::operations::{KeyAction, KeyOutcome};
-use super::rpc::{call_node, relayed};
-use super::status;
-use super::words::{Rpc, RpcRequest};
-use crate::error::Error;
 use crate::sim::recording::Recording;
 use crate::types::{Key, Time, TokenRange, Value};
 use crate::wire::Frames;
 
-/// See the module's page.
-#[derive(Clone, Debug)]
-pub(super) struct NodeHandle {
-    identity: Identity,
-    inputs: SyncSender<NodeInput>,
-    backlog: ByteBudget,
+/// The sending end of the event loop's queue.
+#[derive(Clone)]
+pub struct NodeHandle {
+    pub identity: Identity,
+    pub inputs: SyncSender<NodeInput>,
+    pub budget: ByteBudget,
 }
 
 impl NodeHandle {
-    /// To the node that takes its inputs there.
-    pub(super) fn new(identity: Identity, inputs: SyncSender<NodeInput>) -> NodeHandle {
-        NodeHandle { identity, inputs, backlog: ByteBudget::new() }
+    /// Asks the node to stop gracefully, if it still runs.
+    pub fn stop(&self) {
+        let _ = self.inputs.send(NodeInput::Run(Box::new(NodeLoop::stop)));
     }
 
-    /// Tells the node that nothing more comes.
-    pub(super) fn stop(&self) {
-        // A node that is gone needs no telling.
-        let _ = self.inputs.send(NodeInput::Stop);
-    }
-
-    /// Puts a question; `None` where the node has too much to do, or is gone.
-    async fn question<T>(&self, input: impl FnOnce(Responder<T>) -> NodeInput) -> Option<T> {
+    /// Runs `task` on the node's thread, and awaits what it sends. Fails if the node is overloaded or gone.
+    async fn run<T: Send + 'static>(
+        &self,
+        task: impl FnOnce(&mut NodeLoop, oneshot::Sender<T>) + Send + 'static,
+    ) -> Result<T, Error> {
         let (reply, answer) = oneshot::channel();
-        self.inputs.try_send(input(reply)).ok()?;
-        answer.await.ok()
+        self.inputs.try_send(NodeInput::Run(Box::new(|node| task(node, reply)))).map_err(|_| OVERLOADED)?;
+        answer.await.map_err(|_| OVERLOADED)
     }
 
-    /// Runs `look` on the node's thread, as a question.
-    async fn inspect<T: Send + 'static>(&self, look: impl FnOnce(&NodeLoop) -> T + Send + 'static) -> Option<T> {
-        self.question(|reply| NodeInput::Inspect(Box::new(|engine| drop(reply.send(look(engine)))))).await
+    async fn inspect<T: Send + 'static>(&self, read: impl FnOnce(&NodeLoop) -> T + Send + 'static) -> Result<T, Error> {
+        self.run(|node, reply| drop(reply.send(read(node)))).await
     }
 
-    async fn ask(&self, key: Key, ask: KeyAction, terms: CallOptions) -> Result<(KeyOutcome, QuorumInfo), Error> {
-        let is_write = !matches!(ask, KeyAction::Get);
-        let value = if let KeyAction::Put { value, .. } = &ask { value.len() } else { 0 };
-        let place = self.backlog.enter(key.bytes().len() + value).ok_or_else(overloaded)?;
-        let (reply, told) = oneshot::channel();
-        self.inputs.try_send(NodeInput::Ask { key, ask, terms, reply, _place: place }).map_err(|_| overloaded())?;
-        // It ends without a word only where the node has broken down, and nobody knows what of it.
-        let lost = || match is_write {
-            true => Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
-            false => Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
+    async fn request(&self, key: Key, op: ClientOp, options: CallOptions) -> KeyOutcome {
+        let is_read = matches!(op, ClientOp::Get);
+        let value_bytes = if let ClientOp::Put { value: Some(value), .. } = &op { value.len() } else { 0 };
+        let permit = self.budget.reserve(key.bytes().len() + value_bytes).ok_or(OVERLOADED)?;
+        let (reply, outcome) = oneshot::channel();
+        self.inputs
+            .try_send(NodeInput::Request(KeyRequest { key, op, options, reply }, permit))
+            .map_err(|_| OVERLOADED)?;
+        // Only a node that has crashed does not answer. Then the outcome is unknown.
+        outcome.await.map_err(|_| match is_read {
+            true => Error::ReadTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
+            false => Error::WriteTimeout { needed: 1, acks: Vec::new(), missing: Vec::new() },
+        })?
+    }
+
+    /// Answers an RPC. If another node leads, forwards it there, unless it was forwarded already.
+    async fn call(&self, rpc: Rpc) -> Result<Json, Error> {
+        let (request, failed) = (rpc.request.clone(), |why: &str| no_leader(why, TRY_AGAIN));
+        let leader = match self.run(|node, reply| node.on_rpc(request, reply)).await?? {
+            RpcReply::Done(json) => return Ok(sorted(json)),
+            RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
+            RpcReply::Redirect(_) => return Err(failed("the leader has changed while it was looked for")),
         };
-        told.await.unwrap_or_else(|_| Err(lost()))
-    }
-
-    /// Puts a question of nodes; where the leader is another, to that one, once.
-    async fn call(&self, call: Rpc) -> Result<Json, Error> {
-        let Rpc { wish, passed_on } = call.clone();
-        match self.question(|reply| NodeInput::Call(wish, reply)).await.unwrap_or(Err(overloaded()))? {
-            RpcReply::Done(words) => Ok(words),
-            RpcReply::Elsewhere(leader) if passed_on == 0 => {
-                let call = Rpc { passed_on: 1, ..call };
-                let identity = Identity { node: Some(leader.node), ..self.identity };
-                let asked = tokio::task::spawn_blocking(move || call_node(&leader.address, identity, &call));
-                asked.await.unwrap_or_else(|_| Err(relayed("the conversation broke off")))
-            }
-            RpcReply::Elsewhere(_) => Err(relayed("the leader has changed while it was looked for")),
-        }
+        let (identity, address) = (Identity { node: Some(leader.node), ..self.identity }, leader.address.clone());
+        let forwarded = tokio::task::spawn_blocking(move || Rpc { forwards: 1, ..rpc }.send(&address, Some(identity)));
+        forwarded.await.map_err(|_| failed("the conversation broke off"))?.map_err(|error| match error {
+            RpcError::Refused(text) => Error::Relayed { text },
+            error => failed(&format!("{} does not answer: {error}", leader.address)),
+        })
     }
 }
 
 impl Service for NodeHandle {
-    async fn get(&self, key: Key, terms: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
-        match self.ask(key, KeyAction::Get, terms).await? {
-            (KeyOutcome::Read(read), votes) => Ok((read, votes)),
-            (KeyOutcome::Stored(_), votes) => Ok((None, votes)),
-        }
+    async fn get(&self, key: Key, options: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
+        self.request(key, ClientOp::Get, options).await.map(|(found, _, quorum)| (found, quorum))
     }
 
     async fn write(
@@ -95,24 +90,23 @@ impl Service for NodeHandle {
         key: Key,
         value: Option<Value>,
         ttl: Option<Time>,
-        terms: CallOptions,
+        options: CallOptions,
     ) -> Result<(WriteResult, QuorumInfo), Error> {
-        match self.ask(key, value.map_or(KeyAction::Delete, |value| KeyAction::Put { value, ttl }), terms).await? {
-            (KeyOutcome::Stored(written), votes) => Ok((written, votes)),
-            (KeyOutcome::Read(_), _) => Err(overloaded()),
-        }
+        let op = if value.is_some() { ClientOp::Put { value, expires: ttl } } else { ClientOp::Delete };
+        let (_, written, quorum) = self.request(key, op, options).await?;
+        Ok((written.ok_or(OVERLOADED)?, quorum))
     }
 
-    async fn view(&self, page: StatusView) -> Result<Json, Error> {
-        self.inspect(move |engine| status::page(engine, page)).await.ok_or_else(overloaded)
+    async fn view(&self, view: StatusView) -> Result<Json, Error> {
+        self.inspect(move |node| node.view(view)).await.map(sorted)
     }
 
     async fn snapshot(&self) -> Result<Recording, Error> {
-        self.inspect(status::picture).await.ok_or_else(overloaded)
+        self.inspect(NodeLoop::snapshot).await
     }
 
     async fn metrics(&self) -> String {
-        self.inspect(status::metrics).await.unwrap_or_default()
+        self.inspect(NodeLoop::metrics).await.unwrap_or_default()
     }
 
     async fn is_ready(&self) -> bool {
@@ -120,14 +114,12 @@ impl Service for NodeHandle {
     }
 
     async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
-        let list = move |engine: &NodeLoop| {
-            engine.node.replica().store().list(&[TokenRange::ALL], after.as_ref(), limit, engine.now().wall)
-        };
-        self.inspect(list).await.ok_or_else(overloaded)
+        let all = [TokenRange::ALL];
+        self.inspect(move |it| it.node.replica().store().list(&all, after.as_ref(), limit, it.now().wall)).await
     }
 
     async fn change(&self, change: AdminChange) -> Result<Json, Error> {
-        self.call(Rpc { wish: RpcRequest::Change(change), passed_on: 0 }).await
+        self.call(Rpc::new(RpcRequest::Change(change))).await
     }
 }
 
@@ -136,25 +128,19 @@ impl PeerService for NodeHandle {
         self.identity
     }
 
-    async fn receive_frames(&self, frames: Vec<u8>) -> bool {
-        let Ok(read) = Frames::new(&frames).collect() else { return false };
-        // What comes while there is too much, or when the node has ended, is lost, as any message may be.
-        let Some(place) = self.backlog.enter(frames.len()) else { return true };
-        let _ = self.inputs.try_send(NodeInput::Frames(read, place));
+    async fn receive_frames(&self, bytes: Vec<u8>) -> bool {
+        let Ok(frames) = Frames::new(&bytes).collect() else { return false };
+        // Frames are lost while the queue is full or after the node has ended, as any message may be.
+        let _ = self.budget.reserve(bytes.len()).map(|permit| self.inputs.try_send(NodeInput::Frames(frames, permit)));
         true
     }
 
-    async fn admit(&self, joiner: Vec<u8>) -> Result<Vec<u8>, Error> {
-        let call: Rpc =
-            serde_json::from_slice(&joiner).map_err(|error| relayed(&format!("not understood: {error}")))?;
-        let words = self.call(call).await?;
-        Ok(words.to_string().into_bytes())
+    async fn admit(&self, body: Vec<u8>) -> Result<Vec<u8>, Error> {
+        let rpc =
+            serde_json::from_slice(&body).map_err(|why| no_leader(&format!("not understood: {why}"), TRY_AGAIN))?;
+        Ok(self.call(rpc).await?.to_string().into_bytes())
     }
 }
 
-fn overloaded() -> Error {
-    Error::NotServing { why: "it has as much waiting as it takes, or is stopping" }
-}
-
-/// Inputs that wait for a node.
-pub(super) const INPUTS: usize = 65_536;
+const OVERLOADED: Error = Error::NotServing { why: "it has as much waiting as it takes, or is stopping" };
+const TRY_AGAIN: &str = "try again in a few seconds";

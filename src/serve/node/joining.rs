@@ -1,188 +1,148 @@
-//! As whom a node starts: the one that its directory says, a new one of the cluster that it joins, or the first of a new cluster.
+//! Finds a starting node's identity: from its directory, from the cluster that it joins, or as the first of a new one.
 
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use super::NodeSettings;
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
-use super::error::NodeError;
-use super::rpc::{RpcError, post};
-use super::words::{JoinResponse, Rpc, RpcRequest};
+use super::rpc::{JoinResponse, Rpc, RpcError, RpcRequest};
+use super::{NodeError, NodeSettings};
 use crate::clock::time::MonotonicClock;
-use crate::error::Error;
-use crate::error::unchanged;
+use crate::error::{Error, unchanged};
 use crate::serve::http::Identity;
 use crate::storage::StorageError;
-use crate::storage::directory::Note;
+use crate::storage::directory::FORMAT;
 use crate::types::{NodeId, Time, check_label};
 use crate::wire::PeerAddr;
 
-/// Opens the directory, and finds out as whom: from its log, from the cluster that is to be joined, or as the founder of a new
-/// one, which is what the last value says.
-pub(super) fn find_home(
+/// Opens the directory, and returns it with the node's number; with none if the node is to start a new cluster.
+///
+/// The node listens at `address`. If it `rejoins`, the number in its log no longer counts.
+pub fn find_identity(
     settings: &NodeSettings,
     address: &str,
-    is_called_off: bool,
-    say: &mut dyn FnMut(&str),
-) -> Result<(NodeDir, NodeId, bool), NodeError> {
-    let is_founded = settings.data_dir.as_deref().is_some_and(NodeDir::is_founded);
-    if is_founded {
-        let mut home = NodeDir::open(settings, None)?;
-        if let Some(number) = home.number().filter(|_| !is_called_off) {
-            find_others(&home, settings, number, address)?;
-            return Ok((home, number, false));
+    rejoins: bool,
+) -> Result<(NodeDir, Option<NodeId>), NodeError> {
+    let exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
+    let (dir, joined) = if let Some(contact) = settings.flags.join.clone().filter(|_| !exists) {
+        // A new directory takes its settings from the cluster, so the join comes first.
+        check_label(&settings.label()).map_err(Error::from)?;
+        let joined = join(settings, &[contact], None, address)?;
+        (NodeDir::open(settings, Some(&joined))?, joined)
+    } else {
+        let dir = NodeDir::open(settings, None)?;
+        let known = dir.load_addresses()?;
+        let others = known.0.values().map(|peer| &peer.address).filter(|other| *other != address);
+        let contacts: Vec<String> = settings.flags.join.iter().chain(others).cloned().collect();
+        if let Some(number) = dir.number.filter(|_| !rejoins) {
+            find_peers(&dir, known, contacts, number, address)?;
+            return Ok((dir, Some(number)));
         }
-        // It has yet to join: through whom it is told to, or whom it knew.
-        let label = home.label.to_string();
-        let contacts = contacts(settings, &home.addresses()?, address);
-        if home.is_new() && contacts.is_empty() {
-            return Ok(found(home, address, say));
+        if !exists || !dir.has_log && contacts.is_empty() {
+            (settings.print)(&format!("a new cluster begins here; others join it: kvsim node PORT --join {address}"));
+            return Ok((dir, None));
         }
-        let known = (home.directory.format.cluster_uid, settings.place());
-        let admission = join(&contacts, Some(known), &label, address, say)?;
-        home.begin_anew()?;
-        return joined(home, &admission);
-    }
-    match &settings.join {
-        None => Ok(found(NodeDir::open(settings, None)?, address, say)),
-        Some(contact) => {
-            let label = settings.label.clone().unwrap_or_else(|| settings.port.to_string());
-            check_label(&label).map_err(Error::from)?;
-            let admission = join(std::slice::from_ref(contact), None, &label, address, say)?;
-            joined(NodeDir::open(settings, Some(&admission))?, &admission)
+        let joined = join(settings, &contacts, Some(&dir), address)?;
+        if dir.has_log {
+            dir.remove_log()?;
         }
-    }
-}
-
-/// The first node of a new cluster.
-fn found(home: NodeDir, address: &str, say: &mut dyn FnMut(&str)) -> (NodeDir, NodeId, bool) {
-    say(&format!("a new cluster begins here; others join it: kvsim node PORT --join {address}"));
-    (home, NodeId(1), true)
-}
-
-fn joined(home: NodeDir, admission: &JoinResponse) -> Result<(NodeDir, NodeId, bool), NodeError> {
-    let mut addresses = AddressBook::default();
-    addresses.learn(&admission.book);
-    home.directory.write_note(Note::Peers, &addresses.to_text())?;
-    Ok((home, NodeId(admission.number), false))
-}
-
-/// Who may know more: whom the user names, then everybody who is known.
-fn contacts(settings: &NodeSettings, known: &AddressBook, address: &str) -> Vec<String> {
-    let others = known.iter().map(|listing| &listing.address).filter(|known| *known != address);
-    settings.join.iter().chain(others).cloned().collect()
-}
-
-/// A node that returns asks where the others are, and whether its own process still runs.
-#[expect(clippy::disallowed_methods, reason = "another process has no other way to tell that it is there")]
-fn find_others(home: &NodeDir, settings: &NodeSettings, number: NodeId, address: &str) -> Result<(), NodeError> {
-    let mut known = home.addresses()?;
-    let of_cluster = Identity { cluster: home.directory.format.cluster_uid, node: None };
-    let call = Rpc { wish: RpcRequest::Peers, passed_on: 0 };
-    let (sender, answers) = channel();
-    for contact in contacts(settings, &known, address) {
-        let (sender, call) = (sender.clone(), call.clone());
-        thread::spawn(move || {
-            let answer = post(&contact, Some(of_cluster), &call);
-            // Nobody listens where another answer has ended this.
-            let _ = sender.send((contact, answer));
-        });
-    }
-    drop(sender);
-    for (contact, answer) in answers {
-        match answer {
-            Ok(Ok(told)) => drop(known.learn(&serde_json::from_value::<Vec<PeerAddr>>(told).unwrap_or_default())),
-            Err(RpcError::Another) if settings.join.as_ref() == Some(&contact) => {
-                return Err(NodeError::OtherCluster { address: contact, directory: settings.place() });
-            }
-            _ => {}
-        }
-    }
-    let itself = Identity { node: Some(number), ..of_cluster };
-    // One that was started with this one, from a copy of the directory, may listen in a moment only.
-    let is_running = |address: &str| {
-        (0..TWIN_TRIES).any(|nth| {
-            thread::sleep(if nth == 0 { Duration::ZERO } else { BETWEEN_TRIES });
-            post(address, Some(itself), &call).is_ok()
-        })
+        (dir, joined)
     };
-    if let Some(own) = known.get(number).filter(|own| own.address != address)
-        && is_running(&own.address)
-    {
-        return Err(NodeError::Running {
-            label: own.label.clone(),
-            address: own.address.clone(),
-            directory: settings.place(),
-        });
+    let mut addresses = AddressBook::default();
+    addresses.merge(&joined.book);
+    dir.save_addresses(&addresses)?;
+    Ok((dir, Some(NodeId(joined.number))))
+}
+
+/// Asks the `contacts` of a returning node for the present addresses, and checks that no other process is this node.
+#[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is starting")]
+fn find_peers(
+    dir: &NodeDir,
+    mut known: AddressBook,
+    contacts: Vec<String>,
+    number: NodeId,
+    address: &str,
+) -> Result<(), NodeError> {
+    let (cluster, directory) = (dir.cluster(), dir.settings.place());
+    let ask = move |address: &str, node| Rpc::new(RpcRequest::Peers).send(address, Some(Identity { cluster, node }));
+    let (sender, answers) = channel();
+    for (contact, sender) in contacts.into_iter().zip(std::iter::repeat(sender)) {
+        thread::spawn(move || drop(sender.send((ask(&contact, None), contact))));
     }
-    match home.directory.write_note(Note::Peers, &known.to_text()) {
-        // What was kept before stays, and the others tell the rest.
+    for (answer, address) in answers {
+        match answer {
+            Ok(peers) => drop(known.merge(&serde_json::from_value::<Vec<PeerAddr>>(peers).unwrap_or_default())),
+            Err(RpcError::OtherNode) if dir.settings.flags.join.as_ref() == Some(&address) => {
+                return Err(NodeError::OtherCluster { address, directory });
+            }
+            Err(_) => {}
+        }
+    }
+    if let Some(PeerAddr { label, address, .. }) = known.get(number).filter(|own| own.address != address).cloned() {
+        // A process that was started together with this one, from a copy of the directory, may not listen yet.
+        for nth in 0..DUPLICATE_TRIES {
+            thread::sleep(if nth == 0 { Duration::ZERO } else { RETRY_DELAY });
+            if matches!(ask(&address, Some(number)), Ok(_) | Err(RpcError::Refused(_))) {
+                return Err(NodeError::Running { label, address, directory });
+            }
+        }
+    }
+    match dir.save_addresses(&known) {
+        // The old file stays, and the peers send the rest again.
         Err(StorageError::NoRoom { .. }) => Ok(()),
-        noted => Ok(noted?),
+        saved => Ok(saved?),
     }
 }
 
-/// Asks to be taken into the ring, until a contact has begun that, says why not, or none has answered for a while. `known` is the
-/// cluster of the directory that there is, and where that is: no other is joined with it.
-#[expect(clippy::disallowed_methods, reason = "who would join waits for a cluster that has no other way to tell")]
+/// Asks the contacts to add this node to the ring, until one has begun that, refuses for good, or none answers.
+///
+/// A node that has a directory already joins only that directory's cluster.
+#[expect(clippy::disallowed_methods, reason = "only trying again can find out when the cluster is ready")]
 fn join(
+    settings: &NodeSettings,
     contacts: &[String],
-    known: Option<(u64, String)>,
-    label: &str,
+    dir: Option<&NodeDir>,
     address: &str,
-    say: &mut dyn FnMut(&str),
 ) -> Result<JoinResponse, NodeError> {
-    let wish = RpcRequest::Join { label: label.to_owned(), address: address.to_owned() };
-    let call = Rpc { wish, passed_on: 0 };
-    let asked = known.as_ref().map(|(cluster, _)| Identity { cluster: *cluster, node: None });
-    let clock = MonotonicClock::start();
+    let label = dir.map_or_else(|| settings.label(), |dir| dir.label.to_string());
+    let rpc = Rpc::new(RpcRequest::Join { label, address: address.to_owned() });
+    let (cluster, clock) = (dir.map(|dir| Identity { cluster: dir.cluster(), node: None }), MonotonicClock::start());
     loop {
-        let mut unheard = None;
-        for contact in contacts {
-            // A joiner has no data to fear for.
-            match post(contact, asked, &call).map(|answer| answer.map_err(|said| said.replace(unchanged(true), ""))) {
-                Ok(Ok(words)) => {
-                    let admission = serde_json::from_value(words);
-                    let broken = |error: serde_json::Error| NodeError::NoContact {
-                        address: contact.clone(),
-                        why: format!("what it says is no admission ({error})"),
-                    };
-                    return admission.map_err(broken);
+        let mut last_error = None;
+        for address in contacts.iter().cloned() {
+            last_error = match rpc.send(&address, cluster) {
+                Ok(response) => {
+                    let why = |error| format!("what it says is no admission ({error})");
+                    return serde_json::from_value(response)
+                        .map_err(|it| NodeError::NoContact { address, why: why(it) });
                 }
-                Ok(Err(said)) if is_passing(&said) && clock.now() < PATIENCE => {
-                    unheard = None;
-                    say(&format!("{contact} says: {said}; asking again"));
+                Err(RpcError::Refused(text)) => {
+                    // A joining node has no data that could have changed.
+                    let text = text.replace(unchanged(true), "");
+                    if !TRANSIENT_CODES.iter().any(|code| text.starts_with(code)) || clock.now() >= JOIN_TIMEOUT {
+                        return Err(NodeError::Refused(text));
+                    }
+                    (settings.print)(&format!("{address} says: {text}; asking again"));
+                    None
                 }
-                Ok(Err(said)) => return Err(NodeError::Refused { said }),
-                Err(error) => {
-                    let address = contact.clone();
-                    unheard = Some(match &known {
-                        Some((_, directory)) if error == RpcError::Another => {
-                            NodeError::OtherCluster { address, directory: directory.clone() }
-                        }
-                        _ => NodeError::NoContact { address, why: error.to_string() },
-                    });
-                }
-            }
+                Err(RpcError::OtherNode) => Some(NodeError::OtherCluster { address, directory: settings.place() }),
+                Err(error) => Some(NodeError::NoContact { address, why: error.to_string() }),
+            };
         }
-        if let Some(error) = unheard.filter(|_| clock.now() >= CONTACT_PATIENCE) {
+        if let Some(error) = last_error.filter(|_| clock.now() >= CONTACT_TIMEOUT) {
             return Err(error);
         }
-        thread::sleep(BETWEEN_TRIES);
+        thread::sleep(RETRY_DELAY);
     }
 }
 
-/// Whether it may be otherwise in a moment: nobody leads yet, or the ring is changing.
-fn is_passing(said: &str) -> bool {
-    ["KV-E136", "KV-E203", "KV-E204", "KV-E301"].iter().any(|code| said.starts_with(code))
-}
-
-/// How long a ring change, or an election, is waited for by who would join.
-const PATIENCE: Time = Time(120_000_000);
-/// How long a contact that does not answer is tried.
-const CONTACT_PATIENCE: Time = Time(5_000_000);
-const BETWEEN_TRIES: Duration = Duration::from_millis(250);
-/// How often the address is tried at which the node ran last.
-const TWIN_TRIES: usize = 5;
+/// The errors that pass by themselves: there is no leader yet, or the ring is changing.
+const TRANSIENT_CODES: [&str; 4] = ["KV-E136", "KV-E203", "KV-E204", "KV-E301"];
+/// The longest wait of a joining node for an election or another ring change.
+const JOIN_TIMEOUT: Time = Time(120_000_000);
+/// The longest wait for a contact that does not answer.
+const CONTACT_TIMEOUT: Time = Time(5_000_000);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+/// The number of tries at the address where the node ran last.
+const DUPLICATE_TRIES: usize = 5;

@@ -1,124 +1,87 @@
-//! What clients ask of keys: each question is an operation of the [`Node`](crate::node::Node), and is answered when
-//! that ends.
+//! Clients' requests for keys. Each becomes an operation of the [`Node`](crate::node::Node), and is answered at its end.
 
 use std::collections::BTreeMap;
 
-use super::super::service::{CallOptions, FoundValue, QuorumInfo, WriteResult};
-use super::event_loop::{NodeLoop, Responder};
+use tokio::sync::oneshot;
+
+use super::event_loop::NodeLoop;
+use crate::cluster::ClusterConfig;
 use crate::error::Error;
 use crate::error::outcome::{self, NodeFacts, ReadOrWrite};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::envelope::OperationId;
-use crate::protocol::operation::{NodeList, Outcome};
-use crate::types::{Entry, Key, NodeId, Time, Value};
+use crate::protocol::operation::Outcome;
+use crate::serve::service::{CallOptions, FoundValue, QuorumInfo, WriteResult};
+use crate::types::{Entry, Key, NodeId, Time};
 
-/// What a client wants of a key.
-#[derive(Debug)]
-pub(super) enum KeyAction {
-    Get,
-    Put { value: Value, ttl: Option<Time> },
-    Delete,
+/// A client's get, put or delete.
+pub struct KeyRequest {
+    pub key: Key,
+    /// In a put, `expires` is the time to live. The event loop adds its clock.
+    pub op: ClientOp,
+    pub options: CallOptions,
+    pub reply: oneshot::Sender<KeyOutcome>,
 }
 
-/// What a client is told.
-#[derive(Debug)]
-pub(super) enum KeyOutcome {
-    Stored(WriteResult),
-    Read(Option<FoundValue>),
-}
+/// The result of a [`KeyRequest`]: the value that a get has found, or the result of a write.
+pub type KeyOutcome = Result<(Option<FoundValue>, Option<WriteResult>, QuorumInfo), Error>;
 
-/// Takes the answer to a client.
-pub(super) type ClientReply = Responder<Result<(KeyOutcome, QuorumInfo), Error>>;
-
-/// Those that are not over, and how the others ended.
-#[derive(Debug, Default)]
-pub(super) struct Operations {
-    pub(super) counts: OutcomeCounts,
-    waiting: BTreeMap<OperationId, ClientReply>,
+/// The operations that this node coordinates, and the numbers of those that have ended.
+#[derive(Default)]
+pub struct PendingOperations {
+    waiting: BTreeMap<OperationId, oneshot::Sender<KeyOutcome>>,
     next: u64,
-}
-
-/// Operations that this node coordinated, by how they ended.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct OutcomeCounts {
-    pub(super) ok: u64,
-    pub(super) failed: u64,
-    pub(super) indeterminate: u64,
+    pub ok: u64,
+    pub failed: u64,
+    pub indeterminate: u64,
 }
 
 impl NodeLoop {
-    pub(super) fn on_ask(&mut self, key: Key, ask: KeyAction, terms: CallOptions, reply: ClientReply) {
-        let in_flight = self.operations.waiting.len();
-        if self.is_stopping || !self.is_member {
-            let why = if self.is_stopping { "it is stopping" } else { "it is not in the ring yet" };
-            let _ = reply.send(Err(Error::NotServing { why }));
-            return;
-        }
-        if in_flight >= MAX_IN_FLIGHT {
-            let _ = reply.send(Err(Error::Busy { in_flight }));
-            return;
-        }
-        let operation = OperationId(self.operations.next);
-        self.operations.next += 1;
-        let (now, levels) = (self.now(), self.settings.levels);
-        let level = terms.level.unwrap_or(if matches!(ask, KeyAction::Get) { levels.read } else { levels.write });
-        let deadline = now.monotonic.plus(terms.timeout.unwrap_or(self.settings.timeout));
-        let op = match ask {
-            KeyAction::Get => ClientOp::Get,
-            KeyAction::Put { value, ttl } => {
-                ClientOp::Put { value: Some(value), expires: ttl.map(|ttl| now.shared.plus(ttl)) }
-            }
-            KeyAction::Delete => ClientOp::Delete,
+    pub fn on_request(&mut self, KeyRequest { key, mut op, options, reply }: KeyRequest) {
+        let refusal = match self.operations.waiting.len() {
+            _ if self.is_stopping => Some(Error::NotServing { why: "it is stopping" }),
+            _ if !self.is_member => Some(Error::NotServing { why: "it is not in the ring yet" }),
+            in_flight => (in_flight >= MAX_IN_FLIGHT).then(|| Error::Busy { in_flight }),
         };
+        if let Some(error) = refusal {
+            return drop(reply.send(Err(error)));
+        }
+        let (now, operation) = (self.now(), OperationId(self.operations.next));
+        let ClusterConfig { levels, timeout, .. } = self.dir.settings.config;
+        let level = options.level.unwrap_or(if matches!(op, ClientOp::Get) { levels.read } else { levels.write });
+        let deadline = now.monotonic.plus(options.timeout.unwrap_or(timeout));
+        if let ClientOp::Put { expires: Some(ttl), .. } = &mut op {
+            *ttl = now.shared.plus(*ttl);
+        }
+        self.operations.next += 1;
         self.operations.waiting.insert(operation, reply);
         self.node.request(&now, operation, ClientRequest { key, op, level, deadline });
     }
 
-    pub(super) fn on_answer(&mut self, answer: ClientAnswer) {
-        let Some(reply) = self.operations.waiting.remove(&answer.operation) else { return };
-        let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
-        let votes = |acks: NodeList| QuorumInfo {
-            replicas: names(answer.planned.replicas.as_slice()),
-            acks: names(acks.as_slice()),
-            needed: answer.planned.needed,
+    pub fn on_answer(&mut self, ClientAnswer { operation, outcome, planned, existed, is_write, .. }: ClientAnswer) {
+        let Some(reply) = self.operations.waiting.remove(&operation) else { return };
+        let (now, kind) = (self.now().wall, if is_write { ReadOrWrite::Write } else { ReadOrWrite::Read });
+        let result = match outcome {
+            Ok(Outcome::Stored { version, acks, .. }) => Ok((None, Some(WriteResult { version, existed }), acks)),
+            Ok(Outcome::Found { entry, acks, .. }) => Ok((entry.and_then(|entry| visible(entry, now)), None, acks)),
+            _ => Err(outcome::error(&outcome, kind, self.me(), self)),
         };
-        let told = match answer.outcome {
-            Ok(Outcome::Stored { version, acks, .. }) => {
-                Ok((KeyOutcome::Stored(WriteResult { version, existed: answer.existed }), votes(acks)))
-            }
-            Ok(Outcome::Found { entry, acks, .. }) => {
-                Ok((KeyOutcome::Read(entry.and_then(|entry| self.visible(entry))), votes(acks)))
-            }
-            failed => {
-                let attempt = if answer.is_write { ReadOrWrite::Write } else { ReadOrWrite::Read };
-                Err(outcome::error(&failed, attempt, self.me(), self))
-            }
-        };
-        let counts = &mut self.operations.counts;
-        match &told {
-            Ok(_) => counts.ok += 1,
-            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. }) => counts.indeterminate += 1,
-            Err(_) => counts.failed += 1,
+        match result {
+            Ok(_) => self.operations.ok += 1,
+            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. }) => self.operations.indeterminate += 1,
+            Err(_) => self.operations.failed += 1,
         }
-        let _ = reply.send(told);
-    }
-
-    fn visible(&self, entry: Entry) -> Option<FoundValue> {
-        let Entry { value, version, expires } = entry;
-        let value = value.filter(|_| expires.is_none_or(|expires| self.now().wall < expires))?;
-        Some(FoundValue { value, version, expires })
+        let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
+        let _ = reply.send(result.map(|(found, written, acks)| {
+            let (replicas, acks) = (names(planned.replicas.as_slice()), names(acks.as_slice()));
+            (found, written, QuorumInfo { replicas, acks, needed: planned.needed })
+        }));
     }
 }
 
-impl NodeFacts for NodeLoop {
-    fn name(&self, node: NodeId) -> String {
-        NodeLoop::name(self, node)
-    }
-
-    fn is_alive(&self, node: NodeId) -> bool {
-        self.node.agent().membership().is_up(node)
-    }
+/// Returns the entry's value, unless it is a tombstone or has expired.
+fn visible(Entry { value, version, expires }: Entry, now: Time) -> Option<FoundValue> {
+    Some(FoundValue { value: value.filter(|_| expires.is_none_or(|expires| now < expires))?, version, expires })
 }
 
-/// The most operations in flight.
 const MAX_IN_FLIGHT: usize = 4_096;

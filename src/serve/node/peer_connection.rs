@@ -1,103 +1,79 @@
-//! One kept connection to another node's endpoint, over which batches are posted one after the other.
+//! A persistent connection to another node's HTTP server, over which batches of frames are posted one after the other.
 //!
-//! # Why not the client that asks other things
-//! A batch goes out in one write and its answer comes in one read, mostly. `ureq` writes the head apart from the body, which
-//! wakes the peer twice, and sets its times anew and looks whether the connection is still there, ten system calls in all.
+//! A batch goes out in one write, and its answer mostly comes in one read. `ureq` would need ten system calls: it writes
+//! the head apart from the body, which wakes the peer twice, sets its timeouts anew and probes the connection.
 //!
-//! # Caveats
-//! Of an answer only the status is understood. After any other than 204 the connection is let go, and the next batch has a new one.
+//! Only the status of an answer is read. After any other than 204 the next batch gets a new connection.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use super::super::http::Identity;
+use crate::serve::http::Identity;
 
-/// Who brings batches to one peer.
-#[derive(Debug)]
-pub(super) struct PeerConnection {
+pub struct PeerConnection {
     address: String,
-    /// The header fields that name whom it is for.
-    identity: String,
-    /// For the connection, for each write and for each read.
-    patience: Duration,
-    connection: Option<TcpStream>,
-    /// The request that is under way; kept for its room.
+    /// The head of every request, up to the length of its body.
+    head: String,
+    /// The limit for connecting, for each write and for each read.
+    timeout: Duration,
+    stream: Option<TcpStream>,
+    /// The request that is being sent. The buffer is reused.
     request: Vec<u8>,
 }
 
 impl PeerConnection {
-    /// To `node`, which listens at `address`. There is no connection yet.
-    pub(super) fn new(address: &str, node: Identity, patience: Duration) -> PeerConnection {
-        let fields = node.headers().into_iter();
-        let identity = fields.map(|(name, value)| format!("{name}: {}\r\n", value.as_bytes().escape_ascii())).collect();
-        PeerConnection { address: address.to_owned(), identity, patience, connection: None, request: Vec::new() }
+    /// Prepares a connection to `node` at `address`. The first batch opens it.
+    pub fn new(address: &str, node: Identity, timeout: Duration) -> PeerConnection {
+        let headers = node.headers().into_iter();
+        let headers: String =
+            headers.map(|(name, it)| format!("{name}: {}\r\n", it.as_bytes().escape_ascii())).collect();
+        let head = format!("POST /peer/frames HTTP/1.1\r\nHost: {address}\r\n{headers}Content-Length: ");
+        PeerConnection { address: address.to_owned(), head, timeout, stream: None, request: Vec::new() }
     }
 
-    /// Brings a batch, and waits for the peer's answer, an HTTP status: 204 if it has taken it. An error leaves it open whether
-    /// it has.
-    pub(super) fn post(&mut self, batch: &[u8]) -> io::Result<u16> {
-        let PeerConnection { address, identity, .. } = self;
-        let length = batch.len();
+    /// Posts a batch, and returns the HTTP status of the answer. After an error the peer may or may not have the batch.
+    pub fn post(&mut self, batch: &[u8]) -> io::Result<u16> {
         self.request.clear();
-        write!(
-            self.request,
-            "POST {FRAMES_PATH} HTTP/1.1\r\nHost: {address}\r\n{identity}Content-Length: {length}\r\n\r\n"
-        )?;
+        write!(self.request, "{}{}\r\n\r\n", self.head, batch.len())?;
         self.request.extend_from_slice(batch);
-        if let Some(kept) = self.connection.take() {
-            match self.exchange(kept) {
-                // Closed by the peer since the last batch, which shows only now. Frames that come twice do no harm.
-                Err(error) if CLOSED.contains(&error.kind()) => {}
-                ended => return ended,
-            }
+        match self.stream.take().map(|stream| self.exchange(stream)) {
+            // The peer has closed the connection since the last batch. Frames that arrive twice do no harm.
+            Some(Err(error)) if CLOSED.contains(&error.kind()) => {}
+            Some(result) => return result,
+            None => {}
         }
-        let connection = self.connect()?;
-        self.exchange(connection)
-    }
-
-    fn connect(&self) -> io::Result<TcpStream> {
         let address = self.address.to_socket_addrs()?.next().ok_or(ErrorKind::AddrNotAvailable)?;
-        let connection = TcpStream::connect_timeout(&address, self.patience)?;
-        connection.set_nodelay(true)?;
-        connection.set_write_timeout(Some(self.patience))?;
-        connection.set_read_timeout(Some(self.patience))?;
-        Ok(connection)
+        let stream = TcpStream::connect_timeout(&address, self.timeout)?;
+        stream.set_nodelay(true)?;
+        stream.set_write_timeout(Some(self.timeout))?;
+        stream.set_read_timeout(Some(self.timeout))?;
+        self.exchange(stream)
     }
 
-    /// Sends the request, and hears the answer. The connection is kept where it is known to be free again.
-    fn exchange(&mut self, mut connection: TcpStream) -> io::Result<u16> {
-        connection.write_all(&self.request)?;
-        let mut answer = Vec::new();
-        let mut part = [0; LONGEST_ANSWER];
+    /// Sends the request and reads the answer. Keeps the stream only if the whole answer was read.
+    fn exchange(&mut self, mut stream: TcpStream) -> io::Result<u16> {
+        stream.write_all(&self.request)?;
+        let (mut answer, mut part) = (Vec::new(), [0; MAX_ANSWER_BYTES]);
         while !answer.ends_with(b"\r\n\r\n") {
-            let count = connection.read(&mut part)?;
-            if count == 0 {
-                return Err(ErrorKind::UnexpectedEof.into());
-            }
-            answer.extend_from_slice(part.get(..count).unwrap_or_default());
-            let status = answer.get(VERSION.len()..VERSION.len() + 3).and_then(|status| str::from_utf8(status).ok());
-            match status.map(str::parse) {
-                Some(Ok(TAKEN)) if answer.len() <= LONGEST_ANSWER => {}
-                Some(Ok(status)) => return Ok(status),
-                Some(Err(_)) => return Err(ErrorKind::InvalidData.into()),
+            let count @ 1.. = stream.read(&mut part)? else { return Err(ErrorKind::UnexpectedEof.into()) };
+            answer.extend_from_slice(&part[..count]);
+            // The status follows `HTTP/1.1 `.
+            match answer.get(9..12).and_then(|status| str::from_utf8(status).ok()).map(str::parse) {
+                Some(Ok(ACCEPTED)) if answer.len() <= MAX_ANSWER_BYTES => {}
+                Some(status) => return status.map_err(|_| ErrorKind::InvalidData.into()),
                 None => {}
             }
         }
-        self.connection = Some(connection);
-        Ok(TAKEN)
+        self.stream = Some(stream);
+        Ok(ACCEPTED)
     }
 }
 
-/// Where frames are posted.
-const FRAMES_PATH: &str = "/peer/frames";
-/// What stands before the status of an answer.
-const VERSION: &[u8] = b"HTTP/1.1 ";
-/// The status of the answer to a batch that was taken. It has no body.
-pub(super) const TAKEN: u16 = 204;
-/// The most bytes of an answer that are waited for.
-const LONGEST_ANSWER: usize = 512;
-/// What a connection says that the other side has closed.
+/// The status for a batch that was accepted. That answer has no body.
+pub const ACCEPTED: u16 = 204;
+const MAX_ANSWER_BYTES: usize = 512;
+/// The errors of a connection that the other side has closed.
 const CLOSED: [ErrorKind; 4] =
     [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::ConnectionAborted, ErrorKind::BrokenPipe];
 
@@ -110,7 +86,7 @@ mod tests {
     use crate::types::NodeId;
 
     const NODE: Identity = Identity { cluster: 0xc1, node: Some(NodeId(3)) };
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
     const ANSWER: &[u8] = b"HTTP/1.1 204 No Content\r\ndate: now\r\n\r\n";
 
     fn listener() -> (TcpListener, String) {
@@ -144,9 +120,9 @@ mod tests {
             });
             requests.map(|(head, body)| (head, body.len()))
         });
-        let mut courier = PeerConnection::new(&address, NODE, PATIENCE);
-        courier.post(b"one").unwrap();
-        courier.post(&[7; 100_000]).unwrap();
+        let mut client = PeerConnection::new(&address, NODE, TIMEOUT);
+        client.post(b"one").unwrap();
+        client.post(&[7; 100_000]).unwrap();
         let [(first, _), (second, _)] = peer.join().unwrap();
         let head = |length| {
             format!(
@@ -169,17 +145,17 @@ mod tests {
                 body
             })
         });
-        let mut courier = PeerConnection::new(&address, NODE, PATIENCE);
-        assert_eq!([b"1", b"2", b"3"].map(|batch| courier.post(batch).unwrap()), [204, 400, 204]);
+        let mut client = PeerConnection::new(&address, NODE, TIMEOUT);
+        assert_eq!([b"1", b"2", b"3"].map(|batch| client.post(batch).unwrap()), [204, 400, 204]);
         assert_eq!(peer.join().unwrap(), [b"1", b"2", b"3"]);
-        assert!(courier.post(b"4").is_err(), "nobody listens any more");
+        assert!(client.post(b"4").is_err(), "nobody listens any more");
     }
 
     #[test]
     fn a_peer_that_does_not_answer_is_given_up() {
         let (listener, address) = listener();
-        let mut courier = PeerConnection::new(&address, NODE, Duration::from_millis(50));
-        let error = courier.post(b"1").unwrap_err();
+        let mut client = PeerConnection::new(&address, NODE, Duration::from_millis(50));
+        let error = client.post(b"1").unwrap_err();
         assert!(matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "{error}");
         drop(listener);
     }

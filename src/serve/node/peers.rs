@@ -1,133 +1,130 @@
-//! The ways to the other nodes: for each a thread that posts what is for it, batch by batch, over one connection that is kept.
+//! Sends frames to the other nodes. Each peer has a thread that posts batches over one persistent connection.
 //!
-//! # Promise
-//! What is sent never waits for anybody. What cannot be brought at once is lost, and so is what comes while a peer has too much
-//! waiting: every message may be lost, and whoever needs it says it again.
+//! Sending never blocks. A batch is lost if it cannot be delivered at once, or if too much waits for its peer. The
+//! protocol allows for that: every message may be lost, and is sent again if it is needed.
 //!
-//! # Caveats
-//! A peer that takes a connection and does not answer holds its batch up to [`PATIENCE`], or twice that if it does not even
-//! read; what waits behind it is dropped.
+//! A peer that accepts a connection and does not answer holds its batch up to [`TIMEOUT`], or twice that if it does not
+//! even read. The batches behind it are dropped.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::backlog::{ByteBudget, BytePermit};
-use super::peer_connection::{PeerConnection, TAKEN};
+use super::peer_connection::{ACCEPTED, PeerConnection};
 use crate::serve::http::Identity;
 use crate::types::NodeId;
 use crate::wire::PeerAddr;
 
-/// The other nodes, as far as their addresses are known.
-#[derive(Debug)]
-pub(super) struct Peers {
-    cluster: u64,
-    links: BTreeMap<NodeId, Link>,
-    /// Takes what there is to say of peers: a sentence each.
-    notes: UnboundedSender<String>,
+/// Limits a queue by bytes, since a few of its items can be as large as many others.
+#[derive(Clone)]
+pub struct ByteBudget(Arc<Semaphore>);
+
+impl ByteBudget {
+    pub fn new() -> ByteBudget {
+        ByteBudget(Arc::new(Semaphore::new(MAX_QUEUED_BYTES)))
+    }
+
+    /// Reserves `bytes` until the permit is dropped. An item above the limit gets a permit only in an empty queue.
+    pub fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0).try_acquire_many_owned(bytes.min(MAX_QUEUED_BYTES) as u32).ok()
+    }
 }
 
-#[derive(Debug)]
-struct Link {
+/// The other nodes whose addresses are known.
+pub struct Peers {
+    pub cluster: u64,
+    pub links: BTreeMap<NodeId, PeerLink>,
+    /// Prints a line about a peer for the user.
+    pub print: fn(&str),
+}
+
+/// The queue to one peer. When it is dropped, the thread sends what still waits and ends.
+pub struct PeerLink {
     address: String,
-    /// Its end ends the thread, once what waits is brought.
-    queue: SyncSender<(Vec<u8>, BytePermit)>,
-    backlog: ByteBudget,
+    queue: SyncSender<QueuedFrames>,
+    budget: ByteBudget,
     thread: JoinHandle<()>,
 }
 
+type QueuedFrames = (Vec<u8>, OwnedSemaphorePermit);
+
 impl Peers {
-    /// Nobody, of the cluster with this number.
-    pub(super) fn new(cluster: u64, notes: UnboundedSender<String>) -> Peers {
-        Peers { cluster, links: BTreeMap::new(), notes }
-    }
-
-    /// From here on a node is reached where its listing says.
-    pub(super) fn set_address(&mut self, listing: &PeerAddr) {
-        let PeerAddr { node, address, .. } = listing;
-        if self.links.get(node).is_some_and(|link| link.address == *address) {
-            return;
-        }
-        let (queue, waiting) = sync_channel(MAX_WAITING);
-        let courier = PeerConnection::new(address, Identity { cluster: self.cluster, node: Some(*node) }, PATIENCE);
-        let (listing, notes) = (listing.clone(), self.notes.clone());
-        let thread = thread::spawn(move || carry(&waiting, courier, &listing, &notes));
-        self.links.insert(*node, Link { address: address.clone(), queue, backlog: ByteBudget::new(), thread });
-    }
-
-    /// Nobody is sent anything any more who `is_gone`.
-    pub(super) fn forget(&mut self, is_gone: impl Fn(NodeId) -> bool) {
-        self.links.retain(|node, _| !is_gone(*node));
-    }
-
-    /// Sends frames to a node. Lost where nobody knows where that is, or where too much waits.
-    pub(super) fn send(&self, to: NodeId, frames: Vec<u8>) {
-        let link = self.links.get(&to).filter(|_| !frames.is_empty());
-        if let Some(link) = link
-            && let Some(place) = link.backlog.enter(frames.len())
-        {
-            let _ = link.queue.try_send((frames, place));
+    /// Sends to the peer at this address from now on.
+    pub fn set_address(&mut self, peer: PeerAddr) {
+        let (node, address, print) = (peer.node, peer.address.clone(), self.print);
+        if self.links.get(&node).is_none_or(|link| link.address != address) {
+            let (queue, waiting) = sync_channel(MAX_QUEUED_BATCHES);
+            let connection =
+                PeerConnection::new(&address, Identity { cluster: self.cluster, node: Some(node) }, TIMEOUT);
+            let thread = thread::spawn(move || deliver(&waiting, connection, &peer, print));
+            self.links.insert(node, PeerLink { address, queue, budget: ByteBudget::new(), thread });
         }
     }
 
-    /// Brings what still waits, and ends.
-    pub(super) fn finish(self) {
+    /// Queues frames for a node. They are lost if its address is unknown or its queue is full.
+    pub fn send(&self, to: NodeId, frames: Vec<u8>) {
+        let Some(link) = self.links.get(&to).filter(|_| !frames.is_empty()) else { return };
+        let _ = link.budget.reserve(frames.len()).map(|permit| link.queue.try_send((frames, permit)));
+    }
+
+    /// Sends what still waits, and ends the threads.
+    pub fn finish(self) {
+        // All queues are closed first, so that the threads finish at the same time.
         let threads: Vec<JoinHandle<()>> = self.links.into_values().map(|link| link.thread).collect();
-        for thread in threads {
-            // One that panicked has nothing more to bring.
-            let _ = thread.join();
-        }
-    }
-
-    /// Sends a frame to all.
-    pub(super) fn send_to_all(&self, frame: &[u8]) {
-        self.links.keys().for_each(|node| self.send(*node, frame.to_vec()));
+        threads.into_iter().for_each(|thread| drop(thread.join()));
     }
 }
 
-/// Brings what waits to a peer, until nobody sends any more. Why it does not take that is noted once.
-fn carry(
-    waiting: &Receiver<(Vec<u8>, BytePermit)>,
-    mut courier: PeerConnection,
-    peer: &PeerAddr,
-    notes: &UnboundedSender<String>,
-) {
-    let mut last = TAKEN;
-    while let Ok((mut batch, _)) = waiting.recv() {
+/// Posts the queued frames to a peer until the queue is closed. A lasting refusal is printed once.
+fn deliver(queue: &Receiver<QueuedFrames>, mut connection: PeerConnection, peer: &PeerAddr, print: fn(&str)) {
+    let mut last_status = ACCEPTED;
+    while let Ok((mut batch, _)) = queue.recv() {
         while batch.len() < BATCH_BYTES
-            && let Ok((more, _)) = waiting.try_recv()
+            && let Ok((more, _)) = queue.try_recv()
         {
             batch.extend_from_slice(&more);
         }
-        let Ok(status) = courier.post(&batch) else {
-            // What has waited meanwhile would come as late.
-            while waiting.try_recv().is_ok() {}
+        let Ok(status) = connection.post(&batch) else {
+            // The frames that have waited meanwhile would come too late as well.
+            queue.try_iter().for_each(drop);
             continue;
         };
-        if std::mem::replace(&mut last, status) != status
-            && let Some(why) = refusal(status)
-        {
-            // Nobody listens to a node that ends.
-            let _ = notes.send(format!("node {} ({}) does not answer: {why}", peer.label, peer.address));
-        }
+        let why = match status {
+            _ if std::mem::replace(&mut last_status, status) == status => continue,
+            400 => "what listens there does not understand this node; run the same version of kvsim on all nodes",
+            421 => "another node listens there",
+            _ => continue,
+        };
+        print(&format!("node {} ({}) does not answer: {why}", peer.label, peer.address));
     }
 }
 
-/// What a peer's answer says that another try will not change.
-fn refusal(status: u16) -> Option<&'static str> {
-    match status {
-        400 => Some("what listens there does not understand this node; run the same version of kvsim on all nodes"),
-        421 => Some("another node listens there"),
-        _ => None,
+/// The limit of the keys, values and frames in one queue.
+const MAX_QUEUED_BYTES: usize = 64 << 20;
+const MAX_QUEUED_BATCHES: usize = 4_096;
+/// The size from which a batch takes no more frames.
+pub const BATCH_BYTES: usize = 1 << 20;
+/// The time that a peer may take for each step of a batch: an operation's default timeout.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn so_many_bytes_wait_and_no_more() {
+        let budget = ByteBudget::new();
+        let first = budget.reserve(MAX_QUEUED_BYTES - 10).unwrap();
+        let second = budget.reserve(10).unwrap();
+        assert!(budget.reserve(1).is_none());
+        drop(second);
+        assert!(budget.reserve(11).is_none());
+        assert!(budget.reserve(10).is_some());
+        drop(first);
+        assert!(budget.reserve(MAX_QUEUED_BYTES + 1).is_some(), "alone");
     }
 }
-
-/// Batches that wait for a peer.
-const MAX_WAITING: usize = 4_096;
-/// A batch takes no more frames from here on.
-pub(super) const BATCH_BYTES: usize = 1 << 20;
-/// How long a peer may take for a step of a batch: as long as an operation has by default.
-const PATIENCE: Duration = Duration::from_secs(1);

@@ -1,94 +1,104 @@
-//! Questions that are put to other nodes, one by one, and waited for: to join, to have the leader do something, where the
-//! others are. Frames go another way: see [`peers`](super::peers).
+//! Requests to other nodes that wait for their answer: to join, to have the leader change the ring, and for addresses.
+//!
+//! They are JSON, because they are rare, and come before both sides know that they speak the same frames. Frames go
+//! another way: see [`peers`](super::peers).
 
 use std::time::Duration;
 
-use serde_json::Value as Json;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
 use ureq::Agent;
-use ureq::http::Request;
 
-use super::words::{Rpc, RpcRequest};
-use crate::error::Error;
+use crate::serve::client::NodeRequest;
 use crate::serve::http::Identity;
+use crate::serve::service::AdminChange;
+use crate::wire::PeerAddr;
 
-/// Why a question has no answer.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(super) enum RpcError {
-    /// What went wrong on the way.
-    #[error("{0}")]
-    Unheard(String),
-    /// Another node than the one that was asked listens there.
+/// A request of a node, or of a process that wants to become one.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Rpc {
+    /// The number of times it was forwarded to the leader: at most once.
+    #[serde(rename = "passed_on")]
+    pub forwards: u8,
+    #[serde(rename = "wish")]
+    pub request: RpcRequest,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RpcRequest {
+    /// Adds the sender to the ring. A [`JoinResponse`] comes once a majority knows of it, so it must soon listen.
+    Join { label: String, address: String },
+    /// An operator's command to the leader.
+    Change(AdminChange),
+    /// Asks for a list of [`PeerAddr`]s.
+    Peers,
+}
+
+/// The facts that a joining node needs.
+#[derive(Serialize, Deserialize)]
+pub struct JoinResponse {
+    /// The cluster's number in hexadecimal, since readers of JSON round large numbers.
+    pub cluster: String,
+    pub copies: u8,
+    pub vnodes: u16,
+    /// The number of the joining node.
+    pub number: u32,
+    /// The number of the node that answers.
+    pub contact: u32,
+    /// The addresses of the other nodes.
+    pub book: Vec<PeerAddr>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RpcError {
+    #[error(transparent)]
+    Transport(#[from] ureq::Error),
     #[error("another node listens there")]
-    Another,
+    OtherNode,
+    /// The node answered with this error.
+    #[error("{0}")]
+    Refused(String),
 }
 
-impl From<ureq::Error> for RpcError {
-    fn from(error: ureq::Error) -> RpcError {
-        RpcError::Unheard(error.to_string())
+impl Rpc {
+    pub fn new(request: RpcRequest) -> Rpc {
+        Rpc { request, forwards: 0 }
+    }
+
+    /// Sends the request to `node` at `address`, and waits for the answer. Without `node`, any node may answer.
+    pub fn send(&self, address: &str, node: Option<Identity>) -> Result<Json, RpcError> {
+        let request =
+            NodeRequest { method: "POST", path: "/peer/join".into(), body: sorted(json!(self)).to_string().into() };
+        let response = request.send(&self.agent(), address, node)?;
+        match (response.code(), response.json()) {
+            _ if !response.is_from(node) => Err(RpcError::OtherNode),
+            (_, json) if response.is_success() => Ok(json),
+            (code, _) if code.is_empty() => {
+                Err(RpcError::Refused(String::from_utf8_lossy(&response.body).trim().into()))
+            }
+            (code, json) => Err(RpcError::Refused(format!("{code} {}", json["message"].as_str().unwrap_or_default()))),
+        }
+    }
+
+    /// Returns an HTTP client that waits as long as the request may queue and run.
+    ///
+    /// Each step has its own timeout. With one for the whole, ureq would start a thread to look up a numeric address.
+    fn agent(&self) -> Agent {
+        let timeout = Some(match self.request {
+            // A starting node asks all others, and some may hang.
+            RpcRequest::Peers => Duration::from_millis(500),
+            RpcRequest::Join { .. } => Duration::from_secs(20),
+            RpcRequest::Change(_) => Duration::from_secs(120),
+        });
+        let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).timeout_connect(timeout);
+        let config = config.timeout_send_request(timeout).timeout_send_body(timeout);
+        config.timeout_recv_response(timeout).timeout_recv_body(timeout).build().into()
     }
 }
 
-/// Asks `node` at `address`, and waits for what it says.
-pub(super) fn call_node(address: &str, node: Identity, call: &Rpc) -> Result<Json, Error> {
-    let said = post(address, Some(node), call).map_err(|why| relayed(&format!("{address} does not answer: {why}")))?;
-    said.map_err(|text| Error::Relayed { text })
-}
-
-/// What was said: the words, or the text of an error. Without `node` whoever listens there is asked.
-pub(super) fn post(address: &str, node: Option<Identity>, call: &Rpc) -> Result<Result<Json, String>, RpcError> {
-    let agent = http_agent(patience(&call.wish));
-    let mut request = Request::post(format!("http://{address}{CALL_PATH}"));
-    for (name, value) in node.map(Identity::headers).unwrap_or_default() {
-        request = request.header(name, value);
-    }
-    let request = request.body(serde_json::json!(call).to_string()).map_err(ureq::Error::from)?;
-    let mut answer = agent.run(request)?;
-    let who = Identity::from_headers(answer.headers());
-    if node.is_some_and(|node| !who.is_some_and(|who| who.matches(node))) {
-        return Err(RpcError::Another);
-    }
-    let is_done = answer.status().is_success();
-    let bytes = answer.body_mut().read_to_vec()?;
-    let words: Json = serde_json::from_slice(&bytes).unwrap_or_default();
-    if is_done {
-        return Ok(Ok(words));
-    }
-    let field = |name: &str| words.get(name).and_then(Json::as_str).unwrap_or_default();
-    let text = match (field("code"), field("message")) {
-        ("", _) => String::from_utf8_lossy(&bytes).trim().to_owned(),
-        (code, message) => format!("{code} {message}"),
-    };
-    Ok(Err(text))
-}
-
-/// What comes between a question and its answer.
-pub(super) fn relayed(why: &str) -> Error {
-    let remedy = "try again in a few seconds".to_owned();
-    Error::NoLeader { why: why.to_owned(), remedy }
-}
-
-/// A client for conversations between nodes, which takes every status for an answer.
-///
-/// Each step has its time. A time for the whole, or for the look-up of a name, would have ureq start a thread for each
-/// request to look up an address that is a number already.
-fn http_agent(patience: Duration) -> Agent {
-    let config = Agent::config_builder()
-        .timeout_connect(Some(patience))
-        .timeout_send_request(Some(patience))
-        .timeout_send_body(Some(patience))
-        .timeout_recv_response(Some(patience))
-        .timeout_recv_body(Some(patience));
-    config.http_status_as_error(false).max_redirects(0).build().into()
-}
-
-/// Where nodes ask each other.
-const CALL_PATH: &str = "/peer/join";
-/// How long an answer is waited for: as long as what is asked for may take, and has to wait for its turn.
-fn patience(wish: &RpcRequest) -> Duration {
-    match wish {
-        // Who starts asks everybody, and some may stand still.
-        RpcRequest::Peers => Duration::from_millis(500),
-        RpcRequest::Join { .. } => Duration::from_secs(20),
-        RpcRequest::Change(_) => Duration::from_secs(120),
-    }
+/// Sorts the keys of all objects. A node writes all its JSON in this order.
+pub fn sorted(mut json: Json) -> Json {
+    json.sort_all_objects();
+    json
 }

@@ -9,7 +9,7 @@ fn names() -> KnownNames {
 }
 
 fn offered(text: &str) -> Vec<String> {
-    place(text).candidates(&names())
+    word_at_end(text).candidates(&names())
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn nothing_is_offered_within_quotes() {
 
 #[test]
 fn hints_name_what_is_still_to_come() {
-    let hint = |text| place(text).hint();
+    let hint = |text| word_at_end(text).hint();
     assert_eq!(hint("put "), Some("KEY VALUE".to_owned()));
     assert_eq!(hint("put a "), Some("VALUE".to_owned()));
     assert_eq!(hint("put a 1 "), None);
@@ -67,7 +67,7 @@ fn hints_name_what_is_still_to_come() {
 fn no_input_makes_it_panic() {
     for text in ["\u{e9}", "put \u{e9}", "'", "\"", ";", "put ;", "\\", "mput", "put a --ttl", "\u{1f980} \u{1f980}"] {
         offered(text);
-        place(text).hint();
+        word_at_end(text).hint();
     }
 }
 

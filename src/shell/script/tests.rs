@@ -1,11 +1,7 @@
 use super::*;
 
-fn lines_of(mut input: impl BufRead) -> Vec<Vec<u8>> {
-    let mut all = Vec::new();
-    while let NextLine::Line(line) = read_line(&mut input) {
-        all.push(line);
-    }
-    all
+fn lines_of(input: impl BufRead) -> Vec<Vec<u8>> {
+    lines(input).map(Result::unwrap).collect()
 }
 
 #[test]

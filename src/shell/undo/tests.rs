@@ -4,10 +4,10 @@ use std::sync::atomic::Ordering;
 use super::*;
 use crate::command::{ParsedCommand, parse, split};
 
-/// A cluster, its journal, and the hash of its events after each command that was kept.
+/// A cluster, its undo log, and the hash of its events after each command that was kept.
 struct World {
     cluster: Cluster,
-    journal: UndoLog,
+    undo: UndoLog,
     hashes: Vec<u64>,
 }
 
@@ -19,21 +19,21 @@ impl World {
     fn in_directory(path: Option<&Path>) -> World {
         let config = ClusterConfig { nodes: 4, vnodes: 16, ..ClusterConfig::default() };
         let locked = path.map(|path| LockedDir::lock(path).unwrap());
-        let journal = UndoLog::new(config.clone(), locked.as_ref());
         let backing =
             locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies: None, vnodes: None });
+        let undo = UndoLog::new(config.clone(), &backing);
         let (cluster, _) = Cluster::open(config, backing).unwrap();
         let hashes = vec![cluster.event_hash()];
-        World { cluster, journal, hashes }
+        World { cluster, undo, hashes }
     }
 
     fn run(&mut self, line: &str) -> Result<Response, CommandError> {
         let statement = split::statements(line.as_bytes()).unwrap().next().unwrap().unwrap();
         let ParsedCommand { command, .. } = parse(statement).unwrap();
-        let kept = self.journal.done.len();
-        let answer = self.journal.execute(&mut self.cluster, (line.to_owned(), command), &mut |_| Ok(()));
+        let kept = self.undo.entries.len();
+        let answer = self.undo.execute(&mut self.cluster, line, command, &mut |_| Ok(()));
         drop(self.cluster.take_clients());
-        if self.journal.done.len() > kept {
+        if self.undo.entries.len() > kept {
             self.hashes.push(self.cluster.event_hash());
         }
         answer
@@ -43,20 +43,12 @@ impl World {
         lines.iter().for_each(|line| drop(self.run(line)));
     }
 
-    fn travel(&mut self, travelled: Result<Rewound, CommandError>) -> Vec<String> {
-        let Rewound { undone, cluster, .. } = travelled.map_err(|error| error.to_string()).unwrap();
-        self.cluster = cluster;
-        undone
-    }
-
     fn back(&mut self, count: usize) -> Vec<String> {
-        let travelled = self.journal.back(count, &CtrlC::default(), &mut |_| Ok(()));
-        self.travel(travelled)
+        self.undo.back(&mut self.cluster, count, &mut |_| Ok(())).unwrap()
     }
 
     fn go_to(&mut self, time: u64) -> Vec<String> {
-        let travelled = self.journal.go_to(Time(time), &CtrlC::default(), &mut |_| Ok(()));
-        self.travel(travelled)
+        self.undo.go_to(&mut self.cluster, Time(time), &mut |_| Ok(())).unwrap()
     }
 }
 
@@ -90,15 +82,15 @@ const LINES: [&str; 22] = [
 fn each_prefix_done_again_is_what_it_was() {
     let mut world = World::new();
     world.run_all(&LINES);
-    let kept: Vec<&str> = world.journal.done.iter().map(|done| &*done.text).collect();
+    let kept: Vec<&str> = world.undo.entries.iter().map(|done| &*done.text).collect();
     assert_eq!(kept, LINES.into_iter().filter(|line| !line.contains("nobody")).collect::<Vec<_>>());
     for (count, hash) in world.hashes.iter().enumerate() {
-        let again = world.journal.replay(Backing::Memory, count, None, &CtrlC::default(), &mut |_| Ok(())).unwrap();
+        let again = world.undo.replay(Backing::Memory, count, None, &mut |_| Ok(())).unwrap();
         assert_eq!(
             again.event_hash(),
             *hash,
             "after {:?}",
-            count.checked_sub(1).map(|last| &world.journal.done[last].text)
+            count.checked_sub(1).map(|last| &world.undo.entries[last].text)
         );
     }
 }
@@ -120,7 +112,7 @@ fn what_is_taken_back_can_be_done_otherwise() {
     assert_eq!(world.cluster.members(), ["node2", "node3", "node4"]);
     assert_eq!(world.back(2), ["put apple 1", "removenode node1"]);
     assert_eq!(world.cluster.event_hash(), world.hashes[0]);
-    let error = world.journal.back(1, &CtrlC::default(), &mut |_| Ok(())).err().unwrap();
+    let error = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).err().unwrap();
     assert!(error.to_string().starts_with("KV-E401 back 1: this session has made 0 changes"), "{error}");
 }
 
@@ -154,14 +146,11 @@ fn what_was_stopped_is_stopped_again() {
     interrupt.flag().store(true, Ordering::Relaxed);
     let error = world.run("addnode node5").unwrap_err();
     assert!(matches!(error, CommandError::Stopped { .. }), "{error}");
-    interrupt.clear();
+    interrupt.set(false);
     world.run("advance 3s").unwrap();
     assert_eq!(world.cluster.members().len(), 5);
     let hash = world.cluster.event_hash();
-    let again = world
-        .journal
-        .replay(Backing::Memory, world.journal.done.len(), None, &CtrlC::default(), &mut |_| Ok(()))
-        .unwrap();
+    let again = world.undo.replay(Backing::Memory, world.undo.entries.len(), None, &mut |_| Ok(())).unwrap();
     assert_eq!(again.event_hash(), hash);
 }
 
@@ -179,12 +168,12 @@ fn files_are_read_again_and_not_written() {
     assert_eq!((world.cluster.event_hash(), dumped.exists()), (world.hashes[2], false));
     fs::write(&loaded, "a\t1\nb\t3\n").unwrap();
     world.run("put c 4").unwrap();
-    let error = world.journal.back(1, &CtrlC::default(), &mut |_| Ok(())).err().unwrap().to_string();
+    let error = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).err().unwrap().to_string();
     assert!(error.contains("has changed since it was loaded, or is a pipe: nothing was changed"), "{error}");
 }
 
 fn contents(world: &World, path: &Path) -> Vec<(Vec<u8>, String)> {
-    let names = rewrite::files(&*world.journal.directory.as_ref().unwrap().0.disk).unwrap();
+    let names = rewrite::files(&*world.undo.directory.as_ref().unwrap().0.disk).unwrap();
     names.into_iter().map(|name| (fs::read(path.join(&name)).unwrap(), name)).collect()
 }
 
@@ -211,10 +200,11 @@ fn a_replay_that_is_stopped_or_differs_changes_nothing() {
     let mut world = World::in_directory(Some(folder.path()));
     world.run_all(&["put a 1", "addnode node5", "put b 2"]);
     let (before, stopped) = (contents(&world, folder.path()), CtrlC::default());
-    stopped.set();
-    world.journal.done[1].hash ^= 1;
+    stopped.set(true);
+    world.undo.entries[1].hash ^= 1;
     for (interrupt, reason) in [(stopped, "stopped"), (CtrlC::default(), "'addnode node5' ends differently")] {
-        let error = world.journal.back(1, &interrupt, &mut |_| Ok(())).err().unwrap().to_string();
+        world.undo.interrupt = interrupt;
+        let error = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).err().unwrap().to_string();
         assert!(error.contains(reason), "{error}");
         assert!(contents(&world, folder.path()) == before);
     }
@@ -223,7 +213,7 @@ fn a_replay_that_is_stopped_or_differs_changes_nothing() {
     assert_eq!(World::in_directory(Some(folder.path())).cluster.count(), 3);
 }
 
-/// A command that is left out of the journal must change nothing: `check` once did.
+/// A command that is left out of the undo log must change nothing: `check` once did.
 #[test]
 fn a_replay_is_exact_after_the_example_of_any_command() {
     let others = ["load", "dump", "demo", "benchmark", "lesson", "save", "source"];

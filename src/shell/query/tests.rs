@@ -3,14 +3,16 @@ use std::fs;
 use serde_json::Value;
 
 use super::*;
+use crate::cluster::ClusterConfig;
 use crate::command::{Command, parse, split};
-use crate::shell::{SessionOptions, begin};
+use crate::shell::session::{Flow, LineOrigin};
+use crate::shell::{SessionOptions, open};
 
 fn session_in(directory: Option<&Path>, seed: u64, line: &str) -> Session {
     let config = ClusterConfig { seed, vnodes: 8, table_shards: 1, ..ClusterConfig::default() };
     let options = SessionOptions { config, directory: directory.map(Path::to_owned), ..SessionOptions::default() };
-    let mut session = begin(&options, Printer::silent(), false).unwrap();
-    session.run_typed(line.as_bytes(), LineContext::new(LineOrigin::User)).unwrap();
+    let mut session = open::session(&options, Printer::silent()).unwrap();
+    session.run_typed(line.as_bytes(), LineOrigin::User).unwrap();
     session
 }
 
@@ -110,7 +112,9 @@ fn the_last_ending_counts_unless_a_flag_chooses() {
 #[test]
 fn the_session_and_its_directory_stay_as_they_are() {
     let directory = tempfile::tempdir().unwrap();
-    session_in(Some(directory.path()), 1, "partition node1,node2 | node3; put a 1 --via node1").close().unwrap();
+    session_in(Some(directory.path()), 1, "partition node1,node2 | node3; put a 1 --via node1")
+        .end(Ok(Flow::Exit), false)
+        .unwrap();
     let mut session = session_in(Some(directory.path()), 1, "get a --via node3 --consistency one");
     let state = |session: &mut Session| {
         let nodes = fs::read_dir(directory.path()).unwrap().filter_map(|node| fs::read_dir(node.unwrap().path()).ok());
@@ -120,7 +124,7 @@ fn the_session_and_its_directory_stay_as_they_are() {
     let before = state(&mut session);
     assert!(ask(&mut session, "--trials 10").unwrap().headline.contains("a stale answer to 'get a"));
     assert_eq!(state(&mut session), before);
-    session.interrupt.set();
+    session.interrupt.set(true);
     assert!(matches!(ask(&mut session, ""), Err(CommandError::Stopped { .. })));
 }
 

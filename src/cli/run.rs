@@ -1,0 +1,161 @@
+//! Runs a subcommand, and prints the error that ends it.
+
+use std::io::{self, IsTerminal, Write};
+use std::process::{self, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::{Cli, CliCommand, command};
+use crate::campaign::{self, CampaignConfig, CampaignStatus};
+use crate::command::escape;
+use crate::command::render::{json, split_hint};
+use crate::serve::{node, redis};
+use crate::shell::{self, LineSource, OutputFormat, SessionStatus, ShellError};
+use crate::{bench, guide};
+
+/// Set by Ctrl-C to stop a benchmark or a campaign.
+static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// Runs the subcommand of arguments that have been checked.
+pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
+    let Cli { action, commands, demo, no_pause, shared } = cli;
+    let session = |input| shared.session(input, format);
+    let typed = |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
+    let done = |()| SessionStatus::Done;
+    let Some(action) = action else {
+        return Ok(if demo { shell::demo(None, !no_pause, &typed(None)) } else { shell::run(&typed(commands)) }?);
+    };
+    Ok(match action {
+        CliCommand::Run { file, demo: true, no_pause } => {
+            shell::demo(None, !no_pause, &session(LineSource::File(file)))?
+        }
+        CliCommand::Run { file, .. } if file.as_os_str() == "-" => shell::run(&session(LineSource::Piped))?,
+        CliCommand::Run { file, .. } => shell::run(&session(LineSource::File(file)))?,
+        CliCommand::Demo { chapter, no_pause } => shell::demo(chapter, !no_pause, &typed(None))?,
+        CliCommand::Lesson { name, answer } => shell::lesson(name.as_deref(), answer.as_deref(), &typed(None))?,
+        CliCommand::Ui { script, port, no_open } => {
+            let input = script.map_or(LineSource::Text(String::new()), LineSource::File);
+            shell::run_ui(&session(input), port.unwrap_or(0), !no_open)?
+        }
+        CliCommand::Benchmark(flags) => benchmark(&shared.benchmark(flags)),
+        CliCommand::Simulate(flags) => {
+            let config = CampaignConfig::new(&flags, shared.seed, shared.nodes, format == OutputFormat::Json);
+            match shared.save.map(|path| shell::save_seed(&config, &path)) {
+                Some(Err(error)) => print_error(&error.into(), OutputFormat::Text),
+                _ => simulate(&config)?,
+            }
+        }
+        CliCommand::Node(flags) => node::run(&shared.node(flags, print_line)).map(done)?,
+        CliCommand::Serve(flags) => redis::run(&shared.serve(&flags), &mut print_line).map(done)?,
+        CliCommand::Client(flags) => {
+            let options = typed(flags.commands.clone());
+            shell::run_live(flags, &options)?
+        }
+        CliCommand::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut command(), "kvsim", &mut script);
+            print(&script).map(done)?
+        }
+        CliCommand::Guide { page: Some(page) } => {
+            let paragraphs = page.split_inclusive("\n\n").filter(|paragraph| !paragraph.starts_with("<!--"));
+            show_in_pager(paragraphs.collect::<String>().as_bytes(), "less", &[]).map(done)?
+        }
+        CliCommand::Guide { page: None } => {
+            let list: String = guide::PAGES.iter().map(|(name, about, _)| format!("{name:<13}{about}\n")).collect();
+            print(list.as_bytes()).map(done)?
+        }
+        CliCommand::Man { command: name } => {
+            let (mut program, mut page) = (command(), Vec::new());
+            program.build();
+            let subject = name.and_then(|name| program.find_subcommand(name)).unwrap_or(&program);
+            clap_mangen::Man::new(subject.clone()).render(&mut page)?;
+            show_in_pager(&page, "man", &["-l", "-"]).map(done)?
+        }
+    })
+}
+
+fn benchmark(settings: &bench::Settings) -> SessionStatus {
+    // Without a handler, Ctrl-C would end the process at once and leave the temporary files behind.
+    let _ = ctrlc::set_handler(|| INTERRUPTED.store(true, Ordering::Relaxed));
+    match bench::run(settings, &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
+        Ok(succeeded) => return SessionStatus::of(succeeded),
+        Err(error) if settings.format == bench::Format::Json => drop(io::stderr().write_all(&error.json())),
+        Err(error) => eprint_line(&error.to_string()),
+    }
+    SessionStatus::Failed
+}
+
+fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
+    let _ = ctrlc::set_handler(|| {
+        if INTERRUPTED.swap(true, Ordering::Relaxed) {
+            process::exit(SessionStatus::Interrupted as i32);
+        }
+        eprint_line("stopping once the seeds under way have ended; Ctrl-C again stops at once");
+    });
+    // The campaign reports a panic as the failure of its seed.
+    std::panic::set_hook(Box::new(|_| {}));
+    match campaign::run(config, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
+        Ok(CampaignStatus::Stopped) => Ok(SessionStatus::Interrupted),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Failed),
+        status => Ok(SessionStatus::of(matches!(status?, CampaignStatus::Clean))),
+    }
+}
+
+/// Prints an error with its causes, and returns the exit status.
+pub(super) fn print_error(error: &anyhow::Error, format: OutputFormat) -> SessionStatus {
+    if let Some(error) = error.downcast_ref() {
+        return print_usage_error(error);
+    }
+    let (text, code) = (format!("{error:#}"), error.downcast_ref().map(ShellError::code));
+    if let (Some(code), OutputFormat::Json) = (code, format) {
+        let _ = io::stderr().write_all(&json::failure(None, code, &text, None));
+    } else {
+        let (problem, hint) = split_hint(&text);
+        eprint_line(problem);
+        hint.into_iter().for_each(|hint| eprint_line(&format!("hint: {hint}")));
+    }
+    // E140: a flag contradicts the data directory.
+    if code.flatten() == Some("KV-E140") { SessionStatus::WrongArguments } else { SessionStatus::Failed }
+}
+
+/// Prints an error in the arguments, and returns the exit status. clap passes `--help` and `--version` as errors too.
+pub(super) fn print_usage_error(error: &clap::Error) -> SessionStatus {
+    if !error.use_stderr() {
+        let _ = error.print();
+        return SessionStatus::Done;
+    }
+    let text = error.render().to_string();
+    let text = text.strip_prefix("error: ").map_or(text.clone(), |text| format!("KV-E401 {text}"));
+    for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with("Usage: ")) {
+        if !line.starts_with("For more information, ") {
+            eprint_line(&line.replacen("  tip: ", "hint: ", 1));
+        } else if !text.contains("  tip: ") {
+            eprint_line("hint: --help lists the arguments");
+        }
+    }
+    SessionStatus::WrongArguments
+}
+
+/// Shows a page in `pager`. Prints it if there is no terminal, or if the pager fails.
+fn show_in_pager(page: &[u8], pager: &str, arguments: &[&str]) -> io::Result<()> {
+    let start = || process::Command::new(pager).args(arguments).stdin(Stdio::piped()).stderr(Stdio::null()).spawn();
+    let Some(Ok(mut pager)) = io::stdout().is_terminal().then(start) else { return print(page) };
+    // The user may quit before the end of the page.
+    drop(pager.stdin.take().map(|mut input| input.write_all(page)));
+    if pager.wait().is_ok_and(|status| status.success()) { Ok(()) } else { print(page) }
+}
+
+/// Writes to standard output. A reader that stops early, such as `head`, is no error.
+fn print(bytes: &[u8]) -> io::Result<()> {
+    let written = io::stdout().write_all(bytes).and_then(|()| io::stdout().flush());
+    written.or_else(|error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })
+}
+
+/// Prints a line on standard output, with control characters escaped.
+fn print_line(line: &str) {
+    let _ = writeln!(io::stdout(), "{}", escape::escaped(line.as_bytes()));
+}
+
+/// Prints a line on standard error. It is escaped, since it may repeat what the user typed.
+fn eprint_line(line: &str) {
+    let _ = writeln!(io::stderr(), "{}", escape::escaped(line.as_bytes()));
+}
