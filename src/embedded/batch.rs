@@ -3,11 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::inner::StoreInner;
-use super::lifetime::time;
-use super::{Error, KeyValueStore};
-use crate::error::Error as ClusterError;
-use crate::types::{Entry, Key, Time, Value};
+use super::{Error, KeyValueStore, micros};
+use crate::types::{Key, Time, Value};
 
 impl KeyValueStore {
     /// Writes all pairs, in order: of two pairs with one key the later wins. Faster than as many calls of
@@ -29,10 +26,10 @@ impl KeyValueStore {
         K: AsRef<[u8]>,
         V: AsRef<[u8]>,
     {
-        self.write_many(pairs, None)
+        self.write_many(pairs.into_iter(), None)
     }
 
-    /// As [`KeyValueStore::set_many`], each pair visible for `ttl` only.
+    /// Like [`KeyValueStore::set_many`], but each pair expires after `ttl`.
     ///
     /// # Errors
     /// As [`KeyValueStore::set_many`].
@@ -50,22 +47,21 @@ impl KeyValueStore {
         K: AsRef<[u8]>,
         V: AsRef<[u8]>,
     {
-        self.write_many(pairs, Some(time(ttl)))
+        self.write_many(pairs.into_iter(), Some(micros(ttl)))
     }
 
-    fn write_many<K, V>(&self, pairs: impl IntoIterator<Item = (K, V)>, ttl: Option<Time>) -> Result<(), Error>
-    where
-        K: AsRef<[u8]>,
-        V: AsRef<[u8]>,
-    {
-        let shared = self.try_shared()?;
-        let pairs = pairs.into_iter();
-        let checked = pairs.map(|(key, value)| Ok((Key::new(key.as_ref())?, shared.check_value(value.as_ref())?)));
+    fn write_many(
+        &self,
+        pairs: impl Iterator<Item = (impl AsRef<[u8]>, impl AsRef<[u8]>)>,
+        ttl: Option<Time>,
+    ) -> Result<(), Error> {
+        let inner = self.try_inner()?;
+        let checked = pairs.map(|(key, value)| Ok((Key::new(key.as_ref())?, inner.check_value(value.as_ref())?)));
         let pairs: Vec<(Key, Value)> = checked.collect::<Result<_, Error>>()?;
-        for chunk in pairs.chunks(FLIGHTS) {
-            let _shared = shared.stripes.share_all(chunk.iter().map(|(key, _)| key.token()));
-            let entry = |value: &Value| shared.entry(Some(value.clone()), ttl);
-            shared.put_all(chunk.iter().map(|(key, value)| (key.clone(), entry(value))))?;
+        for chunk in pairs.chunks(CHUNK) {
+            let _shared = inner.stripes.share_each(chunk.iter().map(|(key, _)| key.token()));
+            let puts = chunk.iter().map(|(key, value)| (key.clone(), inner.entry(Some(value.clone()), ttl)));
+            inner.put_all(puts, |op| inner.stored(op)).into_iter().collect::<Result<(), _>>()?;
         }
         Ok(())
     }
@@ -86,21 +82,21 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn remove_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<usize, Error> {
-        let shared = self.try_shared()?;
-        let keys = keys.into_iter().map(|key| Ok(Key::new(key.as_ref())?)).collect::<Result<BTreeSet<_>, Error>>()?;
-        let keys = Vec::from_iter(keys);
+        let inner = self.try_inner()?;
+        let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
         let mut removed = 0;
-        for chunk in keys.chunks(FLIGHTS) {
-            let _alone = shared.stripes.own_each(chunk.iter().map(Key::token));
-            let existed: Vec<bool> = shared.get_all(chunk)?.iter().map(Option::is_some).collect();
-            let tombstones = chunk.iter().zip(&existed);
-            shared.put_all(tombstones.filter_map(|(key, existed)| Some((key.clone(), shared.removal(*existed)?))))?;
-            removed += existed.into_iter().filter(|existed| *existed).count();
+        for chunk in Vec::from_iter(keys).chunks(CHUNK) {
+            let _alone = inner.stripes.own_each(chunk.iter().map(Key::token));
+            let old = inner.get_all(chunk, |op| inner.visible(op)).into_iter().collect::<Result<Vec<_>, _>>()?;
+            let puts =
+                chunk.iter().zip(&old).filter_map(|(key, old)| Some((key.clone(), inner.removal(old.is_some())?)));
+            inner.put_all(puts, |op| inner.stored(op)).into_iter().collect::<Result<(), _>>()?;
+            removed += old.iter().flatten().count();
         }
         Ok(removed)
     }
 
-    /// The values of all keys, in the order asked; `None` where a key has none.
+    /// Returns the values of all keys, in the order given; `None` for a key that has none.
     ///
     /// # Errors
     /// As [`get`](KeyValueStore::get).
@@ -113,36 +109,13 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<Vec<u8>>>, Error> {
-        let shared = self.try_shared()?;
-        let keys = keys.into_iter().map(|key| Ok(Key::new(key.as_ref())?)).collect::<Result<Vec<_>, Error>>()?;
-        let mut values = Vec::with_capacity(keys.len());
-        for chunk in keys.chunks(FLIGHTS) {
-            let entries = shared.get_all(chunk)?.into_iter();
-            values.extend(entries.map(|entry| entry.and_then(|entry| entry.value).map(|value| value.to_vec())));
-        }
-        Ok(values)
+        let inner = self.try_inner()?;
+        let keys = keys.into_iter().map(|key| Key::new(key.as_ref())).collect::<Result<Vec<_>, _>>()?;
+        let entries = keys.chunks(CHUNK).flat_map(|chunk| inner.get_all(chunk, |op| inner.visible(op)));
+        entries.map(|entry| Ok(entry?.and_then(|entry| entry.value).map(|value| value.to_vec()))).collect()
     }
 }
 
-impl StoreInner {
-    /// Writes at once, for whoever has the keys' stripes. An error is that of the first write that failed; all were tried,
-    /// or none.
-    fn put_all(&self, writes: impl Iterator<Item = (Key, Entry)>) -> Result<(), ClusterError> {
-        let starts = writes.map(|(key, entry)| self.start_put(key, entry));
-        let mut flights = starts.collect::<Result<Vec<_>, ClusterError>>()?;
-        self.inline.run(&mut flights);
-        flights.iter_mut().try_for_each(|flight| self.written(flight))
-    }
-
-    /// The newest versions of keys, read at once, where a client may see their values now.
-    fn get_all(&self, keys: &[Key]) -> Result<Vec<Option<Entry>>, ClusterError> {
-        let starts = keys.iter().map(|key| self.start_get(key.clone()));
-        let mut flights = starts.collect::<Result<Vec<_>, ClusterError>>()?;
-        self.inline.run(&mut flights);
-        flights.iter_mut().map(|flight| self.read(flight)).collect()
-    }
-}
-
-/// Flights in one round: enough to make a log's write dear beside its share of it, few enough to hold their stripes
-/// and buffers for a short time.
-const FLIGHTS: usize = 256;
+/// The operations in one round: enough to share the cost of a log write, few enough to hold their stripes and buffers
+/// only briefly.
+const CHUNK: usize = 256;

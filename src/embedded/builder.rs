@@ -8,7 +8,7 @@ use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
 use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNODES};
 
-/// Collects settings; [`Builder::build`] makes the store.
+/// The settings for a [`KeyValueStore`]. [`Builder::build`] opens the store.
 ///
 /// ```
 /// use kvsim::{KeyValueStore, Level, SyncPolicy};
@@ -26,37 +26,30 @@ use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, MAX_VALUE_CAP, MAX_VNOD
 /// # Ok::<(), kvsim::Error>(())
 /// ```
 #[derive(Clone, Debug, Default)]
+#[must_use]
 pub struct Builder {
+    settings: StoreSettings,
+    directory: Option<PathBuf>,
+    /// Set apart from `settings`, because only values that the caller gave must match those of a directory.
     tokens: Option<u16>,
     copies: Option<u8>,
-    directory: Option<PathBuf>,
-    cache_entries: Option<usize>,
-    sync: Option<SyncPolicy>,
-    read_level: Option<Level>,
-    write_level: Option<Level>,
-    max_value: Option<usize>,
-    recover_prefix: bool,
 }
 
 impl Builder {
-    /// Tokens (virtual nodes) of a server of weight 1: 1 to 4,096, 150 unless said otherwise. More tokens spread the
+    /// Sets the tokens (virtual nodes) of a server of weight 1: 1 to 4,096, by default 150. More tokens spread the
     /// keys more evenly: with 10 servers of 150 tokens the shares differ by about 8 % (one standard deviation).
     ///
     /// A directory keeps the number it was made with.
-    #[must_use]
-    pub fn tokens(mut self, tokens: u16) -> Builder {
-        self.tokens = Some(tokens);
-        self
+    pub fn tokens(self, tokens: u16) -> Builder {
+        Builder { tokens: Some(tokens), ..self }
     }
 
-    /// Copies of each key, on as many servers: 1 to 7, 3 unless said otherwise. With fewer servers there are fewer
+    /// Sets the copies of each key, each on another server: 1 to 7, by default 3. With fewer servers there are fewer
     /// copies, until more are added.
     ///
     /// A directory keeps the number it was made with.
-    #[must_use]
-    pub fn copies(mut self, copies: u8) -> Builder {
-        self.copies = Some(copies);
-        self
+    pub fn copies(self, copies: u8) -> Builder {
+        Builder { copies: Some(copies), ..self }
     }
 
     /// Keeps the data in `path`, which is created if need be, locked while the store is open, and recovered from.
@@ -83,21 +76,18 @@ impl Builder {
     /// assert_eq!(store.get("apple")?.as_deref(), Some(&b"red"[..]));
     /// # Ok::<(), kvsim::Error>(())
     /// ```
-    #[must_use]
-    pub fn directory(mut self, path: impl Into<PathBuf>) -> Builder {
-        self.directory = Some(path.into());
-        self
+    pub fn directory(self, path: impl Into<PathBuf>) -> Builder {
+        Builder { directory: Some(path.into()), ..self }
     }
 
-    /// Values each server keeps in its cache, least recently used first out; 1,000 unless said otherwise, 0 for none.
+    /// Sets the number of values in each server's LRU cache: by default 1,000; 0 turns it off.
     /// A read that misses it reads the log once.
-    #[must_use]
     pub fn cache_entries(mut self, entries: usize) -> Builder {
-        self.cache_entries = Some(entries);
+        self.settings.cache_entries = entries;
         self
     }
 
-    /// When logs are synced: what `Ok` means on a directory. `Interval` unless said otherwise.
+    /// Sets when logs are synced, and so what `Ok` means on a directory. The default is `Interval`.
     ///
     /// | policy | what `Ok` means |
     /// |---|---|
@@ -110,41 +100,38 @@ impl Builder {
     ///
     /// After a power loss under `Interval` or `Never` each server may lack other writes. Opening the store then merges
     /// every key from all its copies and says so in its [notes](KeyValueStore::recovery_notes): what any copy still
-    /// has is there, what none has is gone. A power loss is told by the machine's boot id (Linux; elsewhere every
+    /// has is there, what none has is gone. A power loss is detected by the machine's boot id (Linux; elsewhere every
     /// process that was killed counts as one).
-    #[must_use]
     pub fn sync(mut self, policy: SyncPolicy) -> Builder {
-        self.sync = Some(policy);
+        self.settings.sync = policy;
         self
     }
 
-    /// How many servers must answer a read; a quorum unless said otherwise.
+    /// Sets how many servers must answer a read. The default is a quorum.
     ///
     /// A read sees every write acknowledged before it if read and write level add up to more than the copies.
-    #[must_use]
     pub fn read_level(mut self, level: Level) -> Builder {
-        self.read_level = Some(level);
+        self.settings.read_level = level;
         self
     }
 
-    /// How many servers must have taken a write before it is acknowledged (all are sent it); a quorum unless said
-    /// otherwise.
-    #[must_use]
+    /// Sets how many servers must have stored a write before it is acknowledged. The default is a quorum. A write is
+    /// sent to all of its servers in any case.
     pub fn write_level(mut self, level: Level) -> Builder {
-        self.write_level = Some(level);
+        self.settings.write_level = level;
         self
     }
 
-    /// The largest value, in bytes: 1 MiB unless said otherwise, 16 MiB at most.
-    #[must_use]
+    /// Sets the size of the largest value, in bytes: by default 1 MiB, at most 16 MiB.
     pub fn max_value(mut self, bytes: usize) -> Builder {
-        self.max_value = Some(bytes);
+        self.settings.max_value = bytes;
         self
     }
 
-    /// Whether a server's log that is damaged or gone is made do with instead of being refused: the part before the
-    /// damage is kept, the damaged file is set aside, and the server gets the rest from the other copies. Not unless
-    /// said so, because what no other copy has is lost; the [notes](KeyValueStore::recovery_notes) then say so.
+    /// Accepts a server's log that is damaged or missing, instead of refusing to open the store. The part before the damage is
+    /// kept, the damaged file is set aside, and the server gets the rest from the other copies.
+    ///
+    /// It is off by default, because data that no other copy has is lost. The [notes](KeyValueStore::recovery_notes) then say so.
     ///
     /// ```
     /// # let directory = tempfile::tempdir().unwrap();
@@ -164,9 +151,8 @@ impl Builder {
     /// assert_eq!(store.keys_for_server("node2")?, [b"apple"]);
     /// # Ok::<(), kvsim::Error>(())
     /// ```
-    #[must_use]
     pub fn recover_prefix(mut self, keep: bool) -> Builder {
-        self.recover_prefix = keep;
+        self.settings.recover_prefix = keep;
         self
     }
 
@@ -182,56 +168,41 @@ impl Builder {
     /// assert_eq!(refused.unwrap_err().code(), "KV-E401");
     /// ```
     pub fn build(self) -> Result<KeyValueStore, Error> {
-        let options = self.options()?;
-        let shared = match &self.directory {
-            None => open::in_memory(options),
+        let Builder { mut settings, directory, tokens, copies } = self;
+        settings.tokens = tokens.unwrap_or(settings.tokens);
+        settings.copies = copies.unwrap_or(settings.copies);
+        for (setting, given, most) in [
+            ("tokens", settings.tokens.into(), MAX_VNODES.into()),
+            ("copies", settings.copies.into(), MAX_COPIES),
+            ("max_value", settings.max_value, MAX_VALUE_CAP),
+        ] {
+            if !(1..=most).contains(&given) {
+                return Err(ClusterError::Setting { setting, given, least: 1, most }.into());
+            }
+        }
+        Ok(KeyValueStore::start(match directory {
+            None => open::in_memory(settings),
             Some(path) if path.as_os_str().is_empty() => return Err(ClusterError::EmptyPath.into()),
-            Some(path) => open::on_disk(path, options, &self)?,
-        };
-        Ok(KeyValueStore::start(shared))
-    }
-
-    pub(super) fn tokens_asked(&self) -> Option<u16> {
-        self.tokens
-    }
-
-    pub(super) fn copies_asked(&self) -> Option<u8> {
-        self.copies
-    }
-
-    fn options(&self) -> Result<StoreSettings, Error> {
-        let defaults = StoreSettings::default();
-        let options = StoreSettings {
-            tokens: self.tokens.unwrap_or(defaults.tokens),
-            copies: self.copies.unwrap_or(defaults.copies),
-            cache_entries: self.cache_entries.unwrap_or(defaults.cache_entries),
-            sync: self.sync.unwrap_or(defaults.sync),
-            read_level: self.read_level.unwrap_or(defaults.read_level),
-            write_level: self.write_level.unwrap_or(defaults.write_level),
-            max_value: self.max_value.unwrap_or(defaults.max_value),
-            recover_prefix: self.recover_prefix,
-            ..defaults
-        };
-        options.validate()?;
-        Ok(options)
+            Some(path) => open::on_disk(&path, settings, (copies, tokens))?,
+        }))
     }
 }
 
 /// The settings in force.
 #[derive(Clone, Debug)]
-pub(super) struct StoreSettings {
-    pub(super) tokens: u16,
-    pub(super) copies: u8,
-    pub(super) cache_entries: usize,
-    pub(super) sync: SyncPolicy,
-    pub(super) read_level: Level,
-    pub(super) write_level: Level,
-    pub(super) max_value: usize,
-    pub(super) recover_prefix: bool,
-    /// When a segment is full.
-    pub(super) segment_bytes: u32,
-    /// This boot of the machine; `None` for files that are gone after it anyway.
-    pub(super) boot: Option<u128>,
+pub struct StoreSettings {
+    pub tokens: u16,
+    pub copies: u8,
+    pub cache_entries: usize,
+    pub sync: SyncPolicy,
+    pub read_level: Level,
+    pub write_level: Level,
+    pub max_value: usize,
+    pub recover_prefix: bool,
+    /// The size of a full segment, in bytes.
+    pub segment_bytes: u32,
+    /// The id of this boot of the machine; `None` for files in memory, which do not outlive it.
+    pub boot: Option<u128>,
 }
 
 impl Default for StoreSettings {
@@ -252,20 +223,8 @@ impl Default for StoreSettings {
 }
 
 impl StoreSettings {
-    /// Each setting within its limits; E401 otherwise.
-    fn validate(&self) -> Result<(), Error> {
-        in_limits("tokens", usize::from(self.tokens), 1, usize::from(MAX_VNODES))?;
-        in_limits("copies", usize::from(self.copies), 1, MAX_COPIES)?;
-        in_limits("max_value", self.max_value, 1, MAX_VALUE_CAP)
-    }
-
-    /// Whether writes are acknowledged before they are synced.
-    pub(super) fn acknowledges_unsynced(&self) -> bool {
-        self.sync != SyncPolicy::Always
-    }
-
-    /// How each server keeps its data.
-    pub(super) fn store(&self) -> StoreOptions {
+    /// Returns the options of each server's storage.
+    pub fn store(&self) -> StoreOptions {
         StoreOptions {
             log: LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix },
             cache_entries: self.cache_entries,
@@ -274,14 +233,7 @@ impl StoreSettings {
     }
 }
 
-/// A closed segment is this large: 64 MiB. Under shuttle a few writes fill one, so that merges have their part in it.
+/// The size of a full segment: 64 MiB. Under shuttle a few writes fill one, so that merges take part in the schedules.
 const SEGMENT_BYTES: u32 = if cfg!(shuttle) { 1 << 10 } else { 64 << 20 };
-/// Locks of a server's table: many threads write. Under shuttle each is a step, and two are enough to meet in.
+/// The locks of a server's table, for many writing threads. Under shuttle each is a step, and two suffice for contention.
 const SHARDS: usize = if cfg!(shuttle) { 2 } else { 256 };
-
-fn in_limits(setting: &'static str, given: usize, least: usize, most: usize) -> Result<(), Error> {
-    if (least..=most).contains(&given) {
-        return Ok(());
-    }
-    Err(ClusterError::Setting { setting, given, least, most }.into())
-}

@@ -1,7 +1,7 @@
 //! The errors of the library.
 //!
-//! Inside it is the error that a cluster gives. That one advises a user of the program, by commands and flags; here the
-//! same error advises a program that calls the library.
+//! An [`Error`] wraps the cluster's error. That one advises a user of the program, with commands and flags. Here the same error
+//! gets a text that advises a programmer, with the calls of the library.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use crate::error::{Error as ClusterError, known_nodes, reasons, unchanged};
 use crate::storage::StorageError;
 use crate::types::LimitError;
 
-/// Why a call failed. Its text says what happened and what to do.
+/// The error of a failed call. Its text says what happened and what to do.
 ///
 /// ```
 /// use kvsim::{ErrorKind, KeyValueStore};
@@ -20,7 +20,7 @@ use crate::types::LimitError;
 /// ```
 pub struct Error(ClusterError);
 
-/// What went wrong, for callers who act on it. Unless said otherwise nothing was changed.
+/// The category of an [`Error`], for callers that act on it. Nothing was changed, unless the variant says otherwise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum ErrorKind {
@@ -56,7 +56,7 @@ pub enum ErrorKind {
 }
 
 impl Error {
-    /// What went wrong.
+    /// Returns the category of the error.
     pub fn kind(&self) -> ErrorKind {
         match self.code() {
             "KV-E130" | "KV-E131" | "KV-E132" | "KV-E140" | "KV-E401" => ErrorKind::InvalidArgument,
@@ -76,7 +76,7 @@ impl Error {
         }
     }
 
-    /// The code that the text begins with, to search for: `KV-E201`.
+    /// Returns the code that the text begins with, such as `KV-E201`.
     pub fn code(&self) -> &'static str {
         self.0.code()
     }
@@ -84,7 +84,7 @@ impl Error {
 
 impl std::error::Error for Error {}
 
-/// The text: it is what a `main` that returns the error prints.
+/// Prints the same text as `Display`, because a `main` that returns the error prints this one.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -93,144 +93,123 @@ impl fmt::Debug for Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let code = self.code();
-        match &self.0 {
-            ClusterError::Limit(error) => limit(error, f),
-            ClusterError::Storage(error) => storage(error, f),
-            ClusterError::UnknownNode { label, known } if known.is_empty() => {
-                write!(f, "{code} there is no server '{label}', nor any other; add one by add_server()")
-            }
-            ClusterError::UnknownNode { label, known } => {
-                write!(f, "{code} there is no server '{label}'; {}", known_nodes(known))
-            }
-            ClusterError::NodeExists { label } => write!(
-                f,
-                "{code} there is a server '{label}', and names that differ in case alone are one; choose another name"
-            ),
-            ClusterError::NoNodes => write!(f, "{code} the store has no server; add one by add_server()"),
-            ClusterError::NoQuorum { is_write, needed, reachable, missing } if missing.is_empty() => write!(
-                f,
-                "{code} the level needs {needed} servers, the store has {reachable}{}; add servers, or lower the level",
-                unchanged(*is_write)
-            ),
-            ClusterError::NoQuorum { is_write, needed, reachable, missing } => write!(
-                f,
-                "{code} the level needs {needed} servers, {reachable} can answer{}{}; check the disk, then open the store again",
-                reasons(missing),
-                unchanged(*is_write)
-            ),
-            ClusterError::WriteTimeout { needed, acks, missing } => write!(
-                f,
-                "{code} the level needs {needed} servers, {} answered{}: the write may or may not take effect; check the disk, open the store again, then read the key, or write it again",
-                acks.len(),
-                reasons(missing)
-            ),
-            ClusterError::ReadTimeout { needed, acks, missing } => write!(
-                f,
-                "{code} the level needs {needed} servers, {} answered{}; check the disk, then open the store again",
-                acks.len(),
-                reasons(missing)
-            ),
-            ClusterError::ChangeInProgress { percent } => write!(
-                f,
-                "{code} another thread is adding or removing a server ({percent} %): nothing was changed; try again later, or call add_server() or remove_server(), which wait"
-            ),
-            ClusterError::LastCopy { label, keys } => write!(
-                f,
-                "{code} '{label}' is the last server and holds {keys} {}: nothing was changed; add another server first, or delete the keys",
-                if *keys == 1 { "key" } else { "keys" }
-            ),
-            ClusterError::ChangeAborted { label } => write!(
-                f,
-                "{code} server '{label}' has failed, and the change needs it: the servers are as before; open the store again"
-            ),
-            other => write!(f, "{other}"),
+        match library_text(&self.0) {
+            Some(text) => write!(f, "{} {text}", self.code()),
+            None => write!(f, "{}", self.0),
         }
     }
 }
 
-fn limit(error: &LimitError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let code = error.code();
-    match error {
-        LimitError::Value { len, max } => write!(
-            f,
-            "{code} a value has at most {max} bytes, this one {len}; raise max_value() (to 16 MiB at most), or split the value"
+/// Returns the text after the code, or `None` if the program's text suits the library too.
+fn library_text(error: &ClusterError) -> Option<String> {
+    Some(match error {
+        ClusterError::Storage(error) => storage_text(error)?,
+        ClusterError::Limit(LimitError::Value { len, max }) => format!(
+            "a value has at most {max} bytes, this one {len}; raise max_value() (to 16 MiB at most), or split the value"
         ),
-        LimitError::Label { label } => write!(
-            f,
-            "{code} '{label}' cannot name a server; use 1 to 63 of A-Z a-z 0-9 . _ -, the first a letter or digit, and not LOCK, FORMAT or PEERS"
+        ClusterError::Limit(LimitError::Label { label }) => format!(
+            "'{label}' cannot name a server; use 1 to 63 of A-Z a-z 0-9 . _ -, the first a letter or digit, and not LOCK, FORMAT or PEERS"
         ),
-        LimitError::Key { .. } => write!(f, "{error}"),
-    }
+        ClusterError::UnknownNode { label, known } if known.is_empty() => {
+            format!("there is no server '{label}', nor any other; add one by add_server()")
+        }
+        ClusterError::UnknownNode { label, known } => {
+            format!("there is no server '{label}'; {}", known_nodes(known))
+        }
+        ClusterError::NodeExists { label } => {
+            format!("there is a server '{label}', and names that differ in case alone are one; choose another name")
+        }
+        ClusterError::NoNodes => "the store has no server; add one by add_server()".to_owned(),
+        ClusterError::NoQuorum { is_write, needed, reachable, missing } if missing.is_empty() => format!(
+            "the level needs {needed} servers, the store has {reachable}{}; add servers, or lower the level",
+            unchanged(*is_write)
+        ),
+        ClusterError::NoQuorum { is_write, needed, reachable, missing } => format!(
+            "the level needs {needed} servers, {reachable} can answer{}{}; check the disk, then open the store again",
+            reasons(missing),
+            unchanged(*is_write)
+        ),
+        ClusterError::WriteTimeout { needed, acks, missing } => format!(
+            "the level needs {needed} servers, {} answered{}: the write may or may not take effect; check the disk, open the store again, then read the key, or write it again",
+            acks.len(),
+            reasons(missing)
+        ),
+        ClusterError::ReadTimeout { needed, acks, missing } => format!(
+            "the level needs {needed} servers, {} answered{}; check the disk, then open the store again",
+            acks.len(),
+            reasons(missing)
+        ),
+        ClusterError::ChangeInProgress { percent } => format!(
+            "another thread is adding or removing a server ({percent} %): nothing was changed; try again later, or call add_server() or remove_server(), which wait"
+        ),
+        ClusterError::LastCopy { label, keys } => format!(
+            "'{label}' is the last server and holds {keys} {}: nothing was changed; add another server first, or delete the keys",
+            if *keys == 1 { "key" } else { "keys" }
+        ),
+        ClusterError::ChangeAborted { label } => format!(
+            "server '{label}' has failed, and the change needs it: the servers are as before; open the store again"
+        ),
+        _ => return None,
+    })
 }
 
-fn storage(error: &StorageError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let code = error.code();
-    match error {
-        StorageError::Damaged { file, offset, why } | StorageError::BadMerge { file, offset, why } => write!(
-            f,
-            "{code} {file} is damaged at byte {offset} ({why}); restore it from a backup, or keep what precedes the damage by recover_prefix(true)"
+/// Like [`library_text`], for the errors of files.
+fn storage_text(error: &StorageError) -> Option<String> {
+    Some(match error {
+        StorageError::Damaged { file, offset, why } | StorageError::BadMerge { file, offset, why } => format!(
+            "{file} is damaged at byte {offset} ({why}); restore it from a backup, or keep what precedes the damage by recover_prefix(true)"
         ),
         StorageError::DamagedFormat { file } => {
-            write!(f, "{code} {file} is damaged; restore it from a backup, or choose another directory")
+            format!("{file} is damaged; restore it from a backup, or choose another directory")
         }
-        StorageError::MissingSegment { directory, .. } => write!(
-            f,
-            "{code} files of {directory} are missing; put them back, or let the server recover from the others by recover_prefix(true)"
+        StorageError::MissingSegment { directory, .. } => format!(
+            "files of {directory} are missing; put them back, or let the server recover from the others by recover_prefix(true)"
         ),
-        StorageError::AllLogsGone { directory } => write!(
-            f,
-            "{code} {directory} had servers, and the files of all of them are gone; put them back, or choose another directory"
+        StorageError::AllLogsGone { directory } => format!(
+            "{directory} had servers, and the files of all of them are gone; put them back, or choose another directory"
         ),
-        StorageError::Foreign { file } => write!(
-            f,
-            "{code} '{}' is not a file of a store; move it elsewhere, or choose another directory",
+        StorageError::Foreign { file } => format!(
+            "'{}' is not a file of a store; move it elsewhere, or choose another directory",
             file.escape_debug()
         ),
-        StorageError::NoFormat { directory } => write!(
-            f,
-            "{code} {directory} holds servers but no FORMAT file; restore FORMAT from a backup, or choose another directory"
+        StorageError::NoFormat { directory } => format!(
+            "{directory} holds servers but no FORMAT file; restore FORMAT from a backup, or choose another directory"
         ),
         StorageError::OtherNode { file, .. } => {
-            write!(f, "{code} {file} is of another server's log; put it back where it was")
+            format!("{file} is of another server's log; put it back where it was")
         }
         StorageError::OtherClock { directory, .. } => {
-            write!(f, "{code} {directory} holds a simulated cluster; choose another directory")
+            format!("{directory} holds a simulated cluster; choose another directory")
         }
-        StorageError::InUse { directory, pid } => write!(
-            f,
-            "{code} {directory} is in use{}; close the store that has it, or choose another directory",
+        StorageError::InUse { directory, pid } => format!(
+            "{directory} is in use{}; close the store that has it, or choose another directory",
             pid.map_or(String::new(), |pid| format!(" (pid {pid})"))
         ),
-        StorageError::DiskFull { file } => write!(
-            f,
-            "{code} the disk is full ({file}): the write is not acknowledged, and the server takes no more; free some space, then open the store again"
+        StorageError::DiskFull { file } => format!(
+            "the disk is full ({file}): the write is not acknowledged, and the server takes no more; free some space, then open the store again"
         ),
         StorageError::NoRoom { path } => {
-            write!(f, "{code} the disk is full, {path} cannot be made; free some space, or choose another directory")
+            format!("the disk is full, {path} cannot be made; free some space, or choose another directory")
         }
-        StorageError::FlushFailed { file, why } => write!(
-            f,
-            "{code} writing {file} failed ({why}): the write is not acknowledged, and the server takes no more; check the disk, then open the store again"
+        StorageError::FlushFailed { file, why } => format!(
+            "writing {file} failed ({why}): the write is not acknowledged, and the server takes no more; check the disk, then open the store again"
         ),
-        StorageError::Permission { path, why } => write!(
-            f,
-            "{code} no permission for {path} ({why}); allow this user to read and write there, or choose another directory"
+        StorageError::Permission { path, why } => format!(
+            "no permission for {path} ({why}); allow this user to read and write there, or choose another directory"
         ),
         StorageError::NotMade { path, why } => {
-            write!(f, "{code} {path} cannot be made ({why}); check the path, or choose another directory")
+            format!("{path} cannot be made ({why}); check the path, or choose another directory")
         }
         StorageError::Contradiction { flag, given, kept, directory } => {
             let setting = if *flag == "--replicas" { "copies" } else { "tokens" };
-            write!(
-                f,
-                "{code} {directory} was made with {setting}({kept}), not {given}; leave the setting out, or choose another directory"
+            format!(
+                "{directory} was made with {setting}({kept}), not {given}; leave the setting out, or choose another directory"
             )
         }
         StorageError::Newer { .. } | StorageError::SegmentReplaced { .. } | StorageError::RecordTooLarge { .. } => {
-            write!(f, "{error}")
+            return None;
         }
-    }
+    })
 }
 
 impl From<ClusterError> for Error {
@@ -251,7 +230,7 @@ impl From<StorageError> for Error {
     }
 }
 
-/// For the program, whose users have its flags.
+/// Unwraps the error for the program, whose users need the text with commands and flags.
 impl From<Error> for ClusterError {
     fn from(Error(error): Error) -> ClusterError {
         error

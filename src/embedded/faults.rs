@@ -1,109 +1,77 @@
-//! Servers broken and put right while the store is in use: for `kvsim serve --fast`.
+//! Kills, restarts and partitions servers while the store is in use, for `kvsim serve --fast`.
 //!
-//! A server that is down is sent nothing and answers nothing, but keeps what it has. When it is back it is told the ring
-//! that is in force, hands over what is no longer its own, and is compared with the others; until it has all that it missed
-//! it takes writes but answers no reads. The same is done when a partition ends, but there nobody stops answering reads: who
-//! was cut off is not known to have missed anything.
+//! A server that is down gets no requests, but keeps its data. When it is back, it gets the topology in force, hands over
+//! what it no longer owns, and is compared with the others. Until then it takes writes but answers no reads. The same
+//! repair follows the end of a partition, but no server stops answering reads: it is not known to have missed anything.
 //!
-//! While servers are down the ring can change as long as the change does not need them: one that gains keys has to be there,
-//! and so has a majority of the owners of every range that moves. Else the ring is as before. A change that meets this when it
-//! cannot go back any more is held up (E301), and goes on when they are back.
+//! The ring can change while servers are down, if the change does not need them. It needs every server that gains keys, and
+//! a majority of the owners of every range that moves; otherwise it aborts. A change that is too far along to abort is held
+//! up (E301), and goes on when the servers are back.
 //!
-//! Caveat: what is broken is not kept in the files. A store that is opened again begins whole.
+//! Caveat: faults are not stored. A store that is opened again has none.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use super::KeyValueStore;
-use super::inner::StoreInner;
-use crate::embedded::inline::InjectedFaults;
+use super::inline::InjectedFaults;
 use crate::error::Error;
 use crate::protocol::ring_change::TransferStats;
 use crate::types::{NodeId, Partition};
 
 impl KeyValueStore {
-    /// From here on the server is silent. Calls go on at once, with those that are left.
-    ///
-    /// E133: there is none of that name. E136: it is down.
+    /// Takes a server down. Calls go on at once with the others. Fails if it is unknown (E133) or down (E136).
     pub(crate) fn kill(&self, label: &str) -> Result<(), Error> {
-        let shared = self.try_shared()?;
-        let node = shared.member(&shared.inline.topology(), label)?.id;
-        match shared.switch(|switches| switches.kill(node)) {
-            true => Ok(()),
-            false => Err(Error::NodeDown { label: label.to_owned() }),
-        }
+        let inner = self.try_inner()?;
+        let node = inner.member(label)?.id;
+        let was_up = inner.driver.change_faults(|faults| faults.kill(node));
+        if was_up { Ok(()) } else { Err(Error::NodeDown { label: label.to_owned() }) }
     }
 
-    /// The server is up again, and is given what it missed, for which it waits until no ring change is under way. Gives what moved,
-    /// or why that could not be done; then it answers no reads until [`repair`](KeyValueStore::repair) has done it, another restart or
-    /// the end of a partition.
+    /// Brings a server up again and, once no ring change is under way, repairs it. Fails if it is unknown (E133) or up (E136).
     ///
-    /// E133: there is none of that name. E136: it is up.
+    /// The inner result is that of the repair. If it failed, the server answers no reads until a later repair succeeds.
     pub(crate) fn restart(&self, label: &str) -> Result<Result<TransferStats, Error>, Error> {
-        let shared = self.try_shared()?;
-        let node = shared.member(&shared.inline.topology(), label)?.id;
-        if !shared.switch(|switches| switches.restart(node)) {
-            return Err(Error::NodeUp { label: label.to_owned() });
+        let inner = self.try_inner()?;
+        let node = inner.member(label)?.id;
+        let was_down = inner.driver.change_faults(|faults| faults.restart(node));
+        if was_down {
+            Ok(inner.repair(&inner.ring_lock.wait()))
+        } else {
+            Err(Error::NodeUp { label: label.to_owned() })
         }
-        Ok(shared.catch_up())
     }
 
-    /// From here on nothing gets from any of the `sides` to another; `is_one_way`: only from an earlier one to a later. Who is on
-    /// no side reaches all. Partitions add up.
-    ///
-    /// E133: there is no server of that name. E401: one is on two sides.
+    /// Drops all messages between the `sides`; with `is_one_way`, only those from an earlier side to a later one. A server
+    /// on no side reaches all. Partitions add up. Fails if a server is unknown (E133) or on two sides (E401).
     pub(crate) fn partition(&self, sides: &[Vec<String>], is_one_way: bool) -> Result<Partition, Error> {
-        let shared = self.try_shared()?;
-        let topology = shared.inline.topology();
+        let inner = self.try_inner()?;
         let mut partition = Partition { sides: Vec::new(), is_one_way };
-        let mut named = BTreeSet::new();
         for side in sides {
-            let members = side.iter().map(|label| shared.member(&topology, label)).collect::<Result<Vec<_>, _>>()?;
-            let nodes: BTreeSet<NodeId> = members.iter().map(|member| member.id).collect();
-            if let Some(twice) = members.iter().find(|member| named.contains(&member.id)) {
+            let members = side.iter().map(|label| inner.member(label)).collect::<Result<Vec<_>, _>>()?;
+            let is_placed = |node: NodeId| partition.sides.iter().any(|side: &BTreeSet<_>| side.contains(&node));
+            if let Some(twice) = members.iter().find(|member| is_placed(member.id)) {
                 return Err(Error::TwoSides { label: twice.label.to_string() });
             }
-            named.extend(nodes.iter().copied());
-            partition.sides.push(nodes);
+            partition.sides.push(members.iter().map(|member| member.id).collect());
         }
-        shared.inline.change_faults(|switches| switches.part(partition.clone()));
+        inner.driver.change_faults(|faults| faults.part(partition.clone()));
         Ok(partition)
     }
 
-    /// Ends all partitions, and has the servers made equal, once no ring change is under way. Gives the partitions that there
-    /// were, and why the servers could not be made equal.
+    /// Ends all partitions and, once no ring change is under way, repairs the servers. Returns the partitions that it
+    /// ended, and the error of the repair.
     pub(crate) fn heal(&self) -> (Vec<Partition>, Option<Error>) {
-        let shared = self.shared();
-        let ended = shared.inline.nodes().faults().map(|switches| switches.partitions().to_vec()).unwrap_or_default();
-        if ended.is_empty() {
-            return (ended, None);
-        }
-        shared.inline.change_faults(InjectedFaults::heal);
-        (ended, shared.catch_up().err())
+        let inner = self.inner();
+        let ended = inner.driver.change_faults(InjectedFaults::heal);
+        let error = if ended.is_empty() { None } else { inner.repair(&inner.ring_lock.wait()).err() };
+        (ended, error)
     }
 
-    /// Compares the servers of every range and makes them equal; those that are down, or cannot be reached, are left out.
-    /// What all of them know to be deleted or expired may be dropped after it.
-    ///
-    /// E135: there is no server. E136: all are down. E301: the ring changes.
+    /// Makes the reachable servers of every range equal. Afterwards they may drop what all know to be deleted or expired.
+    /// Fails if there is no server (E135), all are down (E136), or the ring is changing (E301).
     pub(crate) fn repair(&self) -> Result<TransferStats, Error> {
-        let shared = self.try_shared()?;
-        let _alone = shared.try_ring_lock()?;
-        shared.make_equal()
-    }
-}
-
-impl StoreInner {
-    /// Whether `change` says so of the switches as they were.
-    fn switch(&self, change: impl Fn(&mut InjectedFaults) -> bool) -> bool {
-        let changed = Cell::new(false);
-        self.inline.change_faults(|switches| changed.set(change(switches)));
-        changed.get()
-    }
-
-    fn catch_up(&self) -> Result<TransferStats, Error> {
-        let _alone = self.ring_lock.wait();
-        self.make_equal()
+        let inner = self.try_inner()?;
+        inner.repair(&inner.try_ring_lock()?)
     }
 }
 

@@ -1,14 +1,14 @@
-//! What all clones of a store share, and its path from a call to an outcome.
+//! The state that all clones of a store share, and the path from a call to its result.
 
+use std::borrow::Cow;
 use std::slice;
 
 use super::builder::StoreSettings;
-use super::failure::{self, ReadOrWrite};
-use super::locks::LockStripes;
-use super::ring_lock::{RingGuard, RingLock};
-use crate::embedded::inline::{InlineDriver, RunningOp};
+use super::inline::{FinishedOp, InlineDriver, RunningOp};
+use super::locks::{LockStripes, RingGuard, RingLock};
 use crate::error::Error;
-use crate::protocol::operation::Outcome;
+use crate::error::outcome::{self, NodeFacts, ReadOrWrite};
+use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
 use crate::storage::StorageError;
 use crate::storage::directory::Directory;
 use crate::storage::disk::Disk;
@@ -16,215 +16,166 @@ use crate::storage::log::SyncPolicy;
 use crate::sync::Arc;
 use crate::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use crate::sync::process::OwnerProcess;
-use crate::types::{Entry, Key, Level, LimitError, Time, Value};
+use crate::topology::{NoPlan, Topology};
+use crate::types::{Entry, Key, Level, LimitError, NodeId, Time, Value};
 
-/// See the module's page.
+/// The state behind a [`KeyValueStore`](super::KeyValueStore).
 #[derive(Debug)]
-pub(super) struct StoreInner {
-    pub(super) inline: InlineDriver,
-    pub(super) options: StoreSettings,
-    pub(super) stripes: LockStripes,
-    pub(super) home: StoreLocation,
-    /// The process that opened the store, and the only one that may use it.
-    pub(super) owner: OwnerProcess,
-    /// What recovery has to tell.
-    pub(super) notes: Vec<String>,
-    levels: AtomicLevels,
-    pub(super) ring_lock: RingLock,
-    /// The epoch in which all copies of all keys were found in place.
-    pub(super) complete_at: AtomicU64,
-    /// How far the ring change under way has come, 0 to 100.
-    progress: AtomicU8,
-    /// Whether the files are thrown away, so that the end need not sync them.
-    pub(super) is_scratch: AtomicBool,
-}
-
-/// Where the nodes' files are.
-#[derive(Debug)]
-pub(super) enum StoreLocation {
-    Memory(Arc<dyn Disk>),
-    /// Locked until the last clone is gone.
-    Directory(Directory),
-}
-
-impl StoreLocation {
-    pub(super) fn disk(&self) -> Arc<dyn Disk> {
-        match self {
-            StoreLocation::Memory(disk) => Arc::clone(disk),
-            StoreLocation::Directory(directory) => Arc::clone(&directory.disk),
-        }
-    }
-
-    /// See [`Directory::set_has_nodes`].
-    pub(super) fn note_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
-        match self {
-            StoreLocation::Memory(_) => Ok(()),
-            StoreLocation::Directory(directory) => directory.set_has_nodes(has_nodes),
-        }
-    }
-
-    /// See [`Directory::expect_no_nodes`].
-    pub(super) fn expect_none(&self) -> Result<(), StorageError> {
-        match self {
-            StoreLocation::Memory(_) => Ok(()),
-            StoreLocation::Directory(directory) => directory.expect_no_nodes(),
-        }
-    }
-
-    pub(super) fn cluster_uid(&self) -> u64 {
-        match self {
-            StoreLocation::Memory(_) => 0,
-            StoreLocation::Directory(directory) => directory.format.cluster_uid,
-        }
-    }
+pub struct StoreInner {
+    pub driver: InlineDriver,
+    pub settings: StoreSettings,
+    pub stripes: LockStripes,
+    pub ring_lock: RingLock,
+    /// The files of all servers.
+    pub disk: Arc<dyn Disk>,
+    /// The data directory, locked until the last clone is gone; `None` in memory.
+    pub directory: Option<Directory>,
+    /// The process that opened the store. No other may use it.
+    pub owner: OwnerProcess,
+    /// The notes of the recovery.
+    pub notes: Vec<String>,
+    /// The default levels of reads and of writes, as indices into [`Level::ALL`].
+    pub levels: [AtomicU8; 2],
+    /// The epoch in which a count found all copies of all keys in place.
+    pub complete_at: AtomicU64,
+    /// The progress of the ring change under way, from 0 to 100.
+    pub progress: AtomicU8,
+    /// True if the files will be thrown away, so that dropping the store need not sync them.
+    pub is_scratch: AtomicBool,
 }
 
 impl StoreInner {
-    pub(super) fn new(inline: InlineDriver, options: StoreSettings, home: StoreLocation) -> StoreInner {
+    /// Returns a store without servers.
+    pub fn new(settings: StoreSettings, disk: Arc<dyn Disk>, directory: Option<Directory>) -> StoreInner {
         StoreInner {
-            inline,
+            driver: InlineDriver::new(Arc::new(Topology::empty(settings.copies, settings.tokens))),
+            levels: [settings.read_level, settings.write_level].map(|level| AtomicU8::new(level as u8)),
+            settings,
             stripes: LockStripes::new(),
-            home,
+            ring_lock: RingLock::default(),
+            disk,
+            directory,
             owner: OwnerProcess::current(),
             notes: Vec::new(),
-            levels: AtomicLevels::of(&options),
-            options,
-            ring_lock: RingLock::default(),
             complete_at: AtomicU64::new(u64::MAX),
             progress: AtomicU8::new(0),
             is_scratch: AtomicBool::new(false),
         }
     }
 
-    /// Of reads that name none.
+    /// Returns the default level of reads.
     #[inline]
-    pub(super) fn read_level(&self) -> Level {
-        level(&self.levels.read)
+    pub fn read_level(&self) -> Level {
+        Level::ALL[usize::from(self.levels[0].load(Ordering::Relaxed))]
     }
 
-    /// Of writes that name none.
+    /// Returns the default level of writes.
     #[inline]
-    pub(super) fn write_level(&self) -> Level {
-        level(&self.levels.write)
+    pub fn write_level(&self) -> Level {
+        Level::ALL[usize::from(self.levels[1].load(Ordering::Relaxed))]
     }
 
-    /// Sets the levels of requests that name none.
-    #[cfg(feature = "cli")]
-    pub(super) fn set_levels(&self, levels: crate::types::Levels) {
-        self.levels.read.store(place(levels.read), Ordering::Relaxed);
-        self.levels.write.store(place(levels.write), Ordering::Relaxed);
+    /// Returns the topology in force, to keep.
+    pub fn topology(&self) -> Arc<Topology> {
+        Arc::clone(&self.driver.topology())
     }
 
-    /// Whether a read sees every write that was acknowledged before it (R + W > N).
-    pub(super) fn reads_see_writes(&self) -> bool {
-        let (read, write) = (self.read_level(), self.write_level());
-        (1..=usize::from(self.options.copies)).all(|n| read.need(n) + write.need(n) > n)
+    /// Returns the store's time, in microseconds since 1970.
+    pub fn now(&self) -> Time {
+        self.driver.clock().now()
     }
 
-    /// Takes the right to change the ring; E301 while another change has it.
-    pub(super) fn try_ring_lock(&self) -> Result<RingGuard<'_>, Error> {
-        self.ring_lock.try_().ok_or_else(|| Error::ChangeInProgress { percent: self.progress() })
+    /// Takes the right to change the ring. Fails with E301 while another caller has it.
+    pub fn try_ring_lock(&self) -> Result<RingGuard<'_>, Error> {
+        self.ring_lock.try_lock().ok_or_else(|| Error::ChangeInProgress { percent: self.progress() })
     }
 
-    /// How far the ring change under way has come.
-    pub(super) fn progress(&self) -> u8 {
+    pub fn progress(&self) -> u8 {
         self.progress.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_progress(&self, percent: u8) {
-        self.progress.store(percent, Ordering::Relaxed);
+    /// Copies a value. Fails with E131 if it is too large.
+    pub fn check_value(&self, value: &[u8]) -> Result<Value, Error> {
+        let (len, max) = (value.len(), self.settings.max_value);
+        if len > max { Err(LimitError::Value { len, max }.into()) } else { Ok(Value::from(value)) }
     }
 
-    /// A value within the limit; E131 otherwise.
-    pub(super) fn check_value(&self, value: &[u8]) -> Result<Value, Error> {
-        let max = self.options.max_value;
-        if value.len() > max {
-            return Err(LimitError::Value { len: value.len(), max }.into());
-        }
-        Ok(Value::from(value))
-    }
-
-    /// A version that is newer than every one before.
-    pub(super) fn entry(&self, value: Option<Value>, ttl: Option<Time>) -> Entry {
-        let version = self.inline.clock().version();
+    /// Returns an entry whose version is above all earlier ones.
+    pub fn entry(&self, value: Option<Value>, ttl: Option<Time>) -> Entry {
+        let version = self.driver.clock().version();
         Entry { value, version, expires: ttl.map(|ttl| version.time.plus(ttl)) }
     }
 
+    /// Writes one entry. The caller must hold the key's stripe.
     #[inline]
-    pub(super) fn put(&self, key: Key, entry: Entry) -> Result<(), Error> {
-        // A flight is large: it stays where it was made.
-        match &mut self.inline.start_put(key, entry, self.write_level(), None) {
-            Ok(flight) => {
-                self.inline.run(slice::from_mut(flight));
-                self.written(flight)
-            }
-            Err(no_plan) => Err(failure::no_plan(ReadOrWrite::Write)(*no_plan)),
-        }
+    pub fn put(&self, key: Key, entry: Entry) -> Result<(), Error> {
+        self.stored(self.run(&mut self.driver.start_put(key, entry, self.write_level(), None)))
     }
 
-    /// The newest version of a key, if a client may see its value now.
+    /// Returns the newest entry of a key, if it has a visible value.
     #[inline]
-    pub(super) fn get(&self, key: Key) -> Result<Option<Entry>, Error> {
-        match &mut self.inline.start_get(key, self.read_level(), None) {
-            Ok(flight) => {
-                self.inline.run(slice::from_mut(flight));
-                self.read(flight)
-            }
-            Err(no_plan) => Err(failure::no_plan(ReadOrWrite::Read)(*no_plan)),
-        }
+    pub fn get(&self, key: Key) -> Result<Option<Entry>, Error> {
+        self.visible(self.run(&mut self.driver.start_get(key, self.read_level(), None)))
     }
 
-    /// A put for a batch.
+    /// Runs one operation in place: it is too large to be moved on a hot path.
     #[inline]
-    pub(super) fn start_put(&self, key: Key, entry: Entry) -> Result<RunningOp, Error> {
-        self.inline.start_put(key, entry, self.write_level(), None).map_err(failure::no_plan(ReadOrWrite::Write))
+    pub fn run<'a>(&self, started: &'a mut Result<RunningOp, NoPlan>) -> FinishedOp<'a> {
+        let op = started.as_mut().map_err(|no_plan| *no_plan)?;
+        self.driver.run(slice::from_mut(op));
+        Ok(op)
     }
 
-    /// A get for a batch.
-    #[inline]
-    pub(super) fn start_get(&self, key: Key) -> Result<RunningOp, Error> {
-        self.inline.start_get(key, self.read_level(), None).map_err(failure::no_plan(ReadOrWrite::Read))
+    /// Writes entries in order, with one commit of each log, and returns what `finish` makes of each put.
+    pub fn put_all<T>(&self, puts: impl Iterator<Item = (Key, Entry)>, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
+        let level = self.write_level();
+        self.driver.start_and_run(puts.map(|(key, entry)| self.driver.start_put(key, entry, level, None)), finish)
     }
 
-    /// How a put ended.
-    pub(super) fn written(&self, flight: &mut RunningOp) -> Result<(), Error> {
-        match flight.take_outcome() {
+    /// Reads keys together, and returns what `finish` makes of each get.
+    pub fn get_all<T>(&self, keys: &[Key], finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
+        let level = self.read_level();
+        self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level, None)), finish)
+    }
+
+    /// Returns the result of a put.
+    pub fn stored(&self, op: FinishedOp) -> Result<(), Error> {
+        let op = planned(op, ReadOrWrite::Write)?;
+        match op.take_outcome() {
             Ok(Outcome::Stored { .. }) => Ok(()),
-            other => Err(failure::error(other, ReadOrWrite::Write, flight.coordinator(), &self.inline)),
+            failed => Err(self.error(op, &failed, ReadOrWrite::Write)),
         }
     }
 
-    /// How a get ended: with the newest version, if a client may see its value now.
-    pub(super) fn read(&self, flight: &mut RunningOp) -> Result<Option<Entry>, Error> {
-        Ok(self.found(flight)?.filter(|entry| entry.value.is_some() && self.is_visible(entry)))
-    }
-
-    /// How a get ended: with the newest version, whatever it is.
-    pub(super) fn found(&self, flight: &mut RunningOp) -> Result<Option<Entry>, Error> {
-        match flight.take_outcome() {
+    /// Returns the result of a get: the newest entry, even if it is a tombstone or has expired.
+    pub fn found(&self, op: FinishedOp) -> Result<Option<Entry>, Error> {
+        let op = planned(op, ReadOrWrite::Read)?;
+        match op.take_outcome() {
             Ok(Outcome::Found { entry, .. }) => Ok(entry),
-            other => Err(failure::error(other, ReadOrWrite::Read, flight.coordinator(), &self.inline)),
+            failed => Err(self.error(op, &failed, ReadOrWrite::Read)),
         }
     }
 
-    /// Whether a client may see that version now.
-    pub(super) fn is_visible(&self, entry: &Entry) -> bool {
-        // Few values expire, and to ask for the time takes as long as a good part of a cached read.
-        entry.expires.is_none() || entry.visible(self.inline.clock().now()).is_some()
+    /// Returns the result of a get: the newest entry, if it has a visible value.
+    pub fn visible(&self, op: FinishedOp) -> Result<Option<Entry>, Error> {
+        Ok(self.found(op)?.filter(|entry| self.is_visible(entry)))
     }
 
-    /// Some steps of upkeep on every node. A log that fails here tells so to whoever writes next.
-    pub(super) fn maintain(&self) {
-        let now = self.inline.clock().now();
-        for replica in self.inline.nodes().iter() {
-            let _ = (0..UPKEEP_STEPS).try_for_each(|_| replica.store().maintain(now));
-        }
+    /// Returns true if the entry has a value that has not expired.
+    pub fn is_visible(&self, entry: &Entry) -> bool {
+        // Few values expire, and reading the clock takes a good part of the time of a cached read.
+        entry.value.is_some() && (entry.expires.is_none() || entry.visible(self.now()).is_some())
     }
 
-    /// Writes and syncs every log, whatever the policy; the first failure once all were tried.
-    pub(super) fn sync(&self) -> Result<(), StorageError> {
-        let results: Vec<_> = self.inline.nodes().iter().map(|replica| replica.store().sync()).collect();
-        results.into_iter().collect()
+    /// Returns the error of an operation that has `failed`.
+    pub fn error(&self, op: &RunningOp, failed: &Result<Outcome, Unavailable>, kind: ReadOrWrite) -> Error {
+        let coordinator = op.coordinator();
+        outcome::error(failed, kind, coordinator, &InlineFacts { coordinator, driver: &self.driver })
+    }
+
+    /// Syncs every log, whatever the policy. Tries all of them, and returns the first error.
+    pub fn sync(&self) -> Result<(), StorageError> {
+        self.driver.nodes().iter().map(|replica| replica.store().sync()).fold(Ok(()), Result::and)
     }
 }
 
@@ -233,52 +184,59 @@ impl Drop for StoreInner {
         if !self.owner.is_current() {
             return;
         }
-        let now = self.inline.clock().now();
-        let may_sync = self.options.sync != SyncPolicy::Never && !self.is_scratch.load(Ordering::Relaxed);
-        for replica in self.inline.nodes().iter() {
-            let store = replica.store();
-            // Nobody is left to be told of a failure. Whoever must know calls `KeyValueStore::sync` before.
+        let now = self.now();
+        let may_sync = self.settings.sync != SyncPolicy::Never && !self.is_scratch.load(Ordering::Relaxed);
+        for store in self.driver.nodes().iter().map(|replica| replica.store()) {
+            // Errors cannot be reported here. A caller that must know calls `KeyValueStore::sync` first.
             if may_sync {
                 let _ = store.sync();
-                // One more record, which says that all before it was synced: damage there is then told from a torn tail.
+                // One more record says that all before it was synced, so recovery can tell damage from a torn tail.
                 let _ = store.log_clock(now);
             }
-            if store.boot() != self.options.boot {
-                // An opening that failed: what an earlier process has left to be told is not its to take back.
-                continue;
+            // After a failed opening the log still names an earlier boot. The next opening must see that.
+            if store.boot() == self.settings.boot {
+                // A log that ends with this record lacks nothing, synced or not.
+                let ended = store.log_boot(None);
+                let _ = if may_sync { store.sync() } else { ended.map_or(Ok(()), |end| store.commit(end)) };
             }
-            // Whoever finds this word behind all others knows that nothing is missing before it, synced or not.
-            let ended = store.log_boot(None);
-            let _ = if may_sync { store.sync() } else { ended.map_or(Ok(()), |end| store.commit(end)) };
         }
     }
 }
 
-/// The levels in force, by their places in [`Level::ALL`].
-#[derive(Debug)]
-struct AtomicLevels {
-    read: AtomicU8,
-    write: AtomicU8,
+/// Fails if the operation had no plan: with E135, or with E201 if its level needs more replicas than there are.
+pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, Error> {
+    let is_write = kind == ReadOrWrite::Write;
+    op.map_err(|no_plan| match no_plan {
+        NoPlan::NoNodes => Error::NoNodes,
+        NoPlan::TooFewReplicas { need, replicas } => {
+            Error::NoQuorum { is_write, needed: usize::from(need), reachable: replicas.len(), missing: Vec::new() }
+        }
+    })
 }
 
-impl AtomicLevels {
-    fn of(options: &StoreSettings) -> AtomicLevels {
-        AtomicLevels {
-            read: AtomicU8::new(place(options.read_level)),
-            write: AtomicU8::new(place(options.write_level)),
+/// A coordinator's view of the other nodes, for error messages.
+struct InlineFacts<'a> {
+    coordinator: NodeId,
+    driver: &'a InlineDriver,
+}
+
+impl NodeFacts for InlineFacts<'_> {
+    fn name(&self, node: NodeId) -> String {
+        self.driver.topology().label(node).map_or("a node that left", |label| label).to_owned()
+    }
+
+    fn is_alive(&self, node: NodeId) -> bool {
+        self.driver.nodes().faults().is_none_or(|faults| faults.is_believed_alive(self.coordinator, node))
+    }
+
+    /// Names the injected fault, if one explains the failure.
+    fn why(&self, node: NodeId, _: FailureReason, known: Cow<'static, str>) -> Cow<'static, str> {
+        match self.driver.nodes().faults() {
+            Some(faults) if faults.is_down(node) => "down".into(),
+            Some(faults) if faults.are_parted(self.coordinator, node) => {
+                format!("partitioned from {}", self.name(self.coordinator)).into()
+            }
+            _ => known,
         }
     }
 }
-
-#[inline]
-fn level(place: &AtomicU8) -> Level {
-    Level::ALL.get(usize::from(place.load(Ordering::Relaxed))).copied().unwrap_or_default()
-}
-
-fn place(level: Level) -> u8 {
-    let place = Level::ALL.iter().position(|known| *known == level);
-    place.and_then(|place| u8::try_from(place).ok()).unwrap_or(u8::MAX)
-}
-
-/// Steps of a thousand records: so many at a time that merging keeps up with the fastest writers.
-const UPKEEP_STEPS: usize = 16;

@@ -1,6 +1,7 @@
-//! Walking all keys of all servers, in pages.
+//! Counts, lists and iterates over the keys of all servers.
 
 use std::collections::{HashMap, VecDeque};
+use std::vec;
 
 use super::inner::StoreInner;
 use super::{Error, KeyValueStore};
@@ -10,13 +11,76 @@ use crate::protocol::operation::NodeList;
 use crate::storage::store::KeyListing;
 use crate::sync::Arc;
 use crate::sync::atomic::Ordering;
+use crate::topology::Topology;
 use crate::types::{ByToken, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
+/// An iterator over keys and their values, made by [`KeyValueStore::iter`] or [`KeyValueStore::scan_prefix`].
+///
+/// It holds a clone of the store: it can go to another thread, and the store stays open until it is dropped.
+///
+/// ```
+/// # let store = kvsim::KeyValueStore::new();
+/// # store.add_server("node1")?;
+/// store.set("user:1", "ann")?;
+/// for pair in store.scan_prefix("user:") {
+///     let (key, value) = pair?;
+///     assert_eq!((key, value), (b"user:1".to_vec(), b"ann".to_vec()));
+/// }
+/// # Ok::<(), kvsim::Error>(())
+/// ```
+#[derive(Debug)]
+pub struct Iter {
+    store: KeyValueStore,
+    prefix: Vec<u8>,
+    page: vec::IntoIter<KeyListing>,
+    /// The last key of `page`.
+    last: Option<Key>,
+    /// True if another page follows.
+    more: bool,
+}
+
 impl KeyValueStore {
-    /// How many keys have a value. Looks at each key the first time, after the servers have changed, and while there are
-    /// keys that expire; else it takes microseconds.
+    /// Returns an iterator over all keys and their values, in the order of the keys' hashes.
     ///
-    /// What other threads write meanwhile may be counted or not.
+    /// Other threads may write, and add and remove servers, meanwhile. A key that is there all the time is given exactly once;
+    /// one that comes or goes is given at most once. Each value is read when its key is given. The iterator holds at most 1,000
+    /// keys in memory.
+    ///
+    /// # Errors
+    /// An item is an error if its value cannot be read, as for [`KeyValueStore::get`]. The next item is that of the next key.
+    ///
+    /// ```
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_many([("apple", "red"), ("pear", "green")])?;
+    /// let mut pairs = store.iter().collect::<Result<Vec<_>, _>>()?;
+    /// pairs.sort();
+    /// assert_eq!(pairs, [(b"apple".to_vec(), b"red".to_vec()), (b"pear".to_vec(), b"green".to_vec())]);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn iter(&self) -> Iter {
+        self.scan_prefix("")
+    }
+
+    /// Like [`KeyValueStore::iter`], but only for keys that begin with `prefix`. Takes O(all keys), because the ring scatters
+    /// them. The values of other keys are not read.
+    ///
+    /// ```
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_many([("user:1", "ann"), ("user:2", "bob"), ("visits", "7")])?;
+    /// assert_eq!(store.scan_prefix("user:").count(), 2);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn scan_prefix(&self, prefix: impl AsRef<[u8]>) -> Iter {
+        let prefix = prefix.as_ref().to_vec();
+        Iter { store: self.clone(), prefix, page: Vec::new().into_iter(), last: None, more: true }
+    }
+
+    /// Returns the number of keys that have a value. Writes of other threads meanwhile may or may not be counted.
+    ///
+    /// It looks at each key the first time, after the servers have changed, and while any key has a lifetime. Otherwise it
+    /// takes microseconds.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -27,10 +91,10 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn len(&self) -> usize {
-        usize::try_from(count(self.shared())).unwrap_or(usize::MAX)
+        usize::try_from(count(self.inner())).unwrap_or(usize::MAX)
     }
 
-    /// Whether no key has a value. O(keys deleted before the first that is there).
+    /// Returns true if no key has a value. Takes O(deleted keys before the first live one).
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -41,10 +105,10 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn is_empty(&self) -> bool {
-        MergedScan::of_all(self.shared()).all(|walked| !walked.newest.visible)
+        MergedScan::new(self.inner(), TokenRange::ALL, None, PAGE).all(|(newest, _)| !newest.visible)
     }
 
-    /// The keys a server holds, its own and copies of others', in byte order. O(keys).
+    /// Returns the keys that a server holds, as primary or as copy, in byte order. Takes O(keys).
     ///
     /// # Errors
     /// E133: there is no server of that name.
@@ -57,10 +121,10 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn keys_for_server(&self, label: &str) -> Result<Vec<Vec<u8>>, Error> {
-        let shared = self.try_shared()?;
-        let topology = shared.inline.topology();
+        let inner = self.try_inner()?;
+        let topology = inner.driver.topology();
         let member = topology.find(label).filter(|member| *member.label == *label);
-        let nodes = shared.inline.nodes();
+        let nodes = inner.driver.nodes();
         let Some(replica) = member.and_then(|member| nodes.get(member.id)) else {
             return Err(ClusterError::UnknownNode { label: label.to_owned(), known: self.servers() }.into());
         };
@@ -68,56 +132,81 @@ impl KeyValueStore {
         let see = |key: &Key, version, visible: bool| {
             keys.extend((visible && version > topology.record().cleared_before).then(|| key.bytes().to_vec()));
         };
-        replica.store().visit(TokenRange::ALL, shared.inline.clock().now(), see);
+        replica.store().visit(TokenRange::ALL, inner.now(), see);
         keys.sort_unstable();
         Ok(keys)
     }
 
-    /// At most `limit` keys behind `after`, in (token, key) order, with their newest versions; and whether there are more.
+    /// Returns at most `limit` keys after `after`, in (token, key) order, with their newest versions; and true if more follow.
     pub(crate) fn list(&self, after: Option<&Key>, limit: usize) -> (Vec<KeyListing>, bool) {
-        let mut walk = MergedScan::new(self.shared(), TokenRange::ALL, after.cloned(), limit.saturating_add(1));
-        (walk.by_ref().take(limit).map(|walked| walked.newest).collect(), walk.next().is_some())
+        let mut scan = MergedScan::new(self.inner(), TokenRange::ALL, after.cloned(), limit.saturating_add(1));
+        (scan.by_ref().take(limit).map(|(newest, _)| newest).collect(), scan.next().is_some())
     }
 }
 
-/// Keys with a value a client may see now. Once a count has found all copies in place, the next ones only add up what each
-/// server holds, until the ring changes, a server fails or keys expire.
-pub(super) fn count(shared: &StoreInner) -> u64 {
-    let held = ValueTotals::of(shared);
-    if let Some(ValueTotals { epoch, values, copies }) = held
-        && shared.complete_at.load(Ordering::Relaxed) == epoch.0
-    {
-        return values.div_ceil(copies);
+impl Iterator for Iter {
+    type Item = Result<(Vec<u8>, Vec<u8>), Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let Some(KeyListing { key, visible, .. }) = self.page.next() else {
+                if !self.more {
+                    return None;
+                }
+                if let Err(error) = self.store.try_inner() {
+                    self.more = false;
+                    return Some(Err(error.into()));
+                }
+                let (page, more) = self.store.list(self.last.as_ref(), PAGE);
+                self.last = page.last().map(|listed| listed.key.clone());
+                (self.page, self.more) = (page.into_iter(), more);
+                continue;
+            };
+            if !visible || !key.bytes().starts_with(&self.prefix) {
+                continue;
+            }
+            // A key that was removed after the page was read is skipped.
+            if let Some(value) = self.store.get(key.bytes()).transpose() {
+                return Some(value.map(|value| (key.bytes().to_vec(), value)));
+            }
+        }
     }
-    let (mut keys, mut copies) = (0, 0..=0);
-    each_key(shared, |_, holders| {
-        let holders = holders.len() as u64;
-        copies = if keys == 0 { holders..=holders } else { holders.min(*copies.start())..=holders.max(*copies.end()) };
+}
+
+/// Counts the keys with a visible value. Once a count has found all copies in place, later ones only add up the servers'
+/// totals, until the ring changes, a server fails or a key gets a lifetime.
+pub fn count(inner: &StoreInner) -> u64 {
+    let totals = ValueTotals::of(inner);
+    if let Some(totals) = totals.filter(|totals| inner.complete_at.load(Ordering::Relaxed) == totals.epoch.0) {
+        return totals.values.div_ceil(totals.copies);
+    }
+    let (mut keys, mut in_place) = (0, totals);
+    each_key(inner, |_, holders| {
         keys += 1;
+        in_place = in_place.filter(|totals| holders.len() as u64 == totals.copies);
     });
-    // Where a value is left that is no longer the newest of its key, the servers hold more than that.
-    let complete = |held: &ValueTotals| copies == (held.copies..=held.copies) && held.values == keys * held.copies;
-    if let Some(held) = held.filter(complete)
-        && ValueTotals::of(shared) == Some(held)
+    // The servers hold more values than that if one of them has a value that is no longer the newest of its key.
+    if let Some(totals) = in_place.filter(|totals| keys > 0 && totals.values == keys * totals.copies)
+        && ValueTotals::of(inner) == Some(totals)
     {
-        shared.complete_at.store(held.epoch.0, Ordering::Relaxed);
+        inner.complete_at.store(totals.epoch.0, Ordering::Relaxed);
     }
     keys
 }
 
-/// What all servers hold together.
+/// The number of values on all servers together.
 #[derive(Clone, Copy, PartialEq)]
 struct ValueTotals {
     epoch: Epoch,
     values: u64,
-    /// How many of them each key should have.
+    /// The number of copies that each key should have.
     copies: u64,
 }
 
 impl ValueTotals {
-    /// `None` while a write may miss a server that should have it, and while keys may expire.
-    fn of(shared: &StoreInner) -> Option<ValueTotals> {
-        let (topology, nodes) = (shared.inline.topology(), shared.inline.nodes());
+    /// Returns `None` while a write may miss one of its servers, and while keys may expire.
+    fn of(inner: &StoreInner) -> Option<ValueTotals> {
+        let (topology, nodes) = (inner.driver.topology(), inner.driver.nodes());
         let (epoch, servers) = (topology.epoch(), topology.record().members.len());
         if topology.stage().is_some() || nodes.faults().is_some() || nodes.iter().count() != servers {
             return None;
@@ -127,185 +216,113 @@ impl ValueTotals {
             let is_steady = store.epoch() == epoch && store.failure().is_none();
             (is_steady && stats.databases.iter().all(|(_, count)| count.expiring == 0)).then_some(stats.keys)
         });
-        let copies = servers.min(usize::from(shared.options.copies)).max(1) as u64;
+        let copies = servers.min(usize::from(inner.settings.copies)).max(1) as u64;
         Some(ValueTotals { epoch, values: values.sum::<Option<u64>>()?, copies })
     }
 }
 
-/// Shows `see` each key with a value a client may see now: its token and the nodes that hold a value of it. In no order,
-/// which is much faster than a [`MergedScan`]. Two keys of one token, a hash of 64 bits, are taken for one.
-pub(super) fn each_key(shared: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
-    let now = shared.inline.clock().now();
-    // By token: the newest version's version and whether it is visible, and who holds a value.
-    // The top bits are those of the slice: 32 places on, the map asks for others.
+/// Calls `see` with the token of each key that has a visible value, and the servers that hold a value of it. The order is
+/// arbitrary, which is much faster than a [`MergedScan`]. Two keys with the same 64-bit token count as one.
+pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
+    let now = inner.now();
+    // By token: the newest version, whether it is visible, and the nodes that hold a value. The top bits are the same
+    // within a slice, so the map's hash is rotated by 32 bits.
     let mut keys = HashMap::<Token, ((Version, bool), NodeList), ByToken<32>>::default();
-    // As many tokens at a time as a shard of a server's table has: they fit into the processor's caches.
-    for top in 0..=u8::MAX {
-        let first = u64::from(top) << 56;
+    // A slice has the tokens of one shard of a server's table, which fit into the processor's caches.
+    for first in (0..=u8::MAX).map(|top| u64::from(top) << 56) {
         let slice = TokenRange { first: Token(first), last: Token(first | u64::MAX >> 8) };
-        // In one epoch: a key that moves could be missing at its new owner before, and at its old owner after.
+        // A slice is read within one epoch: a key that moves could be missed first at its new owner, then at its old one.
         loop {
-            let (epoch, cleared_before) = {
-                let topology = shared.inline.topology();
-                (topology.epoch(), topology.record().cleared_before)
-            };
+            let topology = inner.topology();
             keys.clear();
-            for replica in shared.inline.nodes().up() {
-                replica.store().visit(slice, now, |key, stamp, visible| {
-                    // A server may not have heard yet that it was cleared.
-                    let visible = visible && stamp > cleared_before;
-                    let version = (stamp, visible);
-                    let (newest, holders) = keys.entry(key.token()).or_insert((version, NodeList::NONE));
-                    *newest = version.max(*newest);
+            for replica in inner.driver.nodes().up() {
+                replica.store().visit(slice, now, |key, version, visible| {
+                    // A server may not have heard of a clear yet.
+                    let visible = visible && version > topology.record().cleared_before;
+                    let (newest, holders) = keys.entry(key.token()).or_insert(((version, visible), NodeList::NONE));
+                    *newest = (version, visible).max(*newest);
                     if visible {
                         holders.push(replica.id());
                     }
                 });
             }
-            if shared.inline.topology().epoch() == epoch {
+            if inner.driver.topology().epoch() == topology.epoch() {
                 break;
             }
         }
-        #[expect(clippy::iter_over_hash_type, reason = "keys are shown in no order")]
-        for (token, ((_, visible), holders)) in &keys {
-            if *visible {
-                see(*token, holders.as_slice());
-            }
+        for (token, (_, holders)) in keys.iter().filter(|(_, ((_, visible), _))| *visible) {
+            see(*token, holders.as_slice());
         }
     }
 }
 
-/// All keys of the nodes that are up, in (token, key) order, each once: the newest of its versions says whether it has a
-/// value. The ring may change meanwhile.
-pub(super) struct MergedScan<'a> {
-    shared: &'a StoreInner,
+/// Iterates over the keys of all servers that are up, in (token, key) order. Gives each key once, with its newest version and
+/// the servers that hold a value of it. The ring may change meanwhile; no lock is held between two pages.
+pub struct MergedScan<'a> {
+    inner: &'a StoreInner,
     range: TokenRange,
-    /// Keys taken from a node at once.
-    size: usize,
+    page_size: usize,
     now: Time,
     /// The last key given.
     last: Option<Key>,
-    /// The topology's, before the first of the pages at hand was taken.
-    epoch: Epoch,
-    nodes: Vec<ReplicaScan>,
+    /// The topology in force when the first of the current pages was read.
+    topology: Arc<Topology>,
+    replicas: Vec<ReplicaScan>,
 }
 
-/// One key on all nodes.
-pub(super) struct ScannedKey {
-    /// Its newest version.
-    pub(super) newest: KeyListing,
-    /// The nodes that hold a value of it.
-    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only the program asks"))]
-    pub(super) holders: Vec<NodeId>,
+/// The unread keys of one server's current page.
+struct ReplicaScan {
+    replica: Arc<Replica>,
+    page: VecDeque<KeyListing>,
+    more: bool,
 }
 
 impl<'a> MergedScan<'a> {
-    pub(super) fn of_all(shared: &'a StoreInner) -> MergedScan<'a> {
-        MergedScan::new(shared, TokenRange::ALL, None, PAGE)
+    /// Scans the keys in `range` after `last`. The caller expects to take about `wanted` of them.
+    pub fn new(inner: &'a StoreInner, range: TokenRange, last: Option<Key>, wanted: usize) -> MergedScan<'a> {
+        let (page_size, now, topology) = (wanted.clamp(1, PAGE), inner.now(), inner.topology());
+        let nodes = inner.driver.nodes();
+        let start = |replica| ReplicaScan { replica: Arc::clone(replica), page: VecDeque::new(), more: true };
+        MergedScan { inner, range, page_size, now, last, topology, replicas: nodes.up().map(start).collect() }
     }
 
-    /// The keys in `range` behind `last`. About `wanted` will be taken.
-    pub(super) fn new(shared: &'a StoreInner, range: TokenRange, last: Option<Key>, wanted: usize) -> MergedScan<'a> {
-        let (size, now) = (wanted.clamp(1, PAGE), shared.inline.clock().now());
-        let mut walk = MergedScan { shared, range, size, now, last, epoch: Epoch(0), nodes: Vec::new() };
-        walk.restart();
-        walk
-    }
-
-    /// Goes on behind the last key given, with new pages.
-    fn restart(&mut self) {
-        self.epoch = self.shared.inline.topology().epoch();
-        let pages =
-            |replica| ReplicaScan::new(self.shared, replica, self.range, self.last.clone(), self.size, self.now);
-        self.nodes = self.shared.inline.nodes().up().map(pages).collect();
-    }
-
-    /// Sees to it that each node's next key is at hand, in pages of one epoch: a key that moves could be missing in an
-    /// older page of its new owner and in a newer one of its old owner.
+    /// Reads the next page of each server whose page is used up.
     fn fill(&mut self) {
-        while self.nodes.iter_mut().map(ReplicaScan::fill).max() == Some(true)
-            && self.shared.inline.topology().epoch() != self.epoch
-        {
-            self.restart();
+        while let Some(scan) = self.replicas.iter_mut().find(|scan| scan.more && scan.page.is_empty()) {
+            let (mut page, more) =
+                scan.replica.store().list(&[self.range], self.last.as_ref(), self.page_size, self.now);
+            // A server may not have heard of a clear yet.
+            page.iter_mut().for_each(|listed| listed.visible &= listed.version > self.topology.record().cleared_before);
+            (scan.page, scan.more) = (page.into(), more);
+            // All pages must be of one epoch: a key that moves could be missing from an older page of its new owner, and
+            // from a newer page of its old owner.
+            if self.inner.driver.topology().epoch() != self.topology.epoch() {
+                let restarted = MergedScan::new(self.inner, self.range, self.last.take(), self.page_size);
+                *self = MergedScan { now: self.now, ..restarted };
+            }
         }
     }
 }
 
 impl Iterator for MergedScan<'_> {
-    type Item = ScannedKey;
+    type Item = (KeyListing, Vec<NodeId>);
 
-    fn next(&mut self) -> Option<ScannedKey> {
+    fn next(&mut self) -> Option<Self::Item> {
         self.fill();
-        let key = self.nodes.iter().filter_map(|pages| pages.page.front()).map(|listed| &listed.key).min()?.clone();
-        let mut newest: Option<KeyListing> = None;
-        let mut holders = Vec::new();
-        for pages in &mut self.nodes {
-            let Some(listed) = pages.page.pop_front_if(|listed| listed.key == key) else { continue };
-            if listed.visible {
-                holders.push(pages.replica.id());
-            }
-            if newest.as_ref().is_none_or(|newest| newest.version < listed.version) {
-                newest = Some(listed);
-            }
+        let key = self.replicas.iter().filter_map(|scan| scan.page.front()).map(|listed| &listed.key).min()?.clone();
+        let (mut newest, mut holders) = (None::<KeyListing>, Vec::new());
+        for scan in &mut self.replicas {
+            let Some(listed) = scan.page.pop_front_if(|listed| listed.key == key) else { continue };
+            holders.extend(listed.visible.then(|| scan.replica.id()));
+            newest = newest.filter(|newest| newest.version >= listed.version).or(Some(listed));
         }
         self.last = Some(key);
-        newest.map(|newest| ScannedKey { newest, holders })
+        Some((newest?, holders))
     }
 }
 
-/// One node's keys, a page at a time: no lock is held between two of them. What was cleared is not visible, also where the
-/// node has not heard of it yet.
-struct ReplicaScan {
-    replica: Arc<Replica>,
-    range: TokenRange,
-    /// Keys taken at once.
-    size: usize,
-    now: Time,
-    cleared_before: Version,
-    page: VecDeque<KeyListing>,
-    last: Option<Key>,
-    more: bool,
-}
-
-impl ReplicaScan {
-    /// The keys in `range` behind `last`.
-    fn new(
-        shared: &StoreInner,
-        replica: &Arc<Replica>,
-        range: TokenRange,
-        last: Option<Key>,
-        size: usize,
-        now: Time,
-    ) -> ReplicaScan {
-        let cleared_before = shared.inline.topology().record().cleared_before;
-        let replica = Arc::clone(replica);
-        ReplicaScan { replica, range, size, now, cleared_before, page: VecDeque::new(), last, more: true }
-    }
-
-    /// Takes the next page if there is one and it is needed. True if it was taken.
-    fn fill(&mut self) -> bool {
-        let is_due = self.page.is_empty() && self.more;
-        if is_due {
-            let (mut page, more) = self.replica.store().list(&[self.range], self.last.as_ref(), self.size, self.now);
-            page.iter_mut().for_each(|listed| listed.visible &= listed.version > self.cleared_before);
-            self.last = page.last().map(|listed| listed.key.clone()).or(self.last.take());
-            (self.page, self.more) = (page.into(), more);
-        }
-        is_due
-    }
-}
-
-impl Iterator for ReplicaScan {
-    type Item = KeyListing;
-
-    fn next(&mut self) -> Option<KeyListing> {
-        self.fill();
-        self.page.pop_front()
-    }
-}
-
-/// The most keys taken from a table under its locks at once.
-pub(super) const PAGE: usize = 1_000;
+/// The most keys read from a table under its locks at once.
+pub const PAGE: usize = 1_000;
 
 #[cfg(test)]
 mod tests;

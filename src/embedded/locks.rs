@@ -1,121 +1,144 @@
-//! Locks on keys, by stripes: a read-modify-write has its key to itself, plain writes of one stripe do not wait for
-//! each other.
+//! The store's locks: stripes of keys, and the right to change the ring.
 //!
-//! A key belongs to the stripe of its token. A write shares its stripe; a read-modify-write holds it alone, so nothing
-//! is written between what it read and what it writes. Reads take no stripe. A batch takes its stripes in ascending
-//! order, each once, and so does whoever shuts all writers out: no two of them can wait for each other.
+//! None of them guards data, so a thread that panics while it holds one leaves nothing half done, and poisoning is ignored.
+//! A ring change that panicked is found in the topology, and resumed from there.
 
 use std::cell::Cell;
 
-use crate::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, thread_local};
+use crate::sync::{
+    Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError, thread_local,
+};
 use crate::types::Token;
 
-/// See the module's page.
+/// Enough stripes that threads on different keys hardly ever meet. Under shuttle they are meant to.
+const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };
+
+/// Locks on keys, by the stripe of their token.
+///
+/// A plain write shares its stripe. A read-modify-write owns it, so nothing is written between its read and its write.
+/// Reads take no stripe. Several stripes are always taken in ascending order, each once, which rules out deadlocks.
 #[derive(Debug)]
-pub(super) struct LockStripes {
+pub struct LockStripes {
     locks: Box<[RwLock<()>]>,
 }
 
 impl LockStripes {
-    /// Nobody holds anything.
-    pub(super) fn new() -> LockStripes {
+    pub fn new() -> LockStripes {
         LockStripes { locks: (0..STRIPES).map(|_| RwLock::new(())).collect() }
     }
 
-    /// For a write of the key at `token`.
-    pub(super) fn share(&self, token: Token) -> RwLockReadGuard<'_, ()> {
-        self.share_stripe(stripe(token))
-    }
-
-    /// For the writes of a batch.
-    pub(super) fn share_all(&self, tokens: impl Iterator<Item = Token>) -> Vec<RwLockReadGuard<'_, ()>> {
-        ascending(tokens).into_iter().map(|stripe| self.share_stripe(stripe)).collect()
-    }
-
-    /// For a read-modify-write of the key at `token`.
-    pub(super) fn own(&self, token: Token) -> RwLockWriteGuard<'_, ()> {
-        self.own_stripe(stripe(token))
-    }
-
-    /// For the read-modify-writes of a batch.
-    pub(super) fn own_each(&self, tokens: impl Iterator<Item = Token>) -> Vec<RwLockWriteGuard<'_, ()>> {
-        ascending(tokens).into_iter().map(|stripe| self.own_stripe(stripe)).collect()
-    }
-
-    /// For a write of the key at `token` that must not come between what a turn reads and what it writes: every turn shares
-    /// the stripe of [`TURNS`].
-    #[cfg(feature = "cli")]
-    pub(super) fn own_beside_turns(&self, token: Token) -> Vec<RwLockWriteGuard<'_, ()>> {
-        self.own_each([TURNS, token].into_iter())
-    }
-
-    /// Against every write there is: when it returns those that had begun are over, and others wait until it is
-    /// dropped. In ascending order, as a batch does.
-    pub(super) fn own_all(&self) -> Vec<RwLockWriteGuard<'_, ()>> {
-        (0..STRIPES).map(|stripe| self.own_stripe(stripe)).collect()
-    }
-
-    /// Returns when every write that had begun is over. Others go on meanwhile.
-    pub(super) fn wait_for_writes(&self) {
-        (0..STRIPES).for_each(|stripe| drop(self.own_stripe(stripe)));
-    }
-
-    fn own_stripe(&self, stripe: usize) -> RwLockWriteGuard<'_, ()> {
+    /// Locks the stripe of `token` for a plain write.
+    pub fn share(&self, token: Token) -> RwLockReadGuard<'_, ()> {
         check_may_wait();
-        // The locks guard no data, so a thread that panicked while it held one left nothing half-done.
-        self.locks[stripe].write().unwrap_or_else(PoisonError::into_inner)
+        self.locks[stripe(token)].read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn share_stripe(&self, stripe: usize) -> RwLockReadGuard<'_, ()> {
+    /// Locks the stripe of `token` for a read-modify-write.
+    pub fn own(&self, token: Token) -> RwLockWriteGuard<'_, ()> {
         check_may_wait();
-        self.locks[stripe].read().unwrap_or_else(PoisonError::into_inner)
+        self.locks[stripe(token)].write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn share_each(&self, tokens: impl IntoIterator<Item = Token>) -> Vec<RwLockReadGuard<'_, ()>> {
+        one_per_stripe(tokens).map(|token| self.share(token)).collect()
+    }
+
+    pub fn own_each(&self, tokens: impl IntoIterator<Item = Token>) -> Vec<RwLockWriteGuard<'_, ()>> {
+        one_per_stripe(tokens).map(|token| self.own(token)).collect()
+    }
+
+    /// Waits for all writes that have begun, and shuts out new ones until the guards are dropped.
+    pub fn own_all(&self) -> Vec<RwLockWriteGuard<'_, ()>> {
+        self.own_each((0..STRIPES as u64).map(Token))
+    }
+
+    /// Waits for all writes that have begun. New ones go on meanwhile.
+    pub fn wait_for_writes(&self) {
+        (0..STRIPES as u64).for_each(|stripe| drop(self.own(Token(stripe))));
+    }
+}
+
+/// Uses the low bits, because the table's shards use the high ones.
+fn stripe(token: Token) -> usize {
+    token.0 as usize % STRIPES
+}
+
+/// Returns one token for each stripe of `tokens`, in the order in which stripes are locked.
+fn one_per_stripe(tokens: impl IntoIterator<Item = Token>) -> impl Iterator<Item = Token> {
+    let mut tokens = Vec::from_iter(tokens);
+    tokens.sort_unstable_by_key(|token| stripe(*token));
+    tokens.dedup_by_key(|token| stripe(*token));
+    tokens.into_iter()
+}
+
+/// The right to change the ring: one change at a time.
+#[derive(Debug, Default)]
+pub struct RingLock {
+    /// Held by one caller at a time. Another caller waits for it, or is refused.
+    callers: Mutex<()>,
+    /// Held by that caller too, and between callers by the background repair, for which every caller waits.
+    ring: Mutex<()>,
+}
+
+/// Holds the right to change the ring until it is dropped.
+pub struct RingGuard<'a> {
+    _ring: MutexGuard<'a, ()>,
+    _caller: Option<MutexGuard<'a, ()>>,
+}
+
+impl RingLock {
+    /// Waits until no other thread has the right.
+    pub fn wait(&self) -> RingGuard<'_> {
+        check_may_wait();
+        let _caller = Some(self.callers.lock().unwrap_or_else(PoisonError::into_inner));
+        RingGuard { _ring: self.ring.lock().unwrap_or_else(PoisonError::into_inner), _caller }
+    }
+
+    /// Returns `None` while another caller has the right.
+    pub fn try_lock(&self) -> Option<RingGuard<'_>> {
+        check_may_wait();
+        let _caller = Some(try_lock(&self.callers)?);
+        Some(RingGuard { _ring: self.ring.lock().unwrap_or_else(PoisonError::into_inner), _caller })
+    }
+
+    /// Takes the right for the background repair. Returns `None` while a caller has it.
+    pub fn try_in_background(&self) -> Option<RingGuard<'_>> {
+        Some(RingGuard { _ring: try_lock(&self.ring)?, _caller: None })
+    }
+}
+
+fn try_lock(lock: &Mutex<()>) -> Option<MutexGuard<'_, ()>> {
+    match lock.try_lock() {
+        Ok(guard) => Some(guard),
+        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+        Err(TryLockError::WouldBlock) => None,
     }
 }
 
 thread_local! {
-    /// Whether this thread runs the closure of an update, and so owns a stripe.
+    /// True while this thread runs the closure of an update, and so owns a stripe.
     static IS_UPDATING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs the closure of an update. In it [`check_may_wait`] panics.
-pub(super) fn without_writes<T>(closure: impl FnOnce() -> T) -> T {
-    struct Ended;
-    impl Drop for Ended {
+pub fn without_writes<T>(closure: impl FnOnce() -> T) -> T {
+    struct EndOfUpdate;
+    impl Drop for EndOfUpdate {
         fn drop(&mut self) {
             IS_UPDATING.with(|is_updating| is_updating.set(false));
         }
     }
     IS_UPDATING.with(|is_updating| is_updating.set(true));
-    let _ended = Ended;
+    let _end = EndOfUpdate;
     closure()
 }
 
-/// Panics in the closure of an update: what it would wait for may wait for the stripe that its thread owns.
-pub(super) fn check_may_wait() {
+/// Panics in the closure of an update. A lock taken there might wait for the stripe that the same thread owns.
+fn check_may_wait() {
     assert!(
         !IS_UPDATING.with(Cell::get),
         "the closure of KeyValueStore::update writes to a store or changes its servers: do it after the update"
     );
-}
-
-/// A place whose stripe every turn shares, so that whoever owns it shuts all turns out.
-#[cfg(feature = "cli")]
-pub(super) const TURNS: Token = Token(0);
-
-/// So many that threads on different keys hardly ever meet; but for shuttle, which wants them to.
-const STRIPES: usize = if cfg!(shuttle) { 2 } else { 1_024 };
-
-/// The low bits, because the table's shards go by the high ones.
-fn stripe(token: Token) -> usize {
-    token.0 as usize % STRIPES
-}
-
-/// The stripes of a batch, each once, in the order in which they are taken.
-fn ascending(tokens: impl Iterator<Item = Token>) -> Vec<usize> {
-    let mut stripes: Vec<usize> = tokens.map(stripe).collect();
-    stripes.sort_unstable();
-    stripes.dedup();
-    stripes
 }
 
 #[cfg(test)]
@@ -150,6 +173,6 @@ mod tests {
     fn a_batch_takes_each_stripe_once() {
         let stripes = LockStripes::new();
         let tokens = [7, 3, 7, 3 + STRIPES as u64, 3].map(Token);
-        assert_eq!(stripes.share_all(tokens.into_iter()).len(), 2);
+        assert_eq!(stripes.share_each(tokens.into_iter()).len(), 2);
     }
 }

@@ -1,74 +1,77 @@
-//! What has to happen although nobody calls: the interval's sync and merges of segments, and repairs, which take long and
-//! have a thread of their own.
+//! The store's two background threads. One does the interval's sync and merges segments. The other repairs and collects
+//! garbage, which can take long.
 //!
-//! The threads hold the store only while they work on it. They end with the last clone of the store, which waits for
-//! them: when `drop` returns, nothing touches the directory any more.
+//! The threads hold the store only while they work on it. They end with the last clone of the store, which waits for them:
+//! when `drop` returns, nothing touches the directory any more.
 
+use std::mem;
 use std::time::Duration;
 
 use super::inner::StoreInner;
+use super::repair::GcSchedule;
 use crate::sync::atomic::{AtomicBool, Ordering};
-use crate::sync::process::OwnerProcess;
 use crate::sync::thread::{self, JoinHandle};
 use crate::sync::{Arc, Weak};
 
-/// A thread. Dropping it ends it and waits for its end.
-#[derive(Debug)]
-pub(super) struct BackgroundThread {
+/// Half of the sync interval, so that a sync is late by no more than that.
+const INTERVAL: Duration = Duration::from_millis(50);
+/// Steps per server and interval, of a thousand records each: enough for merging to keep up with the fastest writers.
+const MAINTENANCE_STEPS: usize = 16;
+
+/// A store with its threads. Dropping it ends the threads, then closes the logs and unlocks the directory.
+pub struct StoreHandle {
+    pub inner: Arc<StoreInner>,
     stopped: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-    owner: OwnerProcess,
+    threads: Vec<JoinHandle<()>>,
 }
 
-impl BackgroundThread {
-    /// Starts a thread that does `step` again and again.
-    pub(super) fn start(shared: &Arc<StoreInner>, step: impl FnMut(&StoreInner) + Send + 'static) -> BackgroundThread {
-        let stopped = Arc::new(AtomicBool::new(false));
-        let shared = Arc::downgrade(shared);
-        let thread = thread::spawn({
-            let stopped = Arc::clone(&stopped);
-            move || run(&shared, &stopped, step)
-        });
-        BackgroundThread { stopped, thread: Some(thread), owner: OwnerProcess::current() }
+impl StoreHandle {
+    pub fn start(inner: StoreInner) -> StoreHandle {
+        let mut handle = StoreHandle { inner: Arc::new(inner), stopped: Arc::default(), threads: Vec::new() };
+        let mut schedule = GcSchedule::default();
+        handle.spawn(maintain_logs);
+        handle.spawn(move |inner| schedule.step(inner));
+        handle
+    }
+
+    /// Starts a thread that calls `step` every [`INTERVAL`].
+    fn spawn(&mut self, mut step: impl FnMut(&StoreInner) + Send + 'static) {
+        let (inner, stopped) = (Arc::downgrade(&self.inner), Arc::clone(&self.stopped));
+        self.threads.push(thread::spawn(move || {
+            // Callers go first if processors are scarce; this thread keeps about a tenth of one. On Linux the call affects
+            // only this thread. If it is refused, the thread keeps its priority.
+            #[cfg(all(target_os = "linux", not(miri)))]
+            let _ = rustix::process::nice(10);
+            loop {
+                // It may return early. A step that comes too soon finds little to do.
+                thread::park_timeout(INTERVAL);
+                let Some(inner) = Weak::upgrade(&inner).filter(|_| !stopped.load(Ordering::Acquire)) else { return };
+                step(&inner);
+            }
+        }));
     }
 }
 
-impl Drop for BackgroundThread {
+impl Drop for StoreHandle {
     fn drop(&mut self) {
-        let Some(thread) = self.thread.take() else { return };
-        if !self.owner.is_current() {
-            // A fork does not have the thread: it can neither join it nor, as dropping the handle would, detach it.
-            return std::mem::forget(thread);
+        let threads = mem::take(&mut self.threads);
+        if !self.inner.owner.is_current() {
+            // A fork does not have the threads. It can neither join them nor detach them, as dropping the handles would.
+            return mem::forget(threads);
         }
         self.stopped.store(true, Ordering::Release);
-        thread.thread().unpark();
-        // It panics only if a log does; the logs tell the same to whoever writes next.
-        let _ = thread.join();
-    }
-}
-
-fn run(shared: &Weak<StoreInner>, stopped: &AtomicBool, mut step: impl FnMut(&StoreInner)) {
-    step_back();
-    loop {
-        // It may return early: upkeep that is done too often finds little to do.
-        thread::park_timeout(INTERVAL);
-        if stopped.load(Ordering::Acquire) {
-            return;
+        for thread in threads {
+            thread.thread().unpark();
+            // A thread panics only if a log does, and the log reports that to the next writer.
+            let _ = thread.join();
         }
-        let Some(shared) = shared.upgrade() else { return };
-        step(&shared);
     }
 }
 
-/// Whoever calls goes first where there are too few processors: what is done here can wait its turn, and gets one.
-fn step_back() {
-    #[cfg(all(target_os = "linux", not(miri)))]
-    // As Linux has it, of this thread alone. Where it is refused the thread is as important as the others.
-    let _ = rustix::process::nice(NICER);
+/// Syncs, merges and expires on every server. A log that fails here reports it to the next writer.
+fn maintain_logs(inner: &StoreInner) {
+    let now = inner.now();
+    for replica in inner.driver.nodes().iter() {
+        let _ = (0..MAINTENANCE_STEPS).try_for_each(|_| replica.store().maintain(now));
+    }
 }
-
-/// A tenth of a processor is left to it at least.
-#[cfg(all(target_os = "linux", not(miri)))]
-const NICER: i32 = 10;
-/// Half of the sync interval, so that what is due is late by no more than that.
-const INTERVAL: Duration = Duration::from_millis(50);

@@ -1,67 +1,62 @@
 //! [`KeyValueStore`]: the cluster as an embedded library, on real threads and by the wall clock.
 //!
-//! Every server is a whole node: its own log, table and cache. A key lives on as many of them as the store keeps
-//! copies, chosen by a consistent-hash ring; a write is acknowledged by a quorum of them, and a read asks a quorum.
-//! Calls run on the calling thread. Any number of threads may call at once, also while servers are added and removed:
-//! a ring change takes requests from the old owners to the new ones stage by stage, and none of them fails by it.
+//! Every server is a whole node, with its own log, table and cache. A consistent-hash ring chooses the servers that hold a
+//! key. A quorum of them acknowledges a write, and a read asks a quorum. Calls run on the calling thread. Any number of
+//! threads may call at once, even while servers are added and removed: a ring change moves requests to the new owners
+//! stage by stage, and fails none of them.
 //!
 //! With quorum reads and writes (the default) each key is linearizable, and calls that read and write a key, such as
 //! [`update`](KeyValueStore::update), are atomic. With [weaker levels](Builder::read_level) their read may miss an
-//! acknowledged write, which they then overwrite. All writes of a store take their versions from
-//! one clock, so none is lost to clock skew.
+//! acknowledged write, which they then overwrite. All writes take their versions from one clock, so none is lost to clock
+//! skew.
 //!
-//! Caveats: all servers share this process and its machine; what that means for durability is said at
-//! [`Builder::sync`]. The table of every server is in memory: memory grows with keys, the log with data.
+//! Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability. Every
+//! server's table is in memory, so memory grows with the number of keys, and the log with the data.
 //!
-//! A store belongs to the process that opened it, in memory too. In a child made by `fork` every call
-//! fails with E111, or panics with the same text if it returns no `Result`. The child writes nothing,
-//! and dropping the store there leaves the parent's files and their lock alone. So open a store after
-//! the fork, in the process that uses it.
+//! A store belongs to the process that opened it, even in memory. In a child made by `fork`, every call fails with E111,
+//! or panics with the same text if it returns no `Result`. The child writes nothing, and dropping the store there leaves
+//! the parent's files and their lock alone. So open a store after the fork, in the process that uses it.
+//!
+//! This module holds the API, the opening and recovery of a store, and the driver (`inline`) that runs the machines of
+//! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
+//!
+//! Tests: `tests/store_*.rs` use the public API; `tests/shuttle.rs` explores thread schedules; `open/tests.rs` crashes at
+//! every step; `inline/tests.rs` covers the driver, and `faults/tests.rs` servers that are down or partitioned.
 
 mod batch;
 mod builder;
-mod clear;
 mod error;
-#[cfg(feature = "cli")]
-mod exclusive_batch;
-mod failure;
 #[cfg(feature = "cli")]
 mod faults;
 pub mod inline;
 mod inner;
-mod iter;
-mod lifetime;
 mod listing;
 mod locks;
 mod maintenance;
 mod open;
 mod repair;
-mod ring_lock;
 mod servers;
-mod stats;
 #[cfg(feature = "cli")]
-mod traced;
+mod serving;
+mod stats;
 mod update;
 
 use std::fmt;
+use std::time::Duration;
 
 use crate::error::Error as ClusterError;
 use crate::sync::Arc;
-#[cfg(feature = "cli")]
-use crate::sync::atomic::Ordering;
 use crate::types::{Key, Time, Value};
 
 pub use builder::Builder;
 pub use error::{Error, ErrorKind};
+pub use listing::Iter;
 #[cfg(feature = "cli")]
-pub(crate) use exclusive_batch::{BatchWrite, ExclusiveBatch, Voters};
-pub use iter::Iter;
+pub(crate) use serving::{BatchWrite, ExclusiveBatch, QuorumAcks, TraceOptions, TracedRead, TracedWrite};
 pub use stats::{ServerStats, Stats};
-#[cfg(feature = "cli")]
-pub(crate) use traced::{TraceOptions, TracedRead, TracedWrite};
 
 use inner::StoreInner;
-use maintenance::BackgroundThread;
+use maintenance::StoreHandle;
 
 /// A replicated key-value store inside this process. Thread-safe; clones are the same store.
 ///
@@ -83,17 +78,11 @@ use maintenance::BackgroundThread;
 /// ```
 #[derive(Clone)]
 pub struct KeyValueStore {
-    owner: Arc<StoreHandle>,
-}
-
-/// What ends with the last clone: first the upkeep, then, with `shared`, the logs and the lock on the directory.
-struct StoreHandle {
-    _upkeep: [BackgroundThread; 2],
-    shared: Arc<StoreInner>,
+    handle: Arc<StoreHandle>,
 }
 
 impl KeyValueStore {
-    /// A store in memory, with 150 tokens a server and 3 copies of each key, and no server yet.
+    /// Creates a store in memory, without servers. Each server will have 150 tokens, and each key 3 copies.
     ///
     /// ```
     /// let store = kvsim::KeyValueStore::new();
@@ -101,11 +90,10 @@ impl KeyValueStore {
     /// assert_eq!(store.set("apple", "red").unwrap_err().code(), "KV-E135");
     /// ```
     pub fn new() -> KeyValueStore {
-        let options = builder::StoreSettings::default();
-        KeyValueStore::start(open::in_memory(options))
+        KeyValueStore::start(open::in_memory(builder::StoreSettings::default()))
     }
 
-    /// A store with other settings, or on disk.
+    /// Returns a builder for a store on disk, or with other settings.
     ///
     /// ```
     /// let store = kvsim::KeyValueStore::builder().copies(2).tokens(64).build()?;
@@ -115,45 +103,29 @@ impl KeyValueStore {
         Builder::default()
     }
 
-    fn start(shared: StoreInner) -> KeyValueStore {
-        let shared = Arc::new(shared);
-        let mut repairs = repair::GcSchedule::default();
-        let upkeep = [
-            BackgroundThread::start(&shared, StoreInner::maintain),
-            BackgroundThread::start(&shared, move |shared| repairs.step(shared)),
-        ];
-        KeyValueStore { owner: Arc::new(StoreHandle { _upkeep: upkeep, shared }) }
+    fn start(inner: StoreInner) -> KeyValueStore {
+        KeyValueStore { handle: Arc::new(StoreHandle::start(inner)) }
     }
 
-    /// From here on the files are thrown away with the store: its end syncs nothing, which can take long.
-    #[cfg(feature = "cli")]
-    pub(crate) fn skip_final_sync(&self) {
-        self.shared().is_scratch.store(true, Ordering::Relaxed);
+    /// Panics in a fork. Calls that return a `Result` use [`KeyValueStore::try_inner`].
+    fn inner(&self) -> &StoreInner {
+        self.try_inner().unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Panics in a fork. Calls that return a `Result` use [`KeyValueStore::try_shared`].
-    fn shared(&self) -> &StoreInner {
-        match self.try_shared() {
-            Ok(shared) => shared,
-            Err(error) => panic!("{error}"),
-        }
-    }
-
-    /// Fails in a fork. Every call begins here, before it takes a lock: a thread that the fork does not
-    /// have may hold that lock.
+    /// Fails in a fork. Every call begins here, before it takes a lock that a thread of the parent may have held.
     #[inline]
-    fn try_shared(&self) -> Result<&StoreInner, ClusterError> {
-        let shared = &self.owner.shared;
-        if shared.owner.is_current() { Ok(shared) } else { Err(ClusterError::Forked) }
+    fn try_inner(&self) -> Result<&StoreInner, ClusterError> {
+        let inner = &self.handle.inner;
+        if inner.owner.is_current() { Ok(inner) } else { Err(ClusterError::Forked) }
     }
 
-    /// Writes `value` under `key`, in place of whatever was there.
+    /// Writes `value` under `key`, replacing any earlier value.
     ///
-    /// When it returns `Ok`, a quorum of the key's servers holds the value as the [sync policy](Builder::sync) says.
+    /// When it returns `Ok`, a quorum of the key's servers holds the value, as durably as the [sync policy](Builder::sync) says.
     ///
     /// # Errors
-    /// E130, E131: key or value outside the limits. E135: no server. E201: fewer servers than the write level needs
-    /// can take it, nothing was written. E202: some server may have it.
+    /// E130, E131: the key or value is outside the limits. E135: there is no server. E201: fewer servers than the write level
+    /// needs can take the write; nothing was written. E202: some server may have it.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -166,10 +138,11 @@ impl KeyValueStore {
         self.write(key.as_ref(), value.as_ref(), None)
     }
 
-    /// The value of `key`, or `None` where there is none.
+    /// Returns the value of `key`, or `None` if it has none.
     ///
     /// # Errors
-    /// E130: not a key. E135: no server. E201, E202: fewer servers than the read level needs answered.
+    /// E130: the key is outside the limits. E135: there is no server. E201, E202: fewer servers than the read level needs
+    /// have answered.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -183,7 +156,7 @@ impl KeyValueStore {
         Ok(self.get_shared(key)?.map(|value| value.to_vec()))
     }
 
-    /// As [`KeyValueStore::get`], without copying: the bytes are those in the server's cache.
+    /// Like [`KeyValueStore::get`], without copying: the bytes are shared with the server's cache.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -194,10 +167,10 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn get_shared(&self, key: impl AsRef<[u8]>) -> Result<Option<Value>, Error> {
-        Ok(self.try_shared()?.get(Key::new(key.as_ref())?)?.and_then(|entry| entry.value))
+        Ok(self.try_inner()?.get(Key::new(key.as_ref())?)?.and_then(|entry| entry.value))
     }
 
-    /// Whether `key` has a value.
+    /// Returns true if `key` has a value.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -211,8 +184,48 @@ impl KeyValueStore {
         Ok(self.get_shared(key)?.is_some())
     }
 
-    /// Syncs every server's log now, whatever the policy: what was acknowledged before survives a power loss, if the
-    /// disk is honest. Dropping the last clone does the same (unless the policy is `Never`), but can tell no error.
+    /// Like [`KeyValueStore::set`], but the value expires after `ttl`. The key then behaves as if it had been removed.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_with_ttl("session", "ann", Duration::from_secs(1_800))?;
+    /// assert!(store.exists("session")?);
+    /// store.set_with_ttl("session", "ann", Duration::ZERO)?;
+    /// assert!(!store.exists("session")?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn set_with_ttl(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<(), Error> {
+        self.write(key.as_ref(), value.as_ref(), Some(micros(ttl)))
+    }
+
+    /// Returns the time until `key` expires: `None` if it has no value, `Some(None)` if it does not expire.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`].
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// assert_eq!(store.ttl("session")?, None);
+    /// store.set("session", "ann")?;
+    /// assert_eq!(store.ttl("session")?, Some(None));
+    /// store.set_with_ttl("session", "ann", Duration::from_secs(60))?;
+    /// let left = store.ttl("session")?.flatten();
+    /// assert!(left.is_some_and(|left| left <= Duration::from_secs(60)));
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Option<Duration>>, Error> {
+        let inner = self.try_inner()?;
+        let entry = inner.get(Key::new(key.as_ref())?)?;
+        let left = |at: Time| Duration::from_micros(at.since(inner.now()).0);
+        Ok(entry.map(|entry| entry.expires.map(left)))
+    }
+
+    /// Syncs every server's log now, whatever the policy. Writes acknowledged before then survive a power loss, if the disk is
+    /// honest. Dropping the last clone does the same (unless the policy is `Never`), but cannot report an error.
     ///
     /// # Errors
     /// E120, E121: a log failed; its server takes no more writes until the store is opened again.
@@ -225,26 +238,26 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn sync(&self) -> Result<(), Error> {
-        Ok(self.try_shared()?.sync()?)
+        Ok(self.try_inner()?.sync()?)
     }
 
-    /// What opening the store found and did that whoever keeps data in it should know, a sentence each: an incomplete
-    /// last record that was dropped, a damaged file set aside, data that may be lost. Empty after a sound recovery.
+    /// Returns notes on what opening the store found and did, one sentence each: a torn last record that was dropped, a damaged
+    /// file that was set aside, data that may be lost. Empty after a clean recovery.
     ///
     /// ```
     /// let store = kvsim::KeyValueStore::new();
     /// assert!(store.recovery_notes().is_empty());
     /// ```
     pub fn recovery_notes(&self) -> &[String] {
-        &self.shared().notes
+        &self.inner().notes
     }
 
     fn write(&self, key: &[u8], value: &[u8], ttl: Option<Time>) -> Result<(), Error> {
         let key = Key::new(key)?;
-        let shared = self.try_shared()?;
-        let value = shared.check_value(value)?;
-        let _shared = shared.stripes.share(key.token());
-        Ok(shared.put(key, shared.entry(Some(value), ttl))?)
+        let inner = self.try_inner()?;
+        let value = inner.check_value(value)?;
+        let _shared = inner.stripes.share(key.token());
+        Ok(inner.put(key, inner.entry(Some(value), ttl))?)
     }
 }
 
@@ -256,8 +269,13 @@ impl Default for KeyValueStore {
 
 impl fmt::Debug for KeyValueStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let topology = self.owner.shared.inline.topology();
+        let topology = self.handle.inner.driver.topology();
         let servers = topology.record().members.iter().map(|member| &member.label);
         f.debug_struct("KeyValueStore").field("servers", &servers.collect::<Vec<_>>()).finish_non_exhaustive()
     }
+}
+
+/// Converts a lifetime to the store's unit. One that is too long for it never ends.
+fn micros(ttl: Duration) -> Time {
+    Time(u64::try_from(ttl.as_micros()).unwrap_or(u64::MAX))
 }

@@ -1,163 +1,143 @@
-//! Repair: the servers are compared and made equal. What all of them know to be deleted or expired is then given back.
+//! Repair and garbage collection: the servers are made equal, and then drop what all of them know to be deleted or expired.
 //!
-//! Until then it stays: to a server that missed the deletion the old value would look like the newest (see the floors of
-//! the storage). Upkeep sees to it while there is something of the kind, so that memory and disk follow what lives.
-
-use std::collections::BTreeSet;
+//! Until then a tombstone has to stay: otherwise an old value at a server that missed the deletion would look like the newest.
+//! A background thread repairs while there are tombstones or expiring values, so that memory and disk follow the live data.
 
 use super::inner::StoreInner;
+use super::locks::RingGuard;
 use crate::error::Error;
 use crate::node::Replica;
 use crate::protocol::ring_change::{Change, RingChange, TransferStats};
 use crate::sync::Arc;
-use crate::types::{Epoch, NodeId, Time};
+use crate::types::{Epoch, Time};
+
+/// The epoch, and the number of writes that missed a server. While both stay the same, equal servers stay equal.
+type WriteMark = (Epoch, u64);
 
 impl StoreInner {
-    /// For whoever holds the right to change the ring.
-    ///
-    /// E135: there is no server. E136: all are down.
-    pub(super) fn make_equal(&self) -> Result<TransferStats, Error> {
+    /// Makes the reachable servers equal. Fails if there is no server (E135), or all are down (E136).
+    pub fn repair(&self, _alone: &RingGuard) -> Result<TransferStats, Error> {
         let topology = self.settled_topology()?;
         if topology.record().members.is_empty() {
             return Err(Error::NoNodes);
         }
-        self.check_somebody_is_up(&topology)?;
-        // Who cannot be reached is told when it can.
-        let _ = self.inline.fence(&topology);
+        self.check_any_up(&topology)?;
+        // A server that cannot be reached gets the topology later.
+        let _ = self.driver.fence(&topology);
         let topology = self.changeable_topology()?;
-        let owing: Vec<NodeId> =
-            self.inline.nodes().up().filter(|replica| replica.has_foreign_data()).map(|replica| replica.id()).collect();
-        for node in owing {
-            // Too few of those who are to have it are there: it goes on owing it.
+        for node in self.servers_up(Replica::has_foreign_data) {
+            // If too few of the owners are there, the server keeps the data for a later hand-off.
             let _ = self.change(&topology, Change::HandOff(node), &mut |_, _| ());
         }
-        let returning = self.inline.nodes().faults().map(|switches| switches.returning().clone()).unwrap_or_default();
-        let moved = self.complete(
-            &topology,
-            RingChange::repair_before(topology.clone(), self.quiet_time(), self.inline.clock().now()),
-            &mut |_, _| (),
-        )?;
-        let equal: BTreeSet<NodeId> = returning.difference(&moved.left_out).copied().collect();
-        self.inline.change_faults(|switches| switches.caught_up(&equal));
+        let returning = self.driver.nodes().faults().map(|faults| faults.returning.clone()).unwrap_or_default();
+        let repair = RingChange::repair_before(Arc::clone(&topology), self.quiet_time(), self.now());
+        let moved = self.complete(&topology, repair, &mut |_, _| ())?;
+        let caught_up = &returning - &moved.left_out;
+        self.driver.change_faults(|faults| faults.returning.retain(|node| !caught_up.contains(node)));
         Ok(moved)
     }
 
-    /// Gives back what all servers know to be deleted or expired. They are made equal first, unless they were when `equal`
-    /// was told and have taken every write since. Returns what to tell the next time.
-    ///
-    /// For whoever holds the right to change the ring; errors as [`StoreInner::make_equal`].
-    fn collect_garbage(&self, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
-        let quiet = self.quiet_time();
-        let writes = self.writes();
-        if writes.is_none() || writes != equal {
-            return self.make_equal().map(|moved| writes.filter(|_| moved.left_out.is_empty()));
+    /// Lets the servers drop what is deleted or expired. Repairs them first, unless they were equal at the mark `equal` and
+    /// no write has missed one since. Returns the mark for the next call.
+    fn collect_garbage(&self, alone: &RingGuard, equal: Option<WriteMark>) -> Result<Option<WriteMark>, Error> {
+        let (quiet, mark) = (self.quiet_time(), self.write_mark());
+        if mark.is_none() || mark != equal {
+            return self.repair(alone).map(|moved| mark.filter(|_| moved.left_out.is_empty()));
         }
         let topology = self.settled_topology()?;
         self.complete(
             &topology,
-            RingChange::collect_garbage(topology.clone(), quiet, self.inline.clock().now()),
+            RingChange::collect_garbage(Arc::clone(&topology), quiet, self.now()),
             &mut |_, _| (),
         )?;
         Ok(equal)
     }
 
-    /// `None` while a server may lack something for another reason than a write that missed it.
-    fn writes(&self) -> Option<WriteMark> {
-        let (topology, nodes) = (self.inline.topology(), self.inline.nodes());
+    /// Returns `None` while a server may lack data for another reason than a write that missed it.
+    fn write_mark(&self) -> Option<WriteMark> {
+        let (topology, nodes) = (self.driver.topology(), self.driver.nodes());
         let is_sound = |replica: &Arc<Replica>| {
             !replica.has_foreign_data() && !replica.is_recovering() && replica.store().failure().is_none()
         };
         let are_sound = topology.stage().is_none() && nodes.faults().is_none() && nodes.iter().all(is_sound);
-        are_sound.then(|| WriteMark { epoch: topology.epoch(), missed: self.inline.missed() })
+        are_sound.then(|| (topology.epoch(), self.driver.missed()))
     }
 
-    /// A time before which no write is under way: each is acknowledged, or has a later version. A floor at that time refuses
-    /// none of them, neither at all of its replicas nor at some.
+    /// Returns a time before which no write is under way: each has ended, or has a later version. A floor at that time
+    /// refuses no write at any replica.
     fn quiet_time(&self) -> Time {
-        let time = self.inline.clock().version().time;
+        let time = self.driver.clock().version().time;
         self.stripes.wait_for_writes();
         time
     }
 
-    /// How many versions all servers hold, and how many of them a repair may give back, now or when they have expired.
-    fn held_and_gc_candidates(&self) -> (u64, u64) {
-        let nodes = self.inline.nodes();
-        let each = nodes.iter().map(|replica| replica.store().gc_counts());
-        each.fold((0, 0), |(held, gc_candidates), of_server| (held + of_server.0, gc_candidates + of_server.1))
+    /// Returns the entries on all servers, and how many of them are garbage, or will be when they expire.
+    fn gc_counts(&self) -> (u64, u64) {
+        let nodes = self.driver.nodes();
+        nodes.iter().map(|replica| replica.store().gc_counts()).fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1))
     }
 }
 
-/// As long as this stays the same, every server has taken every write that it should have.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct WriteMark {
-    epoch: Epoch,
-    /// See [`InlineDriver::missed`](crate::embedded::inline::InlineDriver::missed).
-    missed: u64,
-}
-
-/// When upkeep repairs.
+/// Decides when the background thread collects garbage.
 #[derive(Debug, Default)]
-pub(super) struct GcSchedule {
-    /// When all servers were last made equal.
+pub struct GcSchedule {
+    /// The mark at which all servers were last equal.
     equal: Option<WriteMark>,
-    /// How many versions the last repair left that a later one may give back.
+    /// The garbage that the last pass left for a later one.
     left: u64,
-    /// Until then there have to be many more than that.
-    rests_until: Time,
-    /// The most versions held since memory was last given back to the system.
-    most: u64,
-    /// How many were held at the last step.
+    /// Before this time, a pass needs much more garbage than that.
+    next_pass: Time,
+    /// The most entries held since memory was last returned to the system.
+    peak: u64,
+    /// The entries held at the last step.
     held: u64,
 }
 
 impl GcSchedule {
-    /// Repairs if it is time to.
-    pub(super) fn step(&mut self, shared: &StoreInner) {
-        let ((held, gc_candidates), started) = (shared.held_and_gc_candidates(), shared.inline.clock().now());
-        self.most = self.most.max(held);
+    /// Collects garbage, and returns free memory to the system, if either is due.
+    pub fn step(&mut self, inner: &StoreInner) {
+        let ((held, garbage), started) = (inner.gc_counts(), inner.now());
         let is_falling = held < self.held;
-        self.held = held;
-        if !is_falling && self.most - held > (held + FEW) / FREE_PARTS {
-            self.most = held;
+        (self.peak, self.held) = (self.peak.max(held), held);
+        if !is_falling && self.peak - held > (held + FEW) / FREE_PARTS {
+            self.peak = held;
             return_free_memory();
         }
-        // Each pass looks at all versions: to wait for a part of them bounds what it takes for each that goes.
+        // A pass looks at all entries. Waiting until a part of them is garbage bounds the cost for each one that goes.
         let many = self.left * MANY_TIMES + held / HELD_PARTS + FEW;
-        if gc_candidates == 0 || started < self.rests_until && gc_candidates <= many {
+        if garbage == 0 || started < self.next_pass && garbage <= many {
             return;
         }
-        let Some(_alone) = shared.ring_lock.try_for_upkeep() else { return };
-        // Where a log has failed it tells so to whoever writes next.
-        self.equal = shared.collect_garbage(self.equal.take()).ok().flatten();
-        let ended = shared.inline.clock().now();
-        self.left = shared.held_and_gc_candidates().1;
-        self.rests_until = ended.plus(Time(ended.since(started).0 * REST_TIMES).max(REST));
+        let Some(alone) = inner.ring_lock.try_in_background() else { return };
+        // A log that has failed reports it to the next writer.
+        self.equal = inner.collect_garbage(&alone, self.equal).ok().flatten();
+        let ended = inner.now();
+        self.left = inner.gc_counts().1;
+        self.next_pass = ended.plus(Time(ended.since(started).0 * PAUSE_TIMES).max(MIN_PAUSE));
     }
 }
 
-/// The C library keeps what many small pieces took, for pieces to come: 600 MB after a million keys that lived briefly.
-#[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
-#[expect(unsafe_code, reason = "it takes a call of the C library to give memory back")]
+/// Returns free memory to the system. glibc keeps it for reuse: 600 MB after a million short-lived keys. Other allocators
+/// return it by themselves.
 fn return_free_memory() {
-    // SAFETY: it may be called at any time, from any thread, and touches only what is free.
-    unsafe { libc::malloc_trim(0) };
+    #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
+    #[expect(unsafe_code, reason = "it takes a call of the C library to give memory back")]
+    // SAFETY: it may be called at any time, from any thread, and touches only free memory.
+    let _ = unsafe { libc::malloc_trim(0) };
 }
 
-/// Others give it back by themselves.
-#[cfg(not(all(target_os = "linux", target_env = "gnu", not(miri))))]
-fn return_free_memory() {}
-
-/// Versions that are not worth a repair of their own.
+/// So many entries are not worth a pass of their own.
 const FEW: u64 = if cfg!(shuttle) { 2 } else { 20_000 };
-/// Twice as many as were left are worth one at once, if they are also this part of all that is held.
+/// A pass starts early if the garbage exceeds this multiple of what the last pass left, plus a part of all entries.
 const MANY_TIMES: u64 = 2;
+/// That part is one in so many.
 const HELD_PARTS: u64 = 8;
-/// Memory is given back once as many versions are gone as this part of those that are left.
+/// Memory is returned once the entries that are gone exceed one in so many of those that are left.
 const FREE_PARTS: u64 = 8;
-/// Else repairs take a twentieth of the time at most,
-const REST_TIMES: u64 = 20;
-/// and there is one every so often.
-const REST: Time = Time(10 * Time::SECOND.0);
+/// The pause after a pass is so many times its duration, so that passes take at most a twentieth of the time.
+const PAUSE_TIMES: u64 = 20;
+/// The shortest pause after a pass.
+const MIN_PAUSE: Time = Time(10 * Time::SECOND.0);
 
 #[cfg(test)]
 mod tests;

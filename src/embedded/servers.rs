@@ -1,33 +1,35 @@
-//! Servers that come and go.
+//! Adds and removes servers, and clears the store: the calls that change the topology.
 
 use std::collections::BTreeSet;
 
 use super::inner::StoreInner;
-use super::ring_lock::RingGuard;
-use super::{Error, KeyValueStore, listing, open};
+use super::locks::RingGuard;
+use super::{Error, KeyValueStore, listing};
 use crate::error::Error as ClusterError;
 use crate::node::Replica;
 use crate::protocol::message::Request;
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange, TransferStats};
 use crate::ring::Member;
 use crate::storage::log::Log;
-use crate::sync::Arc;
-use crate::sync::thread;
+use crate::sync::atomic::Ordering;
+use crate::sync::{Arc, thread};
 use crate::topology::{Topology, TopologyRecord};
 use crate::types::{Key, MAX_NODES, MAX_VNODES, NodeId, check_label};
 
-/// Sees what a ring change asks of whom.
-pub(crate) type RequestHook<'a> = &'a mut dyn FnMut(NodeId, &Request);
+/// Is called with each request of a ring change, and its receiver.
+type RequestHook<'a> = &'a mut dyn FnMut(NodeId, &Request);
+/// The data that a ring change moved, or its error.
+type ChangeResult<T = TransferStats> = Result<T, ClusterError>;
 
 impl KeyValueStore {
-    /// Adds a server and waits until it holds its share of the keys. True if it was added; false if it was there.
-    /// Ring changes of other threads end first.
+    /// Adds a server and waits until it holds its share of the keys. Returns false if it was there already. Ring
+    /// changes of other threads end first.
     ///
-    /// Other threads read and write meanwhile, and none of their calls fails by it. Only the keys that the new server
+    /// Other threads read and write meanwhile, and none of their calls fails because of it. Only the keys that the new server
     /// gains are copied.
     ///
     /// # Errors
-    /// E132: not a name (1 to 63 of `A-Z a-z 0-9 . _ -`). E134: another server's name differs in case only. E401:
+    /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`). E134: another server's name differs in case only. E401:
     /// there are 1,024 servers. E120 to E122: its log cannot be made. The servers are as before. E120 or E121 also when
     /// another server's log has failed, so that the change can neither end nor be undone: opening the store again ends it.
     ///
@@ -42,7 +44,7 @@ impl KeyValueStore {
         self.add_weighted_server(label, 1.0)
     }
 
-    /// As [`add_server`](KeyValueStore::add_server), for a server that takes `weight` times the keys of one of weight
+    /// Like [`add_server`](KeyValueStore::add_server), for a server that takes `weight` times the keys of one of weight
     /// 1. Its tokens, `weight` times those of the [builder](super::Builder::tokens), are rounded and kept within 1 to 4,096.
     ///
     /// # Errors
@@ -58,11 +60,11 @@ impl KeyValueStore {
     /// ```
     pub fn add_weighted_server(&self, label: &str, weight: f64) -> Result<bool, Error> {
         check_joiner(label, weight)?;
-        let shared = self.try_shared()?;
-        Ok(shared.add(&shared.ring_lock.wait(), label, weight, &mut |_, _| ())?.is_some())
+        let inner = self.try_inner()?;
+        Ok(inner.add(&inner.ring_lock.wait(), label, weight, &mut |_, _| ())?.is_some())
     }
 
-    /// As [`add_server`](KeyValueStore::add_server), but it does not wait for ring changes of other threads.
+    /// Like [`add_server`](KeyValueStore::add_server), but it does not wait for ring changes of other threads.
     ///
     /// # Errors
     /// E301: another thread is changing the ring; nothing was changed. Others as for
@@ -78,23 +80,18 @@ impl KeyValueStore {
         Ok(self.join(label, 1.0, &mut |_, _| ())?.is_some())
     }
 
-    /// As [`try_add_server`](KeyValueStore::try_add_server), with a weight: what moved, or `None` if the server was there.
-    /// `watch` sees what is asked of whom.
-    pub(crate) fn join(
-        &self,
-        label: &str,
-        weight: f64,
-        watch: RequestHook<'_>,
-    ) -> Result<Option<TransferStats>, ClusterError> {
+    /// Like [`try_add_server`](KeyValueStore::try_add_server), with a weight. Returns what moved, or `None` if the server was
+    /// there already.
+    pub(crate) fn join(&self, label: &str, weight: f64, hook: RequestHook) -> ChangeResult<Option<TransferStats>> {
         check_joiner(label, weight)?;
-        let shared = self.try_shared()?;
-        shared.add(&shared.try_ring_lock()?, label, weight, watch)
+        let inner = self.try_inner()?;
+        inner.add(&inner.try_ring_lock()?, label, weight, hook)
     }
 
-    /// Removes a server once the others hold everything it held. True if it was removed; false if there was none of
-    /// that name. Ring changes of other threads end first.
+    /// Removes a server once the others hold everything it held. Returns false if there was no server of that
+    /// name. Ring changes of other threads end first.
     ///
-    /// Other threads read and write meanwhile, and none of their calls fails by it. Its files are removed too.
+    /// Other threads read and write meanwhile, and none of their calls fails because of it. Its files are removed too.
     ///
     /// # Errors
     /// E302: it is the last server and holds keys. The servers are as before. E120, E121: its log, or that of a server that
@@ -112,11 +109,11 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn remove_server(&self, label: &str) -> Result<bool, Error> {
-        let shared = self.try_shared()?;
-        was_there(shared.remove(&shared.ring_lock.wait(), &[label], false, &mut |_, _| ()))
+        let inner = self.try_inner()?;
+        was_there(inner.remove(&inner.ring_lock.wait(), &[label], false, &mut |_, _| ()))
     }
 
-    /// As [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes of other threads.
+    /// Like [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes of other threads.
     ///
     /// # Errors
     /// E301: another thread is changing the ring; nothing was changed. Others as for
@@ -133,21 +130,16 @@ impl KeyValueStore {
         was_there(self.leave(&[label], false, &mut |_, _| ()))
     }
 
-    /// As [`try_remove_server`](KeyValueStore::try_remove_server), for servers that leave together: what moved. Those that are
-    /// down leave by `force` only, and the others copy among themselves; several leave only when all are down.
+    /// Like [`try_remove_server`](KeyValueStore::try_remove_server), for servers that leave together. Returns what moved.
     ///
-    /// E133: there is no server of that name. E136: one is down, or, of several, up; or all there are.
-    pub(crate) fn leave(
-        &self,
-        labels: &[impl AsRef<str>],
-        force: bool,
-        watch: RequestHook<'_>,
-    ) -> Result<TransferStats, ClusterError> {
-        let shared = self.try_shared()?;
-        shared.remove(&shared.try_ring_lock()?, labels, force, watch)
+    /// A server that is down leaves only by `force`; the others then copy among themselves. Several servers leave together only
+    /// if all of them are down. Fails if a name is unknown (E133), if these rules are broken, or if all servers are down (E136).
+    pub(crate) fn leave(&self, labels: &[impl AsRef<str>], force: bool, hook: RequestHook) -> ChangeResult {
+        let inner = self.try_inner()?;
+        inner.remove(&inner.try_ring_lock()?, labels, force, hook)
     }
 
-    /// The servers' names, in order. One that is being added or removed counts as before until that has ended.
+    /// Returns the servers' names, sorted. A server that is being added or removed counts as before until that has ended.
     ///
     /// ```
     /// let store = kvsim::KeyValueStore::new();
@@ -157,13 +149,13 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn servers(&self) -> Vec<String> {
-        let topology = self.shared().inline.topology();
+        let topology = self.inner().driver.topology();
         let mut labels: Vec<String> = topology.record().members.iter().map(|member| member.label.to_string()).collect();
         labels.sort_unstable();
         labels
     }
 
-    /// How many servers there are.
+    /// Returns the number of servers.
     ///
     /// ```
     /// let store = kvsim::KeyValueStore::new();
@@ -172,13 +164,13 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn server_count(&self) -> usize {
-        self.shared().inline.topology().record().members.len()
+        self.inner().driver.topology().record().members.len()
     }
 
-    /// The server a key belongs to first: the head of its preference list.
+    /// Returns the primary server of a key: the first in its preference list.
     ///
     /// # Errors
-    /// E130: not a key. E135: no server.
+    /// E130: the key is outside the limits. E135: there is no server.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -190,10 +182,10 @@ impl KeyValueStore {
         self.servers_for_key(key)?.into_iter().next().ok_or_else(|| ClusterError::NoNodes.into())
     }
 
-    /// The servers that hold a key, in the order of its preference list.
+    /// Returns the servers that hold a key, in the order of its preference list.
     ///
     /// # Errors
-    /// E130: not a key. E135: no server.
+    /// E130: the key is outside the limits. E135: there is no server.
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -203,7 +195,7 @@ impl KeyValueStore {
     /// ```
     pub fn servers_for_key(&self, key: impl AsRef<[u8]>) -> Result<Vec<String>, Error> {
         let token = Key::new(key.as_ref())?.token();
-        let topology = self.try_shared()?.inline.topology();
+        let topology = self.try_inner()?.driver.topology();
         let replicas = topology.replicas(token).as_slice();
         if replicas.is_empty() {
             return Err(ClusterError::NoNodes.into());
@@ -211,286 +203,287 @@ impl KeyValueStore {
         Ok(replicas.iter().filter_map(|node| topology.label(*node)).map(|label| label.to_string()).collect())
     }
 
-    /// How far the ring change under way has come, in percent; `None` while there is none.
+    /// Returns the progress of the ring change under way, in percent, or `None` if there is none.
     ///
     /// ```
     /// let store = kvsim::KeyValueStore::new();
     /// assert_eq!(store.ring_change(), None);
     /// ```
     pub fn ring_change(&self) -> Option<u8> {
-        let shared = self.shared();
-        shared.inline.topology().stage().map(|_| shared.progress())
+        let inner = self.inner();
+        inner.driver.topology().stage().map(|_| inner.progress())
+    }
+
+    /// Removes all data and all servers, once ring changes of other threads have ended. Calls of other threads meanwhile
+    /// find no server (E135).
+    ///
+    /// # Errors
+    /// E136: a server's log has failed, so the server may be back when the store is opened again.
+    ///
+    /// ```
+    /// let store = kvsim::KeyValueStore::new();
+    /// store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// store.clear()?;
+    /// assert_eq!(store.server_count(), 0);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn clear(&self) -> Result<(), Error> {
+        let inner = self.try_inner()?;
+        let _alone = inner.ring_lock.wait();
+        let topology = inner.changeable_topology()?;
+        inner.publish_empty_ring(&topology)?;
+        topology.record().members.iter().for_each(|member| inner.retire(member.id, &member.label));
+        Ok(())
+    }
+
+    /// Removes all keys, once ring changes of other threads have ended; the servers stay. Writes that run at the same time
+    /// may be kept or not; those that begin after it returned are kept.
+    ///
+    /// # Errors
+    /// E136: a server's log has failed.
+    ///
+    /// ```
+    /// let store = kvsim::KeyValueStore::new();
+    /// store.add_server("node1")?;
+    /// store.set("apple", "red")?;
+    /// store.clear_data()?;
+    /// assert!(store.is_empty());
+    /// assert_eq!(store.server_count(), 1);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn clear_data(&self) -> Result<(), Error> {
+        let inner = self.try_inner()?;
+        Ok(inner.clear_data(&inner.ring_lock.wait())?)
     }
 }
 
 impl StoreInner {
-    fn add(
-        &self,
-        _alone: &RingGuard<'_>,
-        label: &str,
-        weight: f64,
-        watch: RequestHook<'_>,
-    ) -> Result<Option<TransferStats>, ClusterError> {
+    /// Returns `None` if the server is there already.
+    fn add(&self, _: &RingGuard, label: &str, weight: f64, hook: RequestHook) -> ChangeResult<Option<TransferStats>> {
         let topology = self.changeable_topology()?;
-        if let Some(member) = topology.find(label) {
-            return if *member.label == *label { Ok(None) } else { Err(exists(member)) };
+        match topology.find(label) {
+            Some(member) if *member.label == *label => return Ok(None),
+            Some(member) => return Err(ClusterError::NodeExists { label: member.label.to_string() }),
+            None => self.check_any_up(&topology)?,
         }
-        self.check_somebody_is_up(&topology)?;
-        let record = topology.record();
-        if record.members.len() >= MAX_NODES {
-            let given = record.members.len() + 1;
+        let (record, given) = (topology.record(), topology.record().members.len() + 1);
+        if given > MAX_NODES {
             return Err(ClusterError::Setting { setting: "servers", given, least: 0, most: MAX_NODES });
         }
-        let member = Member { id: record.next_node, label: Arc::from(label), vnodes: vnodes(record.vnodes, weight) };
-        let replica = open::joiner(self, &member, &topology).inspect_err(|_| self.remove_directory(label))?;
-        self.inline.insert(Arc::new(replica));
-        let node = member.id;
-        let moved = self.change(&topology, Change::Add(member), watch);
-        let moved = moved.inspect_err(|_| self.retire_if_known(node, label))?;
-        // Where it fails FORMAT is brought up to date at the next opening.
-        self.note_nodes();
+        // The cast saturates.
+        let vnodes = ((f64::from(record.vnodes) * weight).round() as u16).clamp(1, MAX_VNODES);
+        let member = Member { id: record.next_node, label: Arc::from(label), vnodes };
+        self.driver.insert(Arc::new(self.open_joiner(&member).inspect_err(|_| self.remove_directory(label))?));
+        let moved = self.change(&topology, Change::Add(member), hook);
+        let moved = moved.inspect_err(|_| self.retire_if_known(record.next_node, label))?;
+        // If this fails, the next opening brings FORMAT up to date.
+        self.update_manifest();
         Ok(Some(moved))
     }
 
-    fn remove(
-        &self,
-        _alone: &RingGuard<'_>,
-        labels: &[impl AsRef<str>],
-        force: bool,
-        watch: RequestHook<'_>,
-    ) -> Result<TransferStats, ClusterError> {
+    fn remove(&self, _: &RingGuard, labels: &[impl AsRef<str>], force: bool, hook: RequestHook) -> ChangeResult {
         let topology = self.changeable_topology()?;
-        let members =
-            labels.iter().map(|label| self.member(&topology, label.as_ref())).collect::<Result<Vec<_>, _>>()?;
-        let Some(first) = members.first() else { return Err(ClusterError::NoNodes) };
-        let label = first.label.to_string();
+        let members = labels.iter().map(|label| self.member(label.as_ref())).collect::<Result<Vec<_>, _>>()?;
+        let label = members.first().ok_or(ClusterError::NoNodes)?.label.to_string();
         let leavers: BTreeSet<NodeId> = members.iter().map(|member| member.id).collect();
-        let up = members.iter().find(|member| !self.inline.nodes().is_down(member.id));
-        let moved = match up {
-            Some(up) if leavers.len() > 1 => return Err(ClusterError::LeavingNodeUp { label: up.label.to_string() }),
-            None if !force => return Err(ClusterError::LeavingNodeDown { label }),
-            None if leavers.len() == topology.record().members.len() => return Err(ClusterError::NodeDown { label }),
+        let are_all = leavers.len() == topology.record().members.len();
+        let moved = match members.iter().find(|member| !self.driver.nodes().is_down(member.id)) {
+            Some(up) if leavers.len() > 1 => Err(ClusterError::LeavingNodeUp { label: up.label.to_string() }),
+            Some(_) if are_all => self.remove_last(&topology, label),
+            Some(leaver) => self.change(&topology, Change::Remove(leaver.id), hook),
+            None if !force => Err(ClusterError::LeavingNodeDown { label }),
+            None if are_all => Err(ClusterError::NodeDown { label }),
             None => {
-                let removed = self.change(&topology, Change::ForceRemove(leavers), watch);
-                removed.map_err(|error| self.of_dead(error, labels))?
+                self.change(&topology, Change::ForceRemove(leavers), hook).map_err(|error| self.advise(error, labels))
             }
-            Some(_) if topology.record().members.len() == 1 => {
-                self.remove_last(&topology, &label)?;
-                TransferStats::default()
-            }
-            Some(last) => self.change(&topology, Change::Remove(last.id), watch)?,
-        };
+        }?;
         members.iter().for_each(|member| self.retire(member.id, &member.label));
         Ok(moved)
     }
 
-    /// The member called `label`; E133 where there is none.
-    pub(super) fn member(&self, topology: &Topology, label: &str) -> Result<Member, ClusterError> {
+    /// Removes the last server, if it has no keys. No write runs between the count and the fence, so the count decides,
+    /// and a refusal is invisible to other threads. Writes that waited are refused by the fence.
+    fn remove_last(&self, topology: &Topology, label: String) -> ChangeResult {
+        let _alone = self.stripes.own_all();
+        if let keys @ 1.. = listing::count(self) {
+            return Err(ClusterError::LastCopy { label, keys });
+        }
+        // A log that has failed could not record that its server is gone.
+        self.sync()?;
+        self.publish_empty_ring(topology).map(|()| TransferStats::default())
+    }
+
+    /// Improves the `error` of a forced removal that needed another server that is down: that one could leave too.
+    fn advise(&self, error: ClusterError, leavers: &[impl AsRef<str>]) -> ClusterError {
+        let is_down = |label| self.member(label).is_ok_and(|member| self.driver.nodes().is_down(member.id));
+        match &error {
+            ClusterError::ChangeAborted { label }
+                if is_down(label) && leavers.len() + 1 != self.topology().record().members.len() =>
+            {
+                let leavers = leavers.iter().map(|leaver| leaver.as_ref().to_owned()).chain([label.clone()]).collect();
+                ClusterError::ReceiverDown { label: label.clone(), leavers }
+            }
+            _ => error,
+        }
+    }
+
+    pub fn clear_data(&self, _: &RingGuard) -> ChangeResult<()> {
+        let topology = self.changeable_topology()?;
+        if topology.record().members.is_empty() {
+            return Ok(());
+        }
+        self.check_any_up(&topology)?;
+        self.change(&topology, Change::Clear(self.driver.clock().version()), &mut |_, _| ()).map(drop)
+    }
+
+    /// Publishes a topology without members, without moving any data, and brings every server to it.
+    fn publish_empty_ring(&self, topology: &Topology) -> ChangeResult<()> {
+        let next = Arc::new(Topology::new(TopologyRecord { members: Vec::new(), ..topology.next_record() }));
+        self.driver.fence(&next).map_err(|node| self.aborted(node, topology))
+    }
+
+    /// Returns the member called `label`. Fails with E133 if there is none.
+    pub fn member(&self, label: &str) -> Result<Member, ClusterError> {
+        let topology = self.driver.topology();
         let member = topology.find(label).filter(|member| *member.label == *label);
         let known = || topology.nodes().into_iter().map(|member| member.label.to_string()).collect();
         member.cloned().ok_or_else(|| ClusterError::UnknownNode { label: label.to_owned(), known: known() })
     }
 
-    /// E136 where there are servers, and all are down: no log would know of a change.
-    pub(super) fn check_somebody_is_up(&self, topology: &Topology) -> Result<(), ClusterError> {
-        let nodes = self.inline.nodes();
-        match topology.record().members.first() {
-            Some(first) if nodes.up().next().is_none() => {
-                Err(ClusterError::NodeDown { label: first.label.to_string() })
-            }
-            _ => Ok(()),
-        }
+    /// Returns the servers that are up and that `selects` accepts.
+    pub fn servers_up(&self, selects: impl Fn(&Replica) -> bool) -> Vec<NodeId> {
+        self.driver.nodes().up().filter(|replica| selects(replica)).map(|replica| replica.id()).collect()
     }
 
-    /// Why the dead that are called `leavers` could not be removed: another is down too.
-    fn of_dead(&self, error: ClusterError, leavers: &[impl AsRef<str>]) -> ClusterError {
-        let ClusterError::ChangeAborted { label } = error else { return error };
-        let topology = self.inline.topology();
-        let is_down = self.member(&topology, &label).is_ok_and(|member| self.inline.nodes().is_down(member.id));
-        if !is_down || leavers.len() + 1 == topology.record().members.len() {
-            return ClusterError::ChangeAborted { label };
-        }
-        let leavers = leavers.iter().map(|leaver| leaver.as_ref().to_owned()).chain([label.clone()]).collect();
-        ClusterError::ReceiverDown { label, leavers }
+    /// Fails with E136 if there are servers and all are down: no log would record a change.
+    pub fn check_any_up(&self, topology: &Topology) -> Result<(), ClusterError> {
+        let first = topology.record().members.first().filter(|_| self.driver.nodes().up().next().is_none());
+        first.map_or(Ok(()), |first| Err(ClusterError::NodeDown { label: first.label.to_string() }))
     }
 
-    /// The topology from which a change may start. An error while a server is kept that no topology names, because no
-    /// log can take down that it is gone: when one can, or the store is opened again, it is told whether it is.
-    pub(super) fn changeable_topology(&self) -> Result<Arc<Topology>, ClusterError> {
+    /// Returns the topology from which a change may start.
+    ///
+    /// Fails while a server is kept that no topology names, because no log could record that it is gone. That is settled
+    /// once a log works again, or the store is opened again.
+    pub fn changeable_topology(&self) -> ChangeResult<Arc<Topology>> {
         let topology = self.settled_topology()?;
         let is_kept = |replica: &&Arc<Replica>| topology.label(replica.id()).is_none();
-        let kept: Vec<Arc<Replica>> = self.inline.nodes().iter().filter(is_kept).cloned().collect();
-        for (node, known) in kept.into_iter().map(|replica| (replica.id(), replica.topology())) {
-            // It knows itself by the change that came to nothing.
-            known.label(node).inspect(|label| self.retire_if_known(node, label));
-        }
-        let nodes = self.inline.nodes();
-        let Some(kept) = nodes.iter().find(is_kept) else {
-            return Ok(topology);
-        };
+        // Such a server knows its label from the change that failed.
+        let with_label = |replica: &Arc<Replica>| Some((replica.id(), replica.topology().label(replica.id())?.clone()));
+        let kept: Vec<_> = self.driver.nodes().iter().filter(is_kept).filter_map(with_label).collect();
+        kept.iter().for_each(|(node, label)| self.retire_if_known(*node, label));
+        let nodes = self.driver.nodes();
+        let Some(kept) = nodes.iter().find(is_kept) else { return Ok(topology) };
         let failure = nodes.iter().find_map(|replica| replica.store().failure());
         Err(failure.map_or_else(|| self.aborted(kept.id(), &topology), ClusterError::Storage))
     }
 
-    /// The topology, with no change under way: one that was interrupted, by a panic or the end of the process, is ended
-    /// first, and the server that it leaves behind goes. For whoever holds the right to change it.
-    pub(super) fn settled_topology(&self) -> Result<Arc<Topology>, ClusterError> {
-        let found = Arc::clone(&self.inline.topology());
-        if found.stage().is_none() {
-            return Ok(found);
-        }
-        let change = RingChange::resume(Arc::clone(&found), self.inline.clock().now());
-        // Aborted is ended too: the old ring is in force.
-        self.drive(change, &mut |_, _| ()).map_err(|silent| self.held_up(silent, &found))?;
-        let settled = Arc::clone(&self.inline.topology());
-        for member in found.nodes().iter().filter(|member| settled.label(member.id).is_none()) {
-            self.retire(member.id, &member.label);
-        }
-        Ok(settled)
-    }
-
-    pub(super) fn change(
-        &self,
-        topology: &Arc<Topology>,
-        change: Change,
-        watch: RequestHook<'_>,
-    ) -> Result<TransferStats, ClusterError> {
-        self.complete(topology, RingChange::new(Arc::clone(topology), change, self.inline.clock().now()), watch)
-    }
-
-    /// Runs a change of `topology` to its end, which must not be the old ring.
-    pub(super) fn complete(
-        &self,
-        topology: &Topology,
-        change: RingChange,
-        watch: RequestHook<'_>,
-    ) -> Result<TransferStats, ClusterError> {
-        match self.drive(change, watch) {
-            Ok(ChangeOutcome::Complete(moved)) => Ok(moved),
-            Ok(ChangeOutcome::Aborted { silent }) => Err(self.aborted(silent, topology)),
-            Err(silent) => Err(self.held_up(silent, topology)),
-        }
-    }
-
-    /// The change stays under way: E301 where a switch explains it, else as [`StoreInner::aborted`].
-    fn held_up(&self, silent: NodeId, topology: &Topology) -> ClusterError {
-        let (nodes, percent) = (self.inline.nodes(), self.progress());
-        match nodes.faults() {
-            Some(switches) if switches.is_down(silent) => {
-                let label =
-                    topology.label(silent).map_or_else(|| "the new server".to_owned(), |label| label.to_string());
-                ClusterError::ChangeBlocked { label, percent }
+    /// Returns the topology with no change under way. A change that a panic or a crash interrupted is ended first, and the
+    /// server that it leaves behind is removed. The caller must hold the right to change the ring.
+    pub fn settled_topology(&self) -> ChangeResult<Arc<Topology>> {
+        let found = self.topology();
+        if found.stage().is_some() {
+            // An abort ends it too: the old ring is then in force.
+            self.drive(&found, RingChange::resume(Arc::clone(&found), self.now()), &mut |_, _| ())?;
+            for member in found.nodes().iter().filter(|member| self.topology().label(member.id).is_none()) {
+                self.retire(member.id, &member.label);
             }
-            Some(switches) if !switches.partitions().is_empty() => {
-                let why = "no node reaches enough of the others".to_owned();
-                let remedy = "end the partition (at the prompt: heal)".to_owned();
-                ClusterError::ChangeHasNoLeader { percent, why, remedy }
+        }
+        Ok(self.topology())
+    }
+
+    /// Runs `change` on `topology` to its end. An abort is an error.
+    pub fn change(&self, topology: &Arc<Topology>, change: Change, hook: RequestHook) -> ChangeResult {
+        self.complete(topology, RingChange::new(Arc::clone(topology), change, self.now()), hook)
+    }
+
+    /// Like [`StoreInner::change`], for a machine that the caller has made.
+    pub fn complete(&self, topology: &Topology, change: RingChange, hook: RequestHook) -> ChangeResult {
+        match self.drive(topology, change, hook)? {
+            ChangeOutcome::Complete(moved) => Ok(moved),
+            ChangeOutcome::Aborted { silent } => Err(self.aborted(silent, topology)),
+        }
+    }
+
+    /// Runs a change. After an error it stays under way: E301 if an injected fault explains that.
+    fn drive(&self, topology: &Topology, change: RingChange, hook: RequestHook) -> ChangeResult<ChangeOutcome> {
+        self.progress.store(0, Ordering::Relaxed);
+        let outcome =
+            self.driver.change(change, |change| self.progress.store(change.percent(), Ordering::Relaxed), hook);
+        outcome.map_err(|silent| match self.driver.nodes().faults() {
+            Some(faults) if faults.is_down(silent) => {
+                ClusterError::ChangeBlocked { label: label_in(topology, silent), percent: self.progress() }
             }
+            Some(faults) if !faults.partitions().is_empty() => ClusterError::ChangeHasNoLeader {
+                percent: self.progress(),
+                why: "no node reaches enough of the others".to_owned(),
+                remedy: "end the partition (at the prompt: heal)".to_owned(),
+            },
             _ => self.aborted(silent, topology),
-        }
+        })
     }
 
-    fn drive(&self, change: RingChange, watch: RequestHook<'_>) -> Result<ChangeOutcome, NodeId> {
-        self.set_progress(0);
-        self.inline.change(change, |change| self.set_progress(change.percent()), watch)
+    /// Returns the error of a change that needed the server `silent`: the failure of its log, or else E136.
+    pub fn aborted(&self, silent: NodeId, topology: &Topology) -> ClusterError {
+        let failure = self.driver.nodes().get(silent).and_then(|replica| replica.store().failure());
+        failure.map_or(ClusterError::ChangeAborted { label: label_in(topology, silent) }, ClusterError::Storage)
     }
 
-    /// E136, or what the node's log itself has to say.
-    pub(super) fn aborted(&self, silent: NodeId, topology: &Topology) -> ClusterError {
-        let failure = self.inline.nodes().get(silent).and_then(|replica| replica.store().failure());
-        let label = topology.label(silent).map_or_else(|| "the new server".to_owned(), |label| label.to_string());
-        failure.map_or(ClusterError::ChangeAborted { label }, ClusterError::Storage)
-    }
-
-    /// The last server goes only without keys. No write is under way from the count to the fence: the count decides,
-    /// and where it refuses nobody has seen anything. Writes that waited are refused by the fence.
-    fn remove_last(&self, topology: &Topology, label: &str) -> Result<(), ClusterError> {
-        let _alone = self.stripes.own_all();
-        match listing::count(self) {
-            0 => {}
-            keys => return Err(ClusterError::LastCopy { label: label.to_owned(), keys }),
-        }
-        // A log that has failed could not hold the word that its server is gone.
-        self.sync()?;
-        self.fence_out(topology)
-    }
-
-    /// Publishes a topology without members at once, without moving anything, and brings every node to it.
-    pub(super) fn fence_out(&self, topology: &Topology) -> Result<(), ClusterError> {
-        let record = topology.record();
-        let epoch = record.epoch.next();
-        let next = Arc::new(Topology::new(TopologyRecord { epoch, members: Vec::new(), ..record.clone() }));
-        self.inline.fence(&next).map_err(|node| self.aborted(node, topology))
-    }
-
-    /// After a join that failed. Aborted, it has left a node that never joined; but where the other logs could not take
-    /// down the abort they name it, and it must be there when the store is opened again. Stuck, the join needs it.
+    /// Removes a server whose join has failed, if another log has recorded the abort. Otherwise the other logs still name
+    /// the server, and it must be there when the store is opened again. A join that is stuck still needs it too.
     fn retire_if_known(&self, node: NodeId, label: &str) {
-        let topology = Arc::clone(&self.inline.topology());
+        let topology = self.topology();
         let is_known = || {
-            let nodes = self.inline.nodes();
-            let mut others = nodes.iter().filter(|replica| replica.id() != node).peekable();
-            let knows = |replica: &Arc<Replica>| {
-                let store = replica.store();
-                store.epoch() >= topology.epoch() && store.sync().is_ok()
-            };
-            others.peek().is_none() || others.any(knows)
+            let nodes = self.driver.nodes();
+            let mut others = nodes.iter().filter(|other| other.id() != node).map(|other| other.store()).peekable();
+            others.peek().is_none() || others.any(|store| store.epoch() >= topology.epoch() && store.sync().is_ok())
         };
         if topology.label(node).is_none() && is_known() {
             self.retire(node, label);
         }
     }
 
-    /// Takes a server away that no topology names any more, with its files. Waits for the calls that still have it at
-    /// hand: nothing may write to its directory once it is removed, for the name may be given again.
-    pub(super) fn retire(&self, node: NodeId, label: &str) {
-        let Some(mut replica) = self.inline.withdraw(node) else { return };
-        while let Err(shared) = Arc::try_unwrap(replica) {
-            replica = shared;
+    /// Removes a server that no topology names any more, with its files. Waits for the calls that still use it: nothing
+    /// may write to its folder afterwards, because the name may be given again.
+    pub fn retire(&self, node: NodeId, label: &str) {
+        let Some(mut replica) = self.driver.withdraw(node) else { return };
+        while let Err(in_use) = Arc::try_unwrap(replica) {
+            replica = in_use;
             thread::yield_now();
         }
         self.remove_directory(label);
     }
 
-    /// Removes a node's files. One that cannot be removed holds nothing any more, and is removed when the store is
-    /// opened again.
-    pub(super) fn remove_directory(&self, label: &str) {
-        if self.note_nodes() {
-            let _ = Log::remove(&*self.home.disk(), label);
+    /// Removes a server's files. If that fails they hold nothing of value, and the next opening removes them.
+    pub fn remove_directory(&self, label: &str) {
+        if self.update_manifest() {
+            let _ = Log::remove(&*self.disk, label);
         }
     }
 
-    /// Lets FORMAT say whether there are servers. False where it cannot say that there are none: then the last one's
-    /// files have to stay.
-    pub(super) fn note_nodes(&self) -> bool {
-        let has_nodes = !self.inline.topology().nodes().is_empty();
-        self.home.note_nodes(has_nodes).is_ok() || has_nodes
+    /// Records in FORMAT whether there are servers. Returns false if it failed to record that there are none: the last
+    /// server's files must then stay.
+    pub fn update_manifest(&self) -> bool {
+        let has_nodes = !self.topology().nodes().is_empty();
+        self.directory.as_ref().is_none_or(|directory| directory.set_has_nodes(has_nodes).is_ok() || has_nodes)
     }
 }
 
 fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
     check_label(label)?;
-    if weight.is_nan() || weight <= 0.0 {
-        let setting = "the tokens of a weight";
-        return Err(ClusterError::Setting { setting, given: 0, least: 1, most: MAX_VNODES.into() });
-    }
-    Ok(())
+    let (setting, most) = ("the tokens of a weight", MAX_VNODES.into());
+    if weight > 0.0 { Ok(()) } else { Err(ClusterError::Setting { setting, given: 0, least: 1, most }) }
 }
 
-/// Whether there was a server to remove.
-fn was_there(removed: Result<TransferStats, ClusterError>) -> Result<bool, Error> {
+/// Turns the result of a removal into true, or into false if there was no such server.
+fn was_there(removed: ChangeResult) -> Result<bool, Error> {
     match removed {
-        Ok(_) => Ok(true),
         Err(ClusterError::UnknownNode { .. }) => Ok(false),
-        Err(error) => Err(error.into()),
+        removed => Ok(removed.map(|_| true)?),
     }
 }
 
-fn vnodes(tokens: u16, weight: f64) -> u16 {
-    // The cast saturates, and takes what is not a number to 0.
-    ((f64::from(tokens) * weight).round() as u16).clamp(1, MAX_VNODES)
-}
-
-fn exists(member: &Member) -> ClusterError {
-    ClusterError::NodeExists { label: member.label.to_string() }
+fn label_in(topology: &Topology, node: NodeId) -> String {
+    topology.label(node).map_or("the new server", |label| label).to_owned()
 }

@@ -1,46 +1,56 @@
-//! The store in figures.
+//! Statistics of the store and of each server.
 
 use std::collections::BTreeMap;
 
 use super::{KeyValueStore, listing};
 use crate::types::NodeId;
 
-/// What [`KeyValueStore::stats`] tells.
+/// A snapshot of a store's keys and servers, from [`KeyValueStore::stats`].
+///
+/// ```
+/// # let store = kvsim::KeyValueStore::new();
+/// # store.add_server("node1")?;
+/// store.set("apple", "red")?;
+/// let kvsim::Stats { keys, servers, .. } = store.stats();
+/// assert_eq!(keys, 1);
+/// assert_eq!((servers[0].label.as_str(), servers[0].share), ("node1", 1.0));
+/// # Ok::<(), kvsim::Error>(())
+/// ```
 #[derive(Clone, PartialEq, Debug)]
 pub struct Stats {
     /// Distinct keys with a value.
     pub keys: u64,
     /// Copies of them on all servers.
     pub copies: u64,
-    /// How many topologies there have been: each stage of a ring change is one.
+    /// The number of topologies so far. Each stage of a ring change is one.
     pub epoch: u64,
-    /// Per server, by name.
+    /// The servers, sorted by name.
     pub servers: Vec<ServerStats>,
 }
 
-/// One server of [`Stats`].
+/// The figures of one server in [`Stats`].
 #[derive(Clone, PartialEq, Debug)]
 pub struct ServerStats {
     /// Its name.
     pub label: String,
     /// Its tokens on the ring.
     pub tokens: u16,
-    /// Keys it holds a value of.
+    /// Keys of which it holds a value.
     pub keys: u64,
-    /// Keys that belong to it first.
+    /// Keys of which it is the primary: the first in their preference list.
     pub primaries: u64,
     /// Its share of all primaries, 0 to 1; 0 while there is no key.
     pub share: f64,
     /// Reads of values that its cache answered.
     pub cache_hits: u64,
-    /// Reads of values that it did not answer. Reads of versions alone count as neither.
+    /// Reads of values that missed its cache. A read of a version alone is neither a hit nor a miss.
     pub cache_misses: u64,
     /// Bytes of its log.
     pub log_bytes: u64,
 }
 
 impl KeyValueStore {
-    /// Keys, copies, and how they are spread. Looks through the tables of all servers: O(keys).
+    /// Returns the numbers of keys and copies, and how they are spread. Takes O(keys).
     ///
     /// ```
     /// # let store = kvsim::KeyValueStore::new();
@@ -52,36 +62,34 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn stats(&self) -> Stats {
-        let shared = self.shared();
-        let topology = shared.inline.topology();
-        let (mut keys, mut copies) = (0, 0);
-        let mut held = BTreeMap::<NodeId, u64>::new();
-        let mut first = BTreeMap::<NodeId, u64>::new();
-        listing::each_key(shared, |token, holders| {
+        let inner = self.inner();
+        let topology = inner.driver.topology();
+        let (mut keys, mut copies) = (0_u64, 0);
+        // By server: the keys that it holds, and those of which it is the primary.
+        let mut counts = BTreeMap::<NodeId, (u64, u64)>::new();
+        listing::each_key(inner, |token, holders| {
             keys += 1;
             copies += holders.len() as u64;
-            holders.iter().for_each(|holder| *held.entry(*holder).or_default() += 1);
+            holders.iter().for_each(|holder| counts.entry(*holder).or_default().0 += 1);
             if let Some(primary) = topology.replicas(token).as_slice().first() {
-                *first.entry(*primary).or_default() += 1;
+                counts.entry(*primary).or_default().1 += 1;
             }
         });
-        let of = |counts: &BTreeMap<NodeId, u64>, node| counts.get(&node).copied().unwrap_or_default();
-        let nodes = shared.inline.nodes();
-        let server = |member: &crate::ring::Member| {
-            let stored = nodes.get(member.id).map(|replica| replica.store().stats()).unwrap_or_default();
-            let primaries = of(&first, member.id);
-            ServerStats {
+        let mut servers = Vec::new();
+        for member in &topology.record().members {
+            let stored = inner.driver.nodes().get(member.id).map(|replica| replica.store().stats()).unwrap_or_default();
+            let (held, primaries) = counts.remove(&member.id).unwrap_or_default();
+            servers.push(ServerStats {
                 label: member.label.to_string(),
                 tokens: member.vnodes,
-                keys: of(&held, member.id),
+                keys: held,
                 primaries,
-                share: if keys == 0 { 0.0 } else { primaries as f64 / keys as f64 },
+                share: primaries as f64 / keys.max(1) as f64,
                 cache_hits: stored.hits,
                 cache_misses: stored.misses,
                 log_bytes: stored.log_bytes,
-            }
-        };
-        let mut servers: Vec<ServerStats> = topology.record().members.iter().map(server).collect();
+            });
+        }
         servers.sort_unstable_by(|a, b| a.label.cmp(&b.label));
         Stats { keys, copies, epoch: topology.epoch().0, servers }
     }

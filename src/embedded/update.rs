@@ -1,12 +1,14 @@
-//! Updates of one key: it is read and written, and no other write of the key comes between.
+//! Atomic updates of one key: it is read and written, and no other write of the key comes between.
+
+use std::time::Duration;
 
 use super::inner::StoreInner;
-use super::{Error, KeyValueStore, locks};
+use super::{Error, KeyValueStore, locks, micros};
 use crate::error::Error as ClusterError;
 use crate::types::{Entry, Key, parse_integer};
 
 impl KeyValueStore {
-    /// Deletes `key`. True if it was there: of several threads that remove it at once, one is told so.
+    /// Deletes `key`. Returns true if it was there. If several threads remove it at once, only one gets true.
     ///
     /// # Errors
     /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the key may be gone or not.
@@ -20,12 +22,12 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn remove(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
-        let shared = self.try_shared()?;
-        shared.update(key.as_ref(), |old| Ok((shared.removal(old.is_some()), old.is_some())))
+        let inner = self.try_inner()?;
+        inner.update(key.as_ref(), |old| Ok((inner.removal(old.is_some()), old.is_some())))
     }
 
-    /// Writes `value` under `key` if the key has no value. True if it was written: of several threads that set it at once,
-    /// one is told so.
+    /// Writes `value` under `key` if the key has no value. Returns true if it was written. If several threads set it at
+    /// once, only one gets true.
     ///
     /// # Errors
     /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 some server may have the value.
@@ -39,13 +41,13 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn set_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
-        let shared = self.try_shared()?;
-        let value = shared.check_value(value.as_ref())?;
-        shared.update(key.as_ref(), |old| Ok((old.is_none().then(|| shared.entry(Some(value), None)), old.is_none())))
+        let inner = self.try_inner()?;
+        let value = inner.check_value(value.as_ref())?;
+        inner.update(key.as_ref(), |old| Ok((old.is_none().then(|| inner.entry(Some(value), None)), old.is_none())))
     }
 
-    /// Writes `new` under `key` if its value is `expected`. True if it was. `None` means no value: expected, the key must be
-    /// absent; as the new value, the key is removed.
+    /// Writes `new` under `key` if its value is `expected`. Returns true if it was written. As `expected`, `None` means
+    /// that the key must be absent; as `new`, it removes the key.
     ///
     /// The new value has no lifetime, as after [`KeyValueStore::set`].
     ///
@@ -67,13 +69,13 @@ impl KeyValueStore {
         expected: Option<&[u8]>,
         new: Option<&[u8]>,
     ) -> Result<bool, Error> {
-        let shared = self.try_shared()?;
-        let new = new.map(|value| shared.check_value(value)).transpose()?;
-        shared.update(key.as_ref(), |old| {
+        let inner = self.try_inner()?;
+        let new = new.map(|value| inner.check_value(value)).transpose()?;
+        inner.update(key.as_ref(), |old| {
             if old.and_then(|old| old.value.as_deref()) != expected {
                 return Ok((None, false));
             }
-            let next = new.map_or_else(|| shared.removal(old.is_some()), |new| Some(shared.entry(Some(new), None)));
+            let next = new.map_or_else(|| inner.removal(old.is_some()), |new| Some(inner.entry(Some(new), None)));
             Ok((next, true))
         })
     }
@@ -105,12 +107,12 @@ impl KeyValueStore {
         key: impl AsRef<[u8]>,
         change: impl FnOnce(Option<&[u8]>) -> Option<Vec<u8>>,
     ) -> Result<Option<Vec<u8>>, Error> {
-        let shared = self.try_shared()?;
-        shared.update(key.as_ref(), |old| {
+        let inner = self.try_inner()?;
+        inner.update(key.as_ref(), |old| {
             let new = locks::without_writes(|| change(old.and_then(|old| old.value.as_deref())));
             let next = match &new {
-                Some(value) => Some(shared.successor(old, value)?),
-                None => shared.removal(old.is_some()),
+                Some(value) => Some(inner.successor(old, value)?),
+                None => inner.removal(old.is_some()),
             };
             Ok((next, new))
         })
@@ -133,22 +135,47 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn increment(&self, key: impl AsRef<[u8]>, by: i64) -> Result<i64, Error> {
-        let (shared, key) = (self.try_shared()?, key.as_ref());
-        shared.update(key, |old| {
+        let (inner, key) = (self.try_inner()?, key.as_ref());
+        inner.update(key, |old| {
             let name = || key.escape_ascii().to_string();
             let number = match old.and_then(|old| old.value.as_deref()) {
                 Some(text) => parse_integer(text).ok_or_else(|| ClusterError::NotANumber { key: name() })?,
                 None => 0,
             };
             let sum = number.checked_add(by).ok_or_else(|| ClusterError::Overflow { key: name(), number, by })?;
-            Ok((Some(shared.successor(old, sum.to_string().as_bytes())?), sum))
+            Ok((Some(inner.successor(old, sum.to_string().as_bytes())?), sum))
+        })
+    }
+
+    /// Makes `key` expire after `ttl`, or never if that is `None`. Its value stays, and is written again. Returns true if
+    /// the key was there.
+    ///
+    /// # Errors
+    /// As [`KeyValueStore::get`] and [`KeyValueStore::set`]. After E202 the lifetime may be the old or the new one.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # let store = kvsim::KeyValueStore::new();
+    /// # store.add_server("node1")?;
+    /// store.set_with_ttl("session", "ann", Duration::from_secs(60))?;
+    /// assert!(store.set_ttl("session", None)?);
+    /// assert_eq!(store.ttl("session")?, Some(None));
+    /// assert!(store.set_ttl("session", Some(Duration::ZERO))?);
+    /// assert!(!store.set_ttl("session", None)?);
+    /// # Ok::<(), kvsim::Error>(())
+    /// ```
+    pub fn set_ttl(&self, key: impl AsRef<[u8]>, ttl: Option<Duration>) -> Result<bool, Error> {
+        let inner = self.try_inner()?;
+        inner.update(key.as_ref(), |old| {
+            let with_ttl = |old: &Entry| inner.entry(old.value.clone(), ttl.map(micros));
+            Ok((old.map(with_ttl), old.is_some()))
         })
     }
 }
 
 impl StoreInner {
-    /// Reads a key and writes what `change` makes of it, unless that is nothing. No other write of the key comes between.
-    pub(super) fn update<T>(
+    /// Reads a key and writes the entry that `change` returns, if any. No other write of the key comes between.
+    fn update<T>(
         &self,
         key: &[u8],
         change: impl FnOnce(Option<&Entry>) -> Result<(Option<Entry>, T), Error>,
@@ -160,13 +187,15 @@ impl StoreInner {
         Ok(result)
     }
 
-    /// The tombstone of a key. `None` where no server can have a value.
-    pub(super) fn removal(&self, existed: bool) -> Option<Entry> {
-        // A weaker read may have missed the value that is to go.
-        (existed || !self.reads_see_writes()).then(|| self.entry(None, None))
+    /// Returns the tombstone for a key, or `None` if no server can have a value for it.
+    pub fn removal(&self, existed: bool) -> Option<Entry> {
+        // Unless R + W > N, the read may have missed the value that is to go.
+        let (read, write) = (self.read_level(), self.write_level());
+        let may_miss = || (1..=usize::from(self.settings.copies)).any(|n| read.need(n) + write.need(n) <= n);
+        (existed || may_miss()).then(|| self.entry(None, None))
     }
 
-    /// A new value that goes when the old one was to go.
+    /// Returns an entry with a new value and the expiry of the old one.
     fn successor(&self, old: Option<&Entry>, value: &[u8]) -> Result<Entry, Error> {
         let entry = self.entry(Some(self.check_value(value)?), None);
         Ok(Entry { expires: old.and_then(|old| old.expires), ..entry })

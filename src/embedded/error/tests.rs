@@ -8,13 +8,11 @@ use std::path::Path;
 use super::*;
 use crate::embedded::KeyValueStore;
 use crate::embedded::builder::StoreSettings;
-use crate::embedded::inline::InlineDriver;
-use crate::embedded::inner::{StoreInner, StoreLocation};
+use crate::embedded::inner::StoreInner;
 use crate::storage::directory::{ClockKind, Directory, Manifest};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk, ReadFault, SyncFault};
 use crate::storage::log::SyncPolicy;
 use crate::sync::Arc;
-use crate::topology::Topology;
 use crate::types::Level;
 
 #[test]
@@ -54,7 +52,7 @@ fn calls() -> Vec<Error> {
         error(store.increment("apple", 1)),
         error(store.increment("visits", i64::MAX)),
     ];
-    let changing = store.shared().ring_lock.wait();
+    let changing = store.inner().ring_lock.wait();
     let in_progress = [error(store.try_add_server("cid")), error(store.try_remove_server("ann"))];
     drop(changing);
     store.remove_server("bob").unwrap();
@@ -124,12 +122,7 @@ fn disks() -> Vec<Error> {
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
         let options =
             StoreSettings { tokens: 8, cache_entries: 0, sync: SyncPolicy::Always, ..StoreSettings::default() };
-        let inline = InlineDriver::new(Arc::new(Topology::empty(options.copies, options.tokens)));
-        let store = KeyValueStore::start(StoreInner::new(
-            inline,
-            options,
-            StoreLocation::Memory(Arc::clone(&disk) as Arc<dyn Disk>),
-        ));
+        let store = KeyValueStore::start(StoreInner::new(options, Arc::clone(&disk) as Arc<dyn Disk>, None));
         for server in ["ann", "bob"] {
             store.add_server(server).unwrap();
         }

@@ -43,10 +43,10 @@ impl Labels for &[&str] {
 
 /// What a server's own table has, whether it is up or not.
 fn holds(store: &KeyValueStore, server: &str, key: &str) -> Option<Vec<u8>> {
-    let shared = store.shared();
-    let node = shared.member(&shared.inline.topology(), server).unwrap().id;
+    let inner = store.inner();
+    let node = inner.member(server).unwrap().id;
     let key = crate::types::Key::new(key.as_bytes()).unwrap();
-    let held = shared.inline.nodes().get(node).unwrap().store().peek(&key).unwrap();
+    let held = inner.driver.nodes().get(node).unwrap().store().peek(&key).unwrap();
     held.and_then(|entry| entry.value).map(|value| value.to_vec())
 }
 
@@ -155,7 +155,7 @@ fn who_is_back_has_what_it_missed_before_it_is_read() {
 fn while_it_is_given_what_it_missed_it_takes_writes_and_answers_no_reads() {
     let store = store_at(3, Level::All, Level::All);
     store.kill("node2").unwrap();
-    assert!(store.shared().switch(|switches| switches.restart(NodeId(2))));
+    assert!(store.inner().driver.change_faults(|switches| switches.restart(NodeId(2))));
     store.set("key0", "new").unwrap();
     let refused = store.get("key0").unwrap_err();
     assert_eq!(refused.code(), "KV-E201");
@@ -183,7 +183,7 @@ fn tombstones_that_all_have_are_dropped_only_when_all_are_there() {
     store.kill("node3").unwrap();
     (0..KEYS).for_each(|key| assert!(store.remove(name(key)).unwrap()));
     assert_eq!(store.repair().unwrap().left_out, BTreeSet::from([NodeId(3)]));
-    let tombstones = || store.shared().inline.nodes().iter().map(|replica| replica.store().stats().tombstones).sum();
+    let tombstones = || store.inner().driver.nodes().iter().map(|replica| replica.store().stats().tombstones).sum();
     let before: u64 = tombstones();
     assert_eq!(before, 2 * u64::from(KEYS));
     store.restart("node3").unwrap().unwrap();
@@ -279,7 +279,7 @@ fn who_is_down_is_removed_by_force_alone() {
     assert!(refused.to_string().contains("removenode node2 node3 --force"), "{refused}");
     store.leave(&["node2", "node3"], true, &mut |_, _| ()).unwrap();
     assert_eq!(store.servers(), ["node1", "node4", "node5"]);
-    assert!(store.shared().inline.nodes().faults().is_none(), "who is gone is not remembered as down");
+    assert!(store.inner().driver.nodes().faults().is_none(), "who is gone is not remembered as down");
     assert_eq!(store.len() as u32, KEYS);
     assert!((0..KEYS).all(|key| store.get(name(key)).unwrap().as_deref() == Some(b"old")));
     assert_equal(&store);
@@ -319,14 +319,14 @@ fn switches_say_what_they_cannot_do() {
 #[test]
 fn a_change_that_is_held_up_goes_on_when_they_are_back() {
     let store = store(3);
-    let shared = store.shared();
+    let inner = store.inner();
     let held_up = {
-        let _alone = shared.ring_lock.wait();
-        let topology = shared.changeable_topology().unwrap();
+        let _alone = inner.ring_lock.wait();
+        let topology = inner.changeable_topology().unwrap();
         let member = crate::ring::Member { id: topology.record().next_node, label: "node4".into(), vnodes: 8 };
-        shared.inline.insert(crate::sync::Arc::new(super::super::open::joiner(shared, &member, &topology).unwrap()));
-        let change = RingChange::new(topology, Change::Add(member), shared.inline.clock().now());
-        shared.inline.change(
+        inner.driver.insert(crate::sync::Arc::new(inner.open_joiner(&member).unwrap()));
+        let change = RingChange::new(topology, Change::Add(member), inner.driver.clock().now());
+        inner.driver.change(
             change,
             |change| {
                 if change.stage() == Some(crate::topology::Stage::ReadBoth) && !store.faults().is_down(NodeId(1)) {
@@ -362,9 +362,9 @@ fn unequal_copies_are_counted_as_one_key_by_their_newest_version() {
     let (stats, naive): (_, Vec<_>) = (store.stats(), store.key_holders().collect());
     assert_ne!(stats.copies, 3 * stats.keys, "the copies are equal");
     assert_eq!((store.len(), stats.keys), (naive.len(), naive.len() as u64));
-    let shared = store.shared();
+    let inner = store.inner();
     for server in stats.servers {
-        let node = shared.member(&shared.inline.topology(), &server.label).unwrap().id;
+        let node = inner.member(&server.label).unwrap().id;
         assert_eq!(server.keys, naive.iter().filter(|(_, holders)| holders.contains(&node)).count() as u64);
     }
 }

@@ -1,91 +1,109 @@
-//! Replies held back until the logs they depend on are committed, each log once.
+//! Group commit: delivers requests to replicas, and holds their replies back until each touched log is committed once.
 
-use std::iter;
+use std::{iter, mem};
 
-use super::NodeTable;
+use super::{InlineDriver, NodeTable};
 use crate::node::{Durability, Staged};
-use crate::protocol::message::{Refusal, Reply};
+use crate::protocol::message::{Refusal, Reply, Request};
 use crate::sync::{Arc, Guard};
-use crate::types::NodeId;
+use crate::types::{NodeId, Time};
 
-/// What was staged since the last commit. `T` says whose reply it is. Nothing is allocated while nothing is held back.
-pub(super) struct CommitRound<T> {
-    nodes: Guard<Arc<NodeTable>>,
-    /// What `nodes` was before: a node that left since may have staged a reply that is held back here.
+/// The requests staged since the last commit. A tag `T` identifies each reply. Allocates only if a reply is held back.
+pub struct CommitRound<'a, T> {
+    driver: &'a InlineDriver,
+    /// The replicas that the round can reach. It keeps them alive.
+    pub nodes: Guard<Arc<NodeTable>>,
+    /// The earlier values of `nodes`: a node that has left since may have a reply held back here.
     earlier: Vec<Guard<Arc<NodeTable>>>,
-    held: Vec<HeldReply<T>>,
-    /// Each touched log, and how far it must be committed. A handful: searched in order.
+    /// The replies that are held back, with their tags and senders.
+    held: Vec<(T, NodeId, Result<Reply, Refusal>)>,
+    /// Each touched log, and how far it must be committed. There are few, so they are searched in order.
     logs: Vec<(NodeId, Durability)>,
 }
 
-struct HeldReply<T> {
-    whose: T,
-    from: NodeId,
-    answer: Result<Reply, Refusal>,
+/// The fate of a request under the injected faults.
+pub enum InlineDelivery {
+    /// The request arrived, and so does its answer.
+    Answered(Result<Staged, Refusal>),
+    /// The request arrived, but its answer is lost.
+    AnswerLost(Result<Staged, Refusal>),
+    /// The request was lost.
+    RequestLost,
 }
 
-/// What became of a request on its way.
-pub(super) enum InlineDelivery {
-    /// It arrived, and the answer can be heard.
-    Answered(Result<Staged, Refusal>),
-    /// It arrived, and the answer was lost.
-    Unheard(Result<Staged, Refusal>),
-    /// It was lost.
+/// The sender's view of a request.
+pub enum ReplyStatus {
+    /// The reply is here.
+    Answered(Reply),
+    /// The answer is held back until [`CommitRound::commit`].
+    Held,
+    /// No answer will come.
     Lost,
 }
 
-/// What came of a request.
-pub(super) enum ReplyStatus {
-    /// The answer.
-    Answered(Reply),
-    /// One that is held back.
-    Held,
-    /// No answer will come.
-    InVain,
-}
-
-impl<T> CommitRound<T> {
-    /// Nothing is held back. The round keeps the replicas of `nodes` alive.
-    pub(super) fn new(nodes: Guard<Arc<NodeTable>>) -> CommitRound<T> {
-        CommitRound { nodes, earlier: Vec::new(), held: Vec::new(), logs: Vec::new() }
+impl<'a, T> CommitRound<'a, T> {
+    pub fn new(driver: &'a InlineDriver) -> Self {
+        CommitRound { driver, nodes: driver.nodes(), earlier: Vec::new(), held: Vec::new(), logs: Vec::new() }
     }
 
-    /// The replicas the round can reach.
-    pub(super) fn nodes(&self) -> &NodeTable {
-        &self.nodes
-    }
-
-    /// Reaches the replicas of `nodes` from here on.
-    pub(super) fn see(&mut self, nodes: Guard<Arc<NodeTable>>) {
-        let before = std::mem::replace(&mut self.nodes, nodes);
+    /// Switches to the driver's current table of nodes.
+    pub fn refresh(&mut self) {
+        let before = mem::replace(&mut self.nodes, self.driver.nodes());
         if !self.is_empty() {
             self.earlier.push(before);
         }
     }
 
-    /// Gives the answer of `from` if it depends on no log, else holds it back until its log is committed. A refusal is held
-    /// back too: it is heard together with the acknowledgements that were under way, not before them.
+    /// Delivers a request and takes its answer.
     #[inline]
-    pub(super) fn take(&mut self, whose: T, from: NodeId, delivery: InlineDelivery) -> ReplyStatus {
-        let answer = match delivery {
+    pub fn send(&mut self, tag: T, from: NodeId, to: NodeId, now: Time, request: &Request) -> ReplyStatus {
+        if self.nodes.get(to).is_none() {
+            // The node may have joined since the round began.
+            self.refresh();
+        }
+        self.take(tag, to, self.deliver(from, to, now, request))
+    }
+
+    /// Stages a request at the replica `to`, unless a fault is in the way. Pass the result to [`CommitRound::take`].
+    #[inline]
+    pub fn deliver(&self, from: NodeId, to: NodeId, now: Time, request: &Request) -> InlineDelivery {
+        let is_read = matches!(request, Request::Get { .. } | Request::Version { .. });
+        match self.nodes.faults() {
+            Some(faults) if faults.is_down(to) || faults.is_cut(from, to) => InlineDelivery::RequestLost,
+            Some(faults) if faults.is_cut(to, from) => InlineDelivery::AnswerLost(self.stage(to, now, request)),
+            Some(faults) if is_read && faults.is_returning(to) => InlineDelivery::Answered(Err(Refusal::Recovering)),
+            _ => InlineDelivery::Answered(self.stage(to, now, request)),
+        }
+    }
+
+    fn stage(&self, to: NodeId, now: Time, request: &Request) -> Result<Staged, Refusal> {
+        let Some(replica) = self.nodes.get(to) else {
+            // A node is withdrawn after a topology without it is published, so the sender plans with an older one.
+            let topology = self.driver.topology.load_full();
+            return Err(if topology.label(to).is_some() { Refusal::Stopped } else { Refusal::Stale { topology } });
+        };
+        // All versions come from this process's one clock. None is in the future, however long ago the operation began.
+        let now = if let Request::Put { entry, .. } = request { now.max(entry.version.time) } else { now };
+        replica.stage(now, request)
+    }
+
+    /// Returns the reply of `from` if it depends on no log, and otherwise holds it back. A refusal is held back too, so
+    /// that it does not overtake the acknowledgements that were under way.
+    #[inline]
+    pub fn take(&mut self, tag: T, from: NodeId, delivery: InlineDelivery) -> ReplyStatus {
+        let staged = match delivery {
             InlineDelivery::Answered(Ok(Staged { reply, durability: Durability::None })) => {
                 return ReplyStatus::Answered(reply);
             }
-            InlineDelivery::Answered(Ok(Staged { reply, durability })) => {
+            InlineDelivery::Answered(staged) => staged,
+            InlineDelivery::AnswerLost(Ok(Staged { durability, .. })) if durability != Durability::None => {
                 self.commit_later(from, durability);
-                Ok(reply)
+                return ReplyStatus::Lost;
             }
-            InlineDelivery::Answered(Err(refusal)) => Err(refusal),
-            InlineDelivery::Unheard(staged) => {
-                if let Ok(Staged { durability: durability @ (Durability::Policy(_) | Durability::Synced), .. }) = staged
-                {
-                    self.commit_later(from, durability);
-                }
-                return ReplyStatus::InVain;
-            }
-            InlineDelivery::Lost => return ReplyStatus::InVain,
+            InlineDelivery::AnswerLost(_) | InlineDelivery::RequestLost => return ReplyStatus::Lost,
         };
-        self.held.push(HeldReply { whose, from, answer });
+        let answer = staged.inspect(|staged| self.commit_later(from, staged.durability)).map(|staged| staged.reply);
+        self.held.push((tag, from, answer));
         ReplyStatus::Held
     }
 
@@ -96,31 +114,29 @@ impl<T> CommitRound<T> {
         }
     }
 
-    /// Whether no reply is held back, and no log to be committed.
-    pub(super) fn is_empty(&self) -> bool {
+    /// Returns true if no reply is held back, and no log waits for a commit.
+    pub fn is_empty(&self) -> bool {
         self.held.is_empty() && self.logs.is_empty()
     }
 
-    /// Commits every touched log, then delivers every answer: as it was, or as the refusal of a log that failed.
-    pub(super) fn settle(&mut self, mut deliver: impl FnMut(T, NodeId, Result<Reply, Refusal>)) {
+    /// Commits every touched log, then passes on every answer. A reply from a log that failed becomes a refusal.
+    pub fn commit(&mut self, mut on_answer: impl FnMut(T, NodeId, Result<Reply, Refusal>)) {
         let mut failed: Vec<(NodeId, Refusal)> = Vec::new();
         let replica = |node| iter::once(&self.nodes).chain(&self.earlier).find_map(|nodes| nodes.get(node));
         // Logs that another thread is writing come last: by then it has often written this round's records too.
-        self.logs.retain(|(node, durability)| {
-            let committed =
-                replica(*node).map_or(Some(Err(Refusal::Stopped)), |replica| replica.try_commit(*durability));
-            failed.extend(committed.as_ref().and_then(|committed| Some((*node, committed.clone().err()?))));
-            committed.is_none()
+        self.logs.retain(|&(node, durability)| {
+            let Some(committed) = replica(node).and_then(|replica| replica.try_commit(durability)) else { return true };
+            failed.extend(committed.err().map(|refusal| (node, refusal)));
+            false
         });
         for (node, durability) in self.logs.drain(..) {
             let committed = replica(node).map_or(Err(Refusal::Stopped), |replica| replica.commit(durability));
             failed.extend(committed.err().map(|refusal| (node, refusal)));
         }
         self.earlier.clear();
-        for HeldReply { whose, from, answer } in self.held.drain(..) {
+        for (tag, from, answer) in self.held.drain(..) {
             let failure = failed.iter().find(|(node, _)| *node == from);
-            let answer = answer.and_then(|reply| failure.map_or(Ok(reply), |(_, refusal)| Err(refusal.clone())));
-            deliver(whose, from, answer);
+            on_answer(tag, from, answer.and_then(|reply| failure.map_or(Ok(reply), |(_, why)| Err(why.clone()))));
         }
     }
 }

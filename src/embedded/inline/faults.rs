@@ -1,160 +1,96 @@
-//! What is broken on purpose: nodes that are silent, and who does not reach whom.
+//! Injected faults: nodes that are down, and partitions.
 //!
-//! A switch decides what comes through, never what is held: a node that is down keeps what it has, and is to the others
-//! what one is that missed their writes. So no switch, thrown at any moment, can make an answer wrong. Only what is
-//! answered, and how soon, is theirs.
+//! A fault only stops messages. A node that is down keeps its data, and looks like one that missed some writes. So no
+//! fault, at any moment, can make an answer wrong; it only changes which calls succeed.
 //!
-//! An operation has a coordinator, as it has in a simulation: the first of the key's replicas that is up, or the one its
-//! client names. Who reaches whom is seen from there; of a ring change from the node that reaches most of the others. A
-//! node that is down, or cut off in both directions, is believed dead at once. One that is cut off in one direction only
-//! is not, since it is still heard of: what is sent to it may arrive, and its answer be lost.
+//! Reachability is judged from the coordinator of an operation, or the leader of a ring change. A node that is down, or cut
+//! off in both directions, is believed dead at once. A node that is cut off in one direction is not: a request to it may
+//! arrive, and the answer be lost.
 
 use std::collections::BTreeSet;
 
-use super::nodes::first;
-use super::running_op::Outlook;
-use crate::protocol::message::{Refusal, Request};
-use crate::protocol::operation::believed_dead;
-use crate::topology::Need;
 use crate::types::{NodeId, Partition};
 
-/// See the module's page.
+/// The faults in force. Change them through [`InlineDriver::change_faults`](super::InlineDriver::change_faults).
 #[derive(Clone, Debug, Default)]
 pub struct InjectedFaults {
     down: BTreeSet<NodeId>,
-    returning: BTreeSet<NodeId>,
+    /// The nodes that are up again, but lack what they missed. They answer no reads.
+    pub returning: BTreeSet<NodeId>,
     partitions: Vec<Partition>,
-    /// Who does not reach whom, by the partitions.
+    /// The pairs (sender, receiver) whose messages the partitions drop.
     cuts: BTreeSet<(NodeId, NodeId)>,
-    /// For whom a ring change is carried out.
-    leader: Option<NodeId>,
-}
-
-/// What becomes of a request.
-pub(super) enum Passage {
-    /// It arrives, and so does its answer.
-    Open,
-    /// It arrives, its answer is lost.
-    Mute,
-    /// It does not arrive.
-    Cut,
-    /// The node does not do that yet.
-    Refused(Refusal),
+    /// The first of the nodes that reach the most others; `None` while all are down.
+    pub(super) leader: Option<NodeId>,
 }
 
 impl InjectedFaults {
-    /// Whether `node` is silent.
+    /// Returns true if `node` was killed and not restarted.
     pub fn is_down(&self, node: NodeId) -> bool {
         self.down.contains(&node)
     }
 
-    /// Whether `node` is up again and has yet to be given what it missed: it answers no reads.
+    /// Returns true if `node` is up again, but lacks what it missed.
     pub fn is_returning(&self, node: NodeId) -> bool {
         self.returning.contains(&node)
     }
 
-    /// The nodes that are up again and have yet to be given what they missed.
-    pub fn returning(&self) -> &BTreeSet<NodeId> {
-        &self.returning
-    }
-
-    /// The partitions there are, the oldest first.
+    /// Returns the partitions, the oldest first.
     pub fn partitions(&self) -> &[Partition] {
         &self.partitions
     }
 
-    /// Whether something that is sent between these two is lost, one way or the other.
-    pub fn are_parted(&self, one: NodeId, other: NodeId) -> bool {
-        self.cuts.contains(&(one, other)) || self.cuts.contains(&(other, one))
+    /// Returns true if messages from `from` to `to` are lost.
+    pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
+        self.cuts.contains(&(from, to))
     }
 
-    /// The node is silent from here on. False if it was.
+    /// Returns true if messages between the two are lost in at least one direction.
+    pub fn are_parted(&self, one: NodeId, other: NodeId) -> bool {
+        self.is_cut(one, other) || self.is_cut(other, one)
+    }
+
+    /// Returns true if `observer` believes that `node` is alive.
+    pub fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
+        !(self.is_down(node) || self.is_cut(observer, node) && self.is_cut(node, observer))
+    }
+
+    /// Takes `node` down. Returns false if it was down already.
     pub fn kill(&mut self, node: NodeId) -> bool {
         self.returning.remove(&node);
         self.down.insert(node)
     }
 
-    /// The node is up again, but for reads. False if it was not down.
+    /// Brings `node` up again, as a returning node. Returns false if it was not down.
     pub fn restart(&mut self, node: NodeId) -> bool {
-        let was_down = self.down.remove(&node);
-        self.returning.extend(was_down.then_some(node));
-        was_down
+        self.down.remove(&node) && self.returning.insert(node)
     }
 
-    /// These have been given what they missed.
-    pub fn caught_up(&mut self, nodes: &BTreeSet<NodeId>) {
-        self.returning.retain(|node| !nodes.contains(node));
-    }
-
-    /// Adds a partition. One that is there already stays as it is.
+    /// Adds a partition, unless it is there already.
     pub fn part(&mut self, partition: Partition) {
         if !self.partitions.contains(&partition) {
-            self.cuts.extend(partition.cuts());
             self.partitions.push(partition);
         }
     }
 
-    /// Ends all partitions.
-    pub fn heal(&mut self) {
-        self.partitions.clear();
-        self.cuts.clear();
+    /// Ends all partitions, and returns them.
+    pub fn heal(&mut self) -> Vec<Partition> {
+        std::mem::take(&mut self.partitions)
     }
 
-    /// Forgets all nodes but these, which ascend: the others have left.
-    pub(super) fn keep(&mut self, nodes: &[NodeId]) {
-        let is_there = |node: &NodeId| nodes.binary_search(node).is_ok();
-        self.down.retain(is_there);
-        self.returning.retain(is_there);
-        for side in self.partitions.iter_mut().flat_map(|partition| &mut partition.sides) {
-            side.retain(is_there);
+    /// Forgets all but `nodes`, which must ascend, and updates the cuts and the leader. Returns `None` if no fault is left.
+    pub(super) fn restricted_to(mut self, nodes: &[NodeId]) -> Option<InjectedFaults> {
+        let sides = self.partitions.iter_mut().flat_map(|partition| &mut partition.sides);
+        for set in sides.chain([&mut self.down, &mut self.returning]) {
+            set.retain(|node| nodes.binary_search(node).is_ok());
         }
         self.partitions.retain(|partition| partition.sides.iter().all(|side| !side.is_empty()));
+        if self.down.is_empty() && self.returning.is_empty() && self.partitions.is_empty() {
+            return None;
+        }
         self.cuts = self.partitions.iter().flat_map(Partition::cuts).collect();
-    }
-
-    /// Whether nothing is broken.
-    pub(super) fn are_off(&self) -> bool {
-        self.down.is_empty() && self.returning.is_empty() && self.partitions.is_empty()
-    }
-
-    /// Among `nodes`, the one whose word goes through to the most of the others leads from here on, the first of several.
-    pub(super) fn choose_leader(&mut self, nodes: &[NodeId]) {
-        let up: Vec<NodeId> = nodes.iter().copied().filter(|node| !self.is_down(*node)).collect();
-        let cut_off = |node: &NodeId| up.iter().filter(|other| self.are_parted(*node, **other)).count();
-        self.leader = if self.cuts.is_empty() { up.first().copied() } else { up.iter().copied().min_by_key(cut_off) };
-    }
-
-    /// From where a ring change is carried out; nowhere while no node is up.
-    pub(super) fn leader(&self) -> Option<NodeId> {
-        self.leader
-    }
-
-    /// The coordinator of an operation on the replicas of `current` and `next`, `via` or the first that is up, and whom it
-    /// believes dead. An error where that leaves too few; where all are down, of the one who would coordinate.
-    pub(super) fn outlook(&self, via: Option<NodeId>, current: &Need, next: Option<&Need>) -> Outlook {
-        let up = || current.replicas.as_slice().iter().copied().find(|node| !self.is_down(*node));
-        let coordinator = via.or_else(up).unwrap_or(first(current));
-        (coordinator, believed_dead(current, next, |node| self.is_believed_alive(coordinator, node)))
-    }
-
-    /// Whether `observer` takes `node` for alive.
-    pub fn is_believed_alive(&self, observer: NodeId, node: NodeId) -> bool {
-        let is_cut_off = self.cuts.contains(&(observer, node)) && self.cuts.contains(&(node, observer));
-        !self.is_down(node) && !is_cut_off
-    }
-
-    pub(super) fn passage(&self, from: NodeId, to: NodeId, request: &Request) -> Passage {
-        if self.is_down(to) || self.cuts.contains(&(from, to)) {
-            return Passage::Cut;
-        }
-        if self.cuts.contains(&(to, from)) {
-            return Passage::Mute;
-        }
-        match request {
-            Request::Get { .. } | Request::Version { .. } if self.is_returning(to) => {
-                Passage::Refused(Refusal::Recovering)
-            }
-            _ => Passage::Open,
-        }
+        let up = || nodes.iter().copied().filter(|node| !self.is_down(*node));
+        let leader = up().min_by_key(|node| up().filter(|other| self.are_parted(*node, *other)).count());
+        Some(InjectedFaults { leader, ..self })
     }
 }

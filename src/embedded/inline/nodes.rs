@@ -1,87 +1,61 @@
-//! The table of nodes: who can be asked, and what is broken between them. A new one is made for every change of it.
+//! The table of nodes: the replicas that can be asked, and the faults between them. Every change makes a new table.
 
-use std::iter;
-
-use super::faults::InjectedFaults;
-use super::running_op::Outlook;
+use super::InjectedFaults;
 use crate::node::Replica;
-use crate::protocol::operation::NodeList;
 use crate::sync::Arc;
-use crate::topology::Need;
 use crate::types::NodeId;
 
-/// The replicas by node number. Numbers are never reused, so the places of nodes that left stay empty.
-#[derive(Clone, Debug, Default)]
+/// The replicas, indexed by node number. Numbers are never reused, so the slots of nodes that left stay empty.
+#[derive(Debug, Default)]
 pub struct NodeTable {
     replicas: Vec<Option<Arc<Replica>>>,
-    /// None while nothing is broken.
-    faults: Option<Arc<InjectedFaults>>,
+    faults: Option<InjectedFaults>,
 }
 
 impl NodeTable {
-    /// The replica of `node`.
+    /// Returns the replica of `node`.
     pub fn get(&self, node: NodeId) -> Option<&Arc<Replica>> {
-        self.replicas.get(place(node))?.as_ref()
+        self.replicas.get(node.0 as usize)?.as_ref()
     }
 
-    /// All replicas, by number.
+    /// Returns all replicas, by number.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.replicas.iter().flatten()
     }
 
-    /// The replicas that are not silent, by number.
+    /// Returns the replicas that are not down, by number.
     pub fn up(&self) -> impl Iterator<Item = &Arc<Replica>> {
         self.iter().filter(|replica| !self.is_down(replica.id()))
     }
 
-    /// What is broken; none while nothing is.
+    /// Returns the injected faults, or `None` if there are none.
     #[inline]
     pub fn faults(&self) -> Option<&InjectedFaults> {
-        self.faults.as_deref()
+        self.faults.as_ref()
     }
 
-    /// Whether `node` is silent.
-    pub fn is_down(&self, node: NodeId) -> bool {
-        self.faults().is_some_and(|switches| switches.is_down(node))
-    }
-
-    /// Who coordinates an operation of this plan, and whom it believes dead. See [`InjectedFaults`].
+    /// Returns true if `node` was killed and not restarted.
     #[inline]
-    pub(super) fn outlook(&self, via: Option<NodeId>, current: &Need, next: Option<&Need>) -> Outlook {
-        match self.faults() {
-            None => (via.unwrap_or(first(current)), Ok(NodeList::NONE)),
-            Some(switches) => switches.outlook(via, current, next),
-        }
+    pub fn is_down(&self, node: NodeId) -> bool {
+        self.faults().is_some_and(|faults| faults.is_down(node))
     }
 
-    pub(super) fn with(&self, node: NodeId, replica: Option<Arc<Replica>>) -> NodeTable {
-        let mut replicas = self.replicas.clone();
-        let missing = (place(node) + 1).saturating_sub(replicas.len());
-        replicas.extend(iter::repeat_n(None, missing));
-        if let Some(slot) = replicas.get_mut(place(node)) {
-            *slot = replica;
-        }
-        NodeTable { replicas, faults: self.faults.clone() }.switched(|_| ())
+    /// Returns the node that the requests of a ring change come from. It matters only in a partition.
+    pub(super) fn leader(&self) -> NodeId {
+        self.faults().and_then(|faults| faults.leader).unwrap_or(NodeId(0))
     }
 
-    /// The same nodes, after what `change` breaks or puts right.
-    pub(super) fn switched(&self, change: impl Fn(&mut InjectedFaults)) -> NodeTable {
-        let mut switches = self.faults().cloned().unwrap_or_default();
-        change(&mut switches);
-        let ids: Vec<NodeId> = self.iter().map(|replica| replica.id()).collect();
-        switches.keep(&ids);
-        switches.choose_leader(&ids);
-        let switches = (!switches.are_off()).then(|| Arc::new(switches));
-        NodeTable { replicas: self.replicas.clone(), faults: switches }
+    pub(super) fn with_replica(&self, node: NodeId, replica: Option<Arc<Replica>>) -> NodeTable {
+        let (mut replicas, index) = (self.replicas.clone(), node.0 as usize);
+        replicas.resize(replicas.len().max(index + 1), None);
+        replicas[index] = replica;
+        NodeTable { replicas, faults: self.faults.clone() }.with_faults(|_| ())
     }
-}
 
-/// The head of the preference list.
-#[inline]
-pub(super) fn first(need: &Need) -> NodeId {
-    need.replicas.as_slice().first().copied().unwrap_or(NodeId(0))
-}
-
-fn place(node: NodeId) -> usize {
-    usize::try_from(node.0).unwrap_or(usize::MAX)
+    pub(super) fn with_faults(&self, change: impl FnOnce(&mut InjectedFaults)) -> NodeTable {
+        let mut faults = self.faults.clone().unwrap_or_default();
+        change(&mut faults);
+        let nodes: Vec<NodeId> = self.iter().map(|replica| replica.id()).collect();
+        NodeTable { replicas: self.replicas.clone(), faults: faults.restricted_to(&nodes) }
+    }
 }

@@ -1,217 +1,180 @@
-//! One operation on its way: the machine, what to plan it with again, and how it ended.
+//! One put or get, from its plan to its outcome.
 
-use crate::clock::time::ProcessClock;
-use crate::protocol::message::{Refusal, Reply};
-use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
-use crate::topology::{ReadPlan, Topology, WritePlan};
-use crate::types::{Entry, Key, Level, NodeId, Time, Token, Version};
+use super::commit_round::{CommitRound, ReplyStatus};
+use super::{InlineDriver, NodeTable, prefetch};
+use crate::protocol::message::{Refusal, Reply, Request};
+use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable, believed_dead};
+use crate::sync::atomic::Ordering;
+use crate::topology::{Need, NoPlan, Topology};
+use crate::types::{Entry, Key, Level, NodeId, Time, Version};
 
-/// A put or a get between its plan and its outcome. Made by [`InlineDriver::start_put`](super::InlineDriver::start_put) and
-/// [`InlineDriver::start_get`](super::InlineDriver::start_get), ended by [`InlineDriver::run`](super::InlineDriver::run).
+/// The deadline of an operation, as in a cluster. Replicas in the same process answer at once or not at all.
+const TIMEOUT: Time = Time::SECOND;
+
+/// A put or a get. [`InlineDriver::start_put`] and [`InlineDriver::start_get`] make one; [`InlineDriver::run`] ends it.
 #[derive(Debug)]
 pub struct RunningOp {
     operation: Operation,
-    kind: RunningOpKind,
-    token: Token,
-    level: Level,
-    begun: Time,
-    /// Of a put: what its version has now.
-    version: Version,
-    /// Replies that are held back until their log is committed.
-    awaited: u32,
-    /// Where its requests come from.
-    coordinator: NodeId,
-    ended: Option<Result<Outcome, Unavailable>>,
-    drained: bool,
+    state: InlineOpState,
 }
 
-/// Who coordinates an operation, and whom that one believes dead; or why it does not begin.
-pub(super) type Outlook = (NodeId, Result<NodeList, Unavailable>);
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum RunningOpKind {
-    Put,
-    Get,
+/// The driver's side of an operation.
+#[derive(Debug)]
+struct InlineOpState {
+    level: Level,
+    /// The current version of a put; `None` for a get.
+    version: Option<Version>,
+    coordinator: NodeId,
+    /// The number of replies that are held back until their logs are committed.
+    held_replies: u32,
+    outcome: Option<Result<Outcome, Unavailable>>,
+    is_over: bool,
 }
 
 impl RunningOp {
-    /// Begun at the time of its version.
-    #[inline]
-    pub(super) fn put(
-        plan: WritePlan,
-        key: Key,
-        entry: Entry,
-        level: Level,
-        (coordinator, absent): Outlook,
-    ) -> RunningOp {
-        let (token, version) = (key.token(), entry.version);
-        let begun = version.time;
-        let (absent, ended) = begin(absent);
-        RunningOp {
-            operation: Operation::put(plan, key, entry, absent, begun, begun.plus(TIMEOUT)),
-            kind: RunningOpKind::Put,
-            token,
-            level,
-            begun,
-            version,
-            awaited: 0,
-            coordinator,
-            drained: ended.is_some(),
-            ended,
-        }
-    }
-
-    /// Needs no clock: replicas judge no read by the time, and its own time passes only where nobody answers.
-    #[inline]
-    pub(super) fn get(
-        (plan, repair): (ReadPlan, WritePlan),
-        key: Key,
-        level: Level,
-        (coordinator, absent): Outlook,
-    ) -> RunningOp {
-        let (token, begun) = (key.token(), Time(0));
-        let (absent, ended) = begin(absent);
-        RunningOp {
-            operation: Operation::get(plan, repair, key, absent, begun, begun.plus(TIMEOUT)),
-            kind: RunningOpKind::Get,
-            token,
-            level,
-            begun,
-            version: Version::ZERO,
-            awaited: 0,
-            coordinator,
-            drained: ended.is_some(),
-            ended,
-        }
-    }
-
-    /// How it ended, once it was run. A flight that was not run has changed nothing and failed.
-    pub fn into_outcome(mut self) -> Result<Outcome, Unavailable> {
-        self.take_outcome()
-    }
-
-    /// The node that asks for it.
+    /// Returns the node that sends its requests.
     pub fn coordinator(&self) -> NodeId {
-        self.coordinator
+        self.state.coordinator
     }
 
-    /// The key it is about.
-    pub(super) fn key(&self) -> &Key {
+    /// Returns the key that it reads or writes.
+    pub fn key(&self) -> &Key {
         self.operation.key()
     }
 
-    /// As [`RunningOp::into_outcome`], for a flight that is too large to be moved again.
+    /// Returns the level that it began with.
+    #[cfg(feature = "cli")]
+    pub fn level(&self) -> Level {
+        self.state.level
+    }
+
+    /// Takes the outcome. An operation that was not run has changed nothing, and counts as failed.
     pub fn take_outcome(&mut self) -> Result<Outcome, Unavailable> {
-        let unrun = || Ok(Outcome::Failed(MissingReplicas { needed: 0, acks: NodeList::NONE, missing: Vec::new() }));
-        self.ended.take().unwrap_or_else(unrun)
+        let not_run = || Ok(Outcome::Failed(MissingReplicas { needed: 0, acks: NodeList::NONE, missing: Vec::new() }));
+        self.state.outcome.take().unwrap_or_else(not_run)
     }
 
-    /// Of a put when it took its version: the time at which replicas judge that. Of a get the beginning of time.
-    pub(super) fn begun(&self) -> Time {
-        self.begun
-    }
-
-    pub(super) fn poll(&mut self) -> Step<'_> {
-        self.operation.poll()
-    }
-
-    /// Whether nothing more will come of it.
-    pub(super) fn is_over(&self) -> bool {
-        self.drained
-    }
-
-    /// Whether a reply is held back for it.
-    pub(super) fn is_awaiting(&self) -> bool {
-        self.awaited > 0
-    }
-
-    pub(super) fn expect_reply(&mut self) {
-        self.awaited += 1;
-    }
-
-    /// A reply that was held back.
-    pub(super) fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        self.awaited = self.awaited.saturating_sub(1);
-        self.on_immediate_reply(from, answer);
-    }
-
-    /// A reply that depends on no log, or a refusal.
-    pub(super) fn on_immediate_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
+    /// Delivers a reply that was held back.
+    pub(super) fn on_held_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
+        self.state.held_replies -= 1;
         self.operation.on_reply(from, answer);
     }
+}
 
-    pub(super) fn restamp(&mut self, version: Version) {
-        self.take(version);
-        self.operation.set_version(version);
+impl InlineDriver {
+    /// Plans a put, coordinated by `via` if given. Its version must come from this driver's clock; it gets a new one if
+    /// the data is cleared meanwhile.
+    #[inline]
+    pub fn start_put(&self, key: Key, mut put: Entry, level: Level, via: Option<NodeId>) -> Result<RunningOp, NoPlan> {
+        let topology = self.topology.load();
+        let plan = topology.write_plan(key.token(), level)?;
+        let nodes = self.nodes.load();
+        prefetch(&nodes, &key, &plan.current, plan.current.replicas.len());
+        put.version = self.version_after_clear(put.version, &topology).unwrap_or(put.version);
+        let (state, dead) = begin(&nodes, (&plan.current, plan.next.as_ref()), via, level, Some(put.version));
+        let now = put.version.time;
+        Ok(RunningOp { operation: Operation::put(plan, key, put, dead, now, now.plus(TIMEOUT)), state })
     }
 
-    fn take(&mut self, version: Version) {
-        (self.version, self.begun) = (version, version.time);
+    /// Plans a get, coordinated by `via` if given.
+    #[inline]
+    pub fn start_get(&self, key: Key, level: Level, via: Option<NodeId>) -> Result<RunningOp, NoPlan> {
+        let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
+        let nodes = self.nodes.load();
+        prefetch(&nodes, &key, &plan.current, usize::from(plan.current.need));
+        let (state, dead) = begin(&nodes, (&plan.current, plan.next.as_ref()), via, level, None);
+        // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.
+        Ok(RunningOp { operation: Operation::get(plan, repair, key, dead, Time(0), TIMEOUT), state })
     }
 
-    /// Goes on under `topology`, or ends where no member is left. An operation that could have its level when it began
-    /// is not failed by a ring that shrinks: where the level has become too high, all the replicas there are must answer.
-    /// A put whose version the topology has cleared takes one of `clock`'s that it has not: some replicas may have taken
-    /// the old one and dropped it again, and the others will not take it. No reply is held back then: it came with one
-    /// that told of the topology.
-    pub(super) fn replan(&mut self, topology: &Topology, clock: &ProcessClock) {
-        let (token, level) = (self.token, self.level);
-        let planned = match self.kind {
-            RunningOpKind::Put => {
-                let plan = topology.write_plan(token, level).or_else(|_| topology.write_plan(token, Level::All));
-                plan.map(|plan| {
-                    if self.awaited > 0 || !is_cleared(self.version, topology) {
-                        return self.operation.replan_put(plan);
-                    }
-                    self.take(version_above(topology, clock));
-                    self.operation.replan_put_above(plan, self.version);
-                })
+    /// Polls an operation until it waits for replies that are held back, or is over.
+    pub(super) fn advance(&self, index: usize, op: &mut RunningOp, round: &mut CommitRound<usize>) {
+        let RunningOp { operation, state } = op;
+        while !state.is_over {
+            // Replicas judge a put by the time of its current version, not of an earlier one.
+            let now = state.version.map_or(Time(0), |version| version.time);
+            let mut send = |to, request: &Request| (to, round.send(index, state.coordinator, to, now, request));
+            let mut sent = None;
+            match operation.poll() {
+                Step::Send { to, request } => sent = Some(send(to, request)),
+                Step::SendTopology { to } => {
+                    sent = Some(send(to, &Request::Fence { topology: self.topology.load_full() }))
+                }
+                Step::Replan(topology) => {
+                    self.adopt(topology);
+                    self.replan(operation, state);
+                }
+                Step::NewVersion { above } => {
+                    self.clock.observe(above);
+                    operation.set_version(*state.version.insert(self.clock.version()));
+                }
+                // No hint is kept: a repair makes the replica equal to the others when it is back.
+                Step::Hint { .. } => _ = self.missed.fetch_add(1, Ordering::Relaxed),
+                Step::Answer(outcome) => state.outcome = Some(Ok(outcome)),
+                Step::Wait if state.held_replies > 0 => return,
+                // Replicas answer at once, so with nothing held back the operation waits only for time to pass.
+                Step::Wait => operation.on_time(operation.wake_at()),
+                Step::Drained => state.is_over = true,
             }
-            RunningOpKind::Get => {
-                let plans = topology.read_and_repair_plans(token, level);
-                let plans = plans.or_else(|_| topology.read_and_repair_plans(token, Level::All));
-                plans.map(|(plan, repair)| self.operation.replan_get(plan, repair))
+            match sent {
+                Some((from, ReplyStatus::Answered(reply))) => operation.on_reply(from, Ok(reply)),
+                Some((_, ReplyStatus::Held)) => state.held_replies += 1,
+                Some((_, ReplyStatus::Lost)) | None => {}
             }
-        };
-        if let Err(no_plan) = planned {
-            self.ended = Some(self.ended.take().unwrap_or(Err(no_plan.into())));
-            self.drained = true;
         }
     }
 
-    /// Nothing is under way: what it waits for is time, and nobody else will answer meanwhile.
-    pub(super) fn pass_time(&mut self) {
-        self.operation.on_time(self.operation.wake_at());
+    /// Goes on under the newest topology, or ends the operation if no member is left. A shrinking ring does not fail it: if
+    /// its level has become too high, all replicas must answer.
+    fn replan(&self, operation: &mut Operation, state: &mut InlineOpState) {
+        let (topology, token) = (self.topology.load(), operation.key().token());
+        let mut replan_at = |level| match state.version {
+            None => {
+                topology.read_and_repair_plans(token, level).map(|(plan, repair)| operation.replan_get(plan, repair))
+            }
+            Some(version) => topology.write_plan(token, level).map(|plan| {
+                // Some replicas may have taken a cleared version and dropped it, and the others will refuse it. The put
+                // begins again, unless replies about the old version are still held back.
+                match (state.held_replies == 0).then(|| self.version_after_clear(version, &topology)).flatten() {
+                    Some(newer) => operation.replan_put_above(plan, *state.version.insert(newer)),
+                    None => operation.replan_put(plan),
+                }
+            }),
+        };
+        if let Err(no_plan) = replan_at(state.level).or_else(|_| replan_at(Level::All)) {
+            state.outcome.get_or_insert(Err(no_plan.into()));
+            state.is_over = true;
+        }
     }
 
-    pub(super) fn end(&mut self, outcome: Outcome) {
-        self.ended = Some(Ok(outcome));
-    }
-
-    pub(super) fn drain(&mut self) {
-        self.drained = true;
+    /// Returns a new version if `topology` has cleared `version`.
+    #[inline]
+    fn version_after_clear(&self, version: Version, topology: &Topology) -> Option<Version> {
+        (version <= topology.record().cleared_before).then(|| {
+            self.clock.observe(topology.record().cleared_before);
+            self.clock.version()
+        })
     }
 }
 
-/// Who is believed dead, and the end of an operation that does not begin.
+/// Returns the state of a new operation on these sets of replicas, and the nodes that its coordinator believes dead.
+///
+/// The coordinator is `via`, or else the first replica that is up, or else the first. If it believes too few replicas
+/// alive, the operation is over at once.
 #[inline]
-fn begin(absent: Result<NodeList, Unavailable>) -> (NodeList, Option<Result<Outcome, Unavailable>>) {
-    match absent {
-        Ok(absent) => (absent, None),
-        Err(hopeless) => (NodeList::NONE, Some(Err(hopeless))),
-    }
+fn begin(
+    nodes: &NodeTable,
+    (current, next): (&Need, Option<&Need>),
+    via: Option<NodeId>,
+    level: Level,
+    version: Option<Version>,
+) -> (InlineOpState, NodeList) {
+    let replicas = || current.replicas.as_slice().iter().copied();
+    let first_up = || replicas().find(|node| !nodes.is_down(*node)).or(replicas().next());
+    let coordinator = via.or_else(first_up).unwrap_or(NodeId(0));
+    let dead = nodes.faults().map_or(Ok(NodeList::NONE), |faults| {
+        believed_dead(current, next, |node| faults.is_believed_alive(coordinator, node))
+    });
+    let (is_over, outcome) = (dead.is_err(), dead.err().map(Err));
+    (InlineOpState { level, version, coordinator, held_replies: 0, outcome, is_over }, dead.unwrap_or(NodeList::NONE))
 }
-
-/// Whether `topology` has cleared a version of this version.
-pub(super) fn is_cleared(version: Version, topology: &Topology) -> bool {
-    version <= topology.record().cleared_before
-}
-
-/// A version that `topology` has not cleared.
-pub(super) fn version_above(topology: &Topology, clock: &ProcessClock) -> Version {
-    clock.observe(topology.record().cleared_before);
-    clock.version()
-}
-
-/// What an operation has, as everywhere else. Replicas in the same process answer at once or not at all.
-const TIMEOUT: Time = Time::SECOND;

@@ -1,9 +1,9 @@
-//! Flights and ring changes on real replicas in memory.
+//! Operations and ring changes on real replicas in memory.
 
 use std::sync::Arc;
 
 use super::*;
-use crate::protocol::message::Origin;
+use crate::protocol::message::{Origin, Request};
 use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RingChange};
 use crate::ring::Member;
@@ -11,17 +11,17 @@ use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::storage::store::StoreOptions;
 use crate::topology::{Stage, TopologyRecord};
-use crate::types::{Value, Version};
+use crate::types::{Entry, Level, Time, Value, Version};
 
 /// Nodes 1, 2 and so on, each on a disk of its own.
 struct Cluster {
-    inline: InlineDriver,
+    driver: InlineDriver,
     disks: Vec<Arc<FaultyDisk>>,
 }
 
 impl Cluster {
     fn of(nodes: usize) -> Cluster {
-        let mut cluster = Cluster { inline: InlineDriver::new(Arc::new(Topology::empty(3, 16))), disks: Vec::new() };
+        let mut cluster = Cluster { driver: InlineDriver::new(Arc::new(Topology::empty(3, 16))), disks: Vec::new() };
         for _ in 0..nodes {
             assert!(matches!(cluster.add(), ChangeOutcome::Complete(_)));
         }
@@ -35,7 +35,7 @@ impl Cluster {
 
     /// A node that is about to join.
     fn open(&mut self) -> Member {
-        let topology = self.inline.topology().clone();
+        let topology = self.driver.topology().clone();
         let id = topology.record().next_node;
         let disk = Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new())));
         let log = LogOptions { sync: SyncPolicy::Never, ..LogOptions::default() };
@@ -44,13 +44,13 @@ impl Cluster {
         let home = Arc::clone(&disk) as Arc<dyn crate::storage::disk::Disk>;
         let (replica, _) = Replica::open(home, id, &label, 1, options, Arc::clone(&topology)).unwrap();
         self.disks.push(disk);
-        self.inline.insert(Arc::new(replica));
+        self.driver.insert(Arc::new(replica));
         Member { id, label: label.into(), vnodes: 16 }
     }
 
     fn change(&self, change: Change) -> Result<ChangeOutcome, NodeId> {
-        let topology = self.inline.topology().clone();
-        self.inline.change(RingChange::new(topology, change, self.inline.clock().now()), |_| (), &mut |_, _| ())
+        let topology = self.driver.topology().clone();
+        self.driver.change(RingChange::new(topology, change, self.driver.clock().now()), |_| (), &mut |_, _| ())
     }
 
     fn steps(&self) -> Vec<u64> {
@@ -58,15 +58,15 @@ impl Cluster {
     }
 
     fn run_put(&self, key: Key, entry: Entry, level: Level) -> Result<Outcome, Unavailable> {
-        let mut flight = self.inline.start_put(key, entry, level, None)?;
-        self.inline.run(std::slice::from_mut(&mut flight));
-        flight.into_outcome()
+        let mut op = self.driver.start_put(key, entry, level, None)?;
+        self.driver.run(std::slice::from_mut(&mut op));
+        op.take_outcome()
     }
 
     fn get(&self, name: &str, level: Level) -> Result<Outcome, Unavailable> {
-        let mut flight = self.inline.start_get(key(name), level, None)?;
-        self.inline.run(std::slice::from_mut(&mut flight));
-        flight.into_outcome()
+        let mut op = self.driver.start_get(key(name), level, None)?;
+        self.driver.run(std::slice::from_mut(&mut op));
+        op.take_outcome()
     }
 
     fn put(&self, name: &str, level: Level) -> Result<Outcome, Unavailable> {
@@ -74,7 +74,7 @@ impl Cluster {
     }
 
     fn entry(&self) -> Entry {
-        Entry { value: Some(Value::from(&b"value"[..])), version: self.inline.clock().version(), expires: None }
+        Entry { value: Some(Value::from(&b"value"[..])), version: self.driver.clock().version(), expires: None }
     }
 
     fn reads(&self, name: &str, level: Level) -> bool {
@@ -94,11 +94,11 @@ fn a_batch_commits_each_log_once() {
     let cluster = Cluster::of(3);
     let before = cluster.steps();
     let puts =
-        (0..100).map(|i| cluster.inline.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum, None));
-    let mut flights: Vec<RunningOp> = puts.map(Result::unwrap).collect();
+        (0..100).map(|i| cluster.driver.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum, None));
+    let mut ops: Vec<RunningOp> = puts.map(Result::unwrap).collect();
     assert_eq!(cluster.steps(), before, "nothing is written before it is run");
-    cluster.inline.run(&mut flights);
-    assert!(flights.into_iter().all(|flight| matches!(flight.into_outcome(), Ok(Outcome::Stored { .. }))));
+    cluster.driver.run(&mut ops);
+    assert!(ops.into_iter().all(|mut op| matches!(op.take_outcome(), Ok(Outcome::Stored { .. }))));
     let after: Vec<u64> = before.iter().map(|steps| steps + 1).collect();
     assert_eq!(cluster.steps(), after, "100 puts on three logs are three writes");
     assert!((0..100).all(|i| cluster.reads(&format!("key{i}"), Level::All)));
@@ -136,11 +136,11 @@ fn garbage_of_equal_owners_goes_without_a_comparison() {
     let cluster = Cluster::of(5);
     let tombstone = Entry { value: None, ..cluster.entry() };
     assert!(matches!(cluster.run_put(key("key"), tombstone, Level::All), Ok(Outcome::Stored { .. })));
-    let gc_candidates = || cluster.inline.nodes().iter().map(|replica| replica.store().gc_counts().1).sum::<u64>();
+    let gc_candidates = || cluster.driver.nodes().iter().map(|replica| replica.store().gc_counts().1).sum::<u64>();
     assert_eq!(gc_candidates(), 3);
-    let change = RingChange::collect_garbage(cluster.inline.topology().clone(), cluster.inline.clock().now(), Time(1));
+    let change = RingChange::collect_garbage(cluster.driver.topology().clone(), cluster.driver.clock().now(), Time(1));
     let mut asked = Vec::new();
-    let ended = cluster.inline.change(change, |_| (), &mut |_, request| {
+    let ended = cluster.driver.change(change, |_| (), &mut |_, request| {
         asked.push(match request {
             Request::Fence { .. } => "fence",
             Request::Sync { .. } => "sync",
@@ -155,37 +155,37 @@ fn garbage_of_equal_owners_goes_without_a_comparison() {
 }
 
 #[test]
-fn a_flight_with_an_old_plan_lands_on_the_new_owners() {
+fn an_operation_with_an_old_plan_lands_on_the_new_owners() {
     let mut cluster = Cluster::of(1);
-    let mut put = cluster.inline.start_put(key("key"), cluster.entry(), Level::All, None).unwrap();
-    let mut get = cluster.inline.start_get(key("other"), Level::All, None).unwrap();
+    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::All, None).unwrap();
+    let mut get = cluster.driver.start_get(key("other"), Level::All, None).unwrap();
     assert!(matches!(cluster.put("other", Level::All), Ok(Outcome::Stored { .. })));
     cluster.add();
     cluster.add();
     assert!(matches!(cluster.change(Change::Remove(NodeId(1))), Ok(ChangeOutcome::Complete(_))));
-    assert!(cluster.inline.withdraw(NodeId(1)).is_some());
-    cluster.inline.run(std::slice::from_mut(&mut put));
-    cluster.inline.run(std::slice::from_mut(&mut get));
-    let landed = put.into_outcome();
-    let Ok(Outcome::Stored { acks, .. }) = landed else { panic!("{landed:?}") };
+    assert!(cluster.driver.withdraw(NodeId(1)).is_some());
+    cluster.driver.run(std::slice::from_mut(&mut put));
+    cluster.driver.run(std::slice::from_mut(&mut get));
+    let outcome = put.take_outcome();
+    let Ok(Outcome::Stored { acks, .. }) = outcome else { panic!("{outcome:?}") };
     let mut acks: Vec<NodeId> = acks.as_slice().to_vec();
     acks.sort();
     assert_eq!(acks, [NodeId(2), NodeId(3)]);
-    assert!(matches!(get.into_outcome(), Ok(Outcome::Found { entry: Some(_), .. })));
+    assert!(matches!(get.take_outcome(), Ok(Outcome::Found { entry: Some(_), .. })));
 }
 
 #[test]
 fn a_ring_that_became_too_small_for_the_level_wants_all_there_are() {
     let cluster = Cluster::of(3);
-    let mut put = cluster.inline.start_put(key("key"), cluster.entry(), Level::Three, None).unwrap();
-    let mut get = cluster.inline.start_get(key("key"), Level::Three, None).unwrap();
+    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::Three, None).unwrap();
+    let mut get = cluster.driver.start_get(key("key"), Level::Three, None).unwrap();
     cluster.change(Change::Remove(NodeId(1))).unwrap();
-    cluster.inline.run(std::slice::from_mut(&mut put));
-    let landed = put.into_outcome();
-    assert!(matches!(&landed, Ok(Outcome::Stored { acks, .. }) if acks.as_slice().len() == 2), "{landed:?}");
-    cluster.inline.run(std::slice::from_mut(&mut get));
-    let landed = get.into_outcome();
-    assert!(matches!(&landed, Ok(Outcome::Found { acks, .. }) if acks.as_slice().len() == 2), "{landed:?}");
+    cluster.driver.run(std::slice::from_mut(&mut put));
+    let outcome = put.take_outcome();
+    assert!(matches!(&outcome, Ok(Outcome::Stored { acks, .. }) if acks.as_slice().len() == 2), "{outcome:?}");
+    cluster.driver.run(std::slice::from_mut(&mut get));
+    let outcome = get.take_outcome();
+    assert!(matches!(&outcome, Ok(Outcome::Found { acks, .. }) if acks.as_slice().len() == 2), "{outcome:?}");
     assert!(
         matches!(cluster.put("key", Level::Three), Err(Unavailable::NoPlan(NoPlan::TooFewReplicas { need: 3, .. }))),
         "begun since"
@@ -197,11 +197,11 @@ fn a_ring_that_became_too_small_for_the_level_wants_all_there_are() {
 #[test]
 fn a_get_writes_the_newest_version_back() {
     let cluster = Cluster::of(3);
-    let epoch = cluster.inline.topology().epoch();
+    let epoch = cluster.driver.topology().epoch();
     let entry = cluster.entry();
     let newest = entry.version.time;
     let request = Request::Put { epoch, key: key("key"), entry, origin: Origin::Client };
-    cluster.inline.nodes().get(NodeId(1)).unwrap().stage(newest, &request).unwrap();
+    cluster.driver.nodes().get(NodeId(1)).unwrap().stage(newest, &request).unwrap();
     let outcome = cluster.get("key", Level::All).unwrap();
     assert!(
         matches!(&outcome, Outcome::Found { entry: Some(_), repaired, .. } if repaired.as_slice().len() >= 2),
@@ -216,17 +216,17 @@ fn a_joiner_without_a_disk_aborts_the_change() {
     cluster.disks[0].fail_syncs(crate::storage::disk::SyncFault::Always);
     let ended = cluster.add();
     assert!(matches!(ended, ChangeOutcome::Aborted { silent: NodeId(1) }), "{ended:?}");
-    assert_eq!(cluster.inline.topology().record().members.len(), 2);
-    assert!(cluster.inline.topology().stage().is_none());
+    assert_eq!(cluster.driver.topology().record().members.len(), 2);
+    assert!(cluster.driver.topology().stage().is_none());
 }
 
 #[test]
 fn a_change_that_can_neither_end_nor_be_undone_says_who_holds_it_up() {
     let mut cluster = Cluster::of(1);
     let change = Change::Add(cluster.open());
-    let topology = cluster.inline.topology().clone();
-    let change = RingChange::new(topology, change, cluster.inline.clock().now());
-    let ended = cluster.inline.change(
+    let topology = cluster.driver.topology().clone();
+    let change = RingChange::new(topology, change, cluster.driver.clock().now());
+    let ended = cluster.driver.change(
         change,
         |change| {
             if change.stage() == Some(Stage::ReadBoth) {
@@ -236,31 +236,31 @@ fn a_change_that_can_neither_end_nor_be_undone_says_who_holds_it_up() {
         &mut |_, _| (),
     );
     assert!(matches!(ended, Err(NodeId(1 | 2))), "{ended:?}");
-    assert!(cluster.inline.topology().stage().is_some(), "it stays under way");
+    assert!(cluster.driver.topology().stage().is_some(), "it stays under way");
 }
 
 #[test]
 fn a_fence_shuts_out_older_plans() {
     let cluster = Cluster::of(2);
-    let mut put = cluster.inline.start_put(key("key"), cluster.entry(), Level::One, None).unwrap();
-    let mut record = cluster.inline.topology().record().clone();
+    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::One, None).unwrap();
+    let mut record = cluster.driver.topology().record().clone();
     record.epoch.0 += 1;
     record.members.clear();
-    cluster.inline.fence(&Arc::new(Topology::new(record))).unwrap();
-    cluster.inline.run(std::slice::from_mut(&mut put));
-    assert!(matches!(put.into_outcome(), Err(Unavailable::NoPlan(NoPlan::NoNodes))));
-    assert!(cluster.inline.nodes().iter().all(|replica| replica.store().stats().keys == 0));
+    cluster.driver.fence(&Arc::new(Topology::new(record))).unwrap();
+    cluster.driver.run(std::slice::from_mut(&mut put));
+    assert!(matches!(put.take_outcome(), Err(Unavailable::NoPlan(NoPlan::NoNodes))));
+    assert!(cluster.driver.nodes().iter().all(|replica| replica.store().stats().keys == 0));
 }
 
 /// Brings the nodes after the first to a topology that clears everything, and the driver's own clock past it.
 fn clear_elsewhere(cluster: &Cluster) {
-    let topology = cluster.inline.topology().clone();
+    let topology = cluster.driver.topology().clone();
     let record = topology.record().clone();
     let epoch = record.epoch.next();
-    let cleared_before = cluster.inline.clock().version();
+    let cleared_before = cluster.driver.clock().version();
     let next = Arc::new(Topology::new(TopologyRecord { epoch, cleared_before, ..record }));
-    for replica in cluster.inline.nodes().iter().skip(1) {
-        let staged = replica.stage(cluster.inline.clock().now(), &Request::Fence { topology: Arc::clone(&next) });
+    for replica in cluster.driver.nodes().iter().skip(1) {
+        let staged = replica.stage(cluster.driver.clock().now(), &Request::Fence { topology: Arc::clone(&next) });
         replica.commit(staged.unwrap().durability).unwrap();
     }
 }
@@ -268,26 +268,26 @@ fn clear_elsewhere(cluster: &Cluster) {
 #[test]
 fn a_put_that_a_clearing_overtook_begins_again() {
     let cluster = Cluster::of(3);
-    let mut flights = [cluster.inline.start_put(key("key"), cluster.entry(), Level::Quorum, None).unwrap()];
+    let mut ops = [cluster.driver.start_put(key("key"), cluster.entry(), Level::Quorum, None).unwrap()];
     // The first node still takes it, the others have cleared it.
     clear_elsewhere(&cluster);
-    cluster.inline.run(&mut flights);
-    let [flight] = flights;
-    assert!(matches!(flight.into_outcome(), Ok(Outcome::Stored { .. })));
+    cluster.driver.run(&mut ops);
+    let [mut op] = ops;
+    assert!(matches!(op.take_outcome(), Ok(Outcome::Stored { .. })));
     assert!(cluster.reads("key", Level::All));
 }
 
 #[test]
 fn a_put_that_stood_still_is_judged_by_the_time_of_its_new_version() {
     let cluster = Cluster::of(3);
-    let old = cluster.inline.clock().now().since(Time(2_000_000));
+    let old = cluster.driver.clock().now().since(Time(2_000_000));
     let entry = Entry { version: Version { time: old, ..Version::ZERO }, ..cluster.entry() };
-    let mut flights = [cluster.inline.start_put(key("key"), entry.clone(), Level::Quorum, None).unwrap()];
-    let clear = cluster.change(Change::Clear(cluster.inline.clock().version()));
+    let mut ops = [cluster.driver.start_put(key("key"), entry.clone(), Level::Quorum, None).unwrap()];
+    let clear = cluster.change(Change::Clear(cluster.driver.clock().version()));
     assert!(matches!(clear, Ok(ChangeOutcome::Complete(_))));
-    cluster.inline.run(&mut flights);
-    let [flight] = flights;
-    assert!(matches!(flight.into_outcome(), Ok(Outcome::Stored { .. })));
+    cluster.driver.run(&mut ops);
+    let [mut op] = ops;
+    assert!(matches!(op.take_outcome(), Ok(Outcome::Stored { .. })));
     // So does one that takes its plan only after the clearing.
     assert!(matches!(cluster.run_put(key("other"), entry, Level::Quorum), Ok(Outcome::Stored { .. })));
     assert!(cluster.reads("key", Level::All) && cluster.reads("other", Level::All));

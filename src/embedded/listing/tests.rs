@@ -75,8 +75,8 @@ fn the_second_count_looks_at_no_key() {
         store.add_server(server).unwrap();
     }
     store.set_many((0..100).map(|key| (format!("key{key}"), "value"))).unwrap();
-    let shared = store.shared();
-    let is_added_up = || shared.complete_at.load(Ordering::Relaxed) == shared.inline.topology().epoch().0;
+    let inner = store.inner();
+    let is_added_up = || inner.complete_at.load(Ordering::Relaxed) == inner.driver.topology().epoch().0;
     assert!(!is_added_up());
     assert_eq!(store.len(), 100);
     assert!(is_added_up());

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::embedded::KeyValueStore;
-use crate::storage::disk::{CrashEffect, FaultyDisk};
+use crate::storage::disk::{CrashEffect, Disk, FaultyDisk};
+use crate::types::rng::Rng;
 
 /// What a store must hold: of each key the versions it may have, the acknowledged one first. A write without an
 /// answer may have taken effect or not.
@@ -82,8 +83,7 @@ fn store_on(disk: Arc<dyn Disk>, sync: SyncPolicy) -> KeyValueStore {
 }
 
 fn store_with(disk: Arc<dyn Disk>, options: StoreSettings) -> KeyValueStore {
-    let topology = Arc::new(Topology::empty(options.copies, 8));
-    KeyValueStore::start(StoreInner::new(InlineDriver::new(topology), options, StoreLocation::Memory(disk)))
+    KeyValueStore::start(StoreInner::new(options, disk, None))
 }
 
 fn reopen(disk: Arc<dyn Disk>, sync: SyncPolicy) -> Result<KeyValueStore, Error> {
@@ -92,7 +92,7 @@ fn reopen(disk: Arc<dyn Disk>, sync: SyncPolicy) -> Result<KeyValueStore, Error>
 
 fn reopen_with(disk: Arc<dyn Disk>, options: StoreSettings) -> Result<KeyValueStore, Error> {
     let labels: Vec<String> = disk.list("").unwrap().iter().map(|name| name.trim_end_matches('/').to_owned()).collect();
-    recover(StoreLocation::Memory(disk), &labels, options).map(KeyValueStore::start)
+    recover(StoreInner::new(options, disk, None), &labels).map(KeyValueStore::start)
 }
 
 /// Runs the story with a crash at every `stride`th step, and opens what `image` leaves of the files.
@@ -161,11 +161,8 @@ fn a_crash_while_servers_are_removed_leaves_all_or_nothing() {
         }
         store
     };
-    let mut random = 1_u64;
-    let mut coin = move || {
-        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        random >> 63 == 1
-    };
+    let mut rng = Rng::from_seed(1);
+    let mut coin = move || rng.below(2) == 1;
     for servers in [&["a", "b"][..], &["a"]] {
         for step in 0.. {
             let memory = MemoryDisk::new();
@@ -250,19 +247,19 @@ fn a_node_with_keys_that_are_no_longer_its_own_hands_them_over() {
     let store = store_with(Arc::new(memory.clone()), two_copies());
     ["a", "b", "c", "d"].iter().for_each(|label| assert!(store.add_server(label).unwrap()));
     (0..20).for_each(|key| store.set(format!("key{key}"), "old").unwrap());
-    let shared = store.shared();
-    let topology = shared.inline.topology().clone();
+    let inner = store.inner();
+    let topology = inner.driver.topology().clone();
     // As if its log had failed before it could hand over: newer versions than the owners have, and keys they lack.
     for number in 0..40 {
         let key = crate::types::Key::new(format!("key{number}").into_bytes()).unwrap();
         let owners = topology.replicas(key.token()).as_slice();
-        let stranger = shared.inline.nodes().iter().find(|replica| !owners.contains(&replica.id())).cloned().unwrap();
-        let entry = shared.entry(Some(Arc::from(&b"new"[..])), None);
+        let stranger = inner.driver.nodes().iter().find(|replica| !owners.contains(&replica.id())).cloned().unwrap();
+        let entry = inner.entry(Some(Arc::from(&b"new"[..])), None);
         stranger.store().put(stranger.store().epoch(), &key, &entry).unwrap();
     }
     drop(store);
     let store = reopen_with(Arc::new(memory.after_kill()), two_copies()).unwrap();
-    assert!(store.shared().inline.nodes().iter().all(|replica| !replica.has_foreign_data()), "all was handed over");
+    assert!(store.inner().driver.nodes().iter().all(|replica| !replica.has_foreign_data()), "all was handed over");
     for key in (0..40).map(|number| format!("key{number}")) {
         assert_eq!(store.get(&key).unwrap().as_deref(), Some(&b"new"[..]), "{key}");
         let holders = store
@@ -319,7 +316,7 @@ fn a_full_disk_hides_no_power_loss() {
     let disk = FaultyDisk::new(Arc::new(half_lost()));
     disk.set_room(Some(0));
     let store = reopen_with(Arc::new(disk), in_boot(2)).unwrap();
-    assert!(store.shared().inline.nodes().iter().all(|replica| replica.is_recovering()));
+    assert!(store.inner().driver.nodes().iter().all(|replica| replica.is_recovering()));
     assert!(store.get("late").is_err(), "it may have been lost");
 }
 
@@ -423,9 +420,9 @@ fn the_clock_starts_above_every_version_found() {
     let store = store_on(Arc::new(memory.clone()), SyncPolicy::Never);
     store.add_server("a").unwrap();
     let future =
-        Version { time: store.shared().inline.clock().now().plus(crate::types::Time(400_000)), ..Version::ZERO };
+        Version { time: store.inner().driver.clock().now().plus(crate::types::Time(400_000)), ..Version::ZERO };
     let entry = crate::types::Entry { value: Some(Arc::from(&b"old"[..])), version: future, expires: None };
-    store.shared().put(crate::types::Key::new(*b"key").unwrap(), entry).unwrap();
+    store.inner().put(crate::types::Key::new(*b"key").unwrap(), entry).unwrap();
     drop(store);
     let store = reopen(Arc::new(memory.after_kill()), SyncPolicy::Never).unwrap();
     store.set("key", "new").unwrap();
@@ -479,7 +476,8 @@ fn open_directory(disk: Arc<dyn Disk>) -> Result<KeyValueStore, Error> {
     if directory.is_new {
         directory.finish_creation()?;
     }
-    recover(StoreLocation::Directory(directory), &labels, options(SyncPolicy::Never)).map(KeyValueStore::start)
+    recover(StoreInner::new(options(SyncPolicy::Never), Arc::clone(&directory.disk), Some(directory)), &labels)
+        .map(KeyValueStore::start)
 }
 
 /// Servers come to an empty store, and go until it is empty, in both ways.
@@ -510,7 +508,7 @@ fn format_says_whether_there_are_servers_after_every_crash() {
             for left in [below.after_kill(), below.after_power_loss(), below.after_power_loss_keeping_names()] {
                 let when = format!("step {step}, {effect:?}");
                 let store = open_directory(Arc::new(left)).unwrap_or_else(|error| panic!("{when}: {error}"));
-                let noted = store.shared().home.expect_none().is_err();
+                let noted = store.inner().directory.as_ref().unwrap().expect_no_nodes().is_err();
                 assert_eq!(noted, store.server_count() > 0, "{when}");
             }
         }

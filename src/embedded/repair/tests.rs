@@ -12,26 +12,26 @@ fn store() -> KeyValueStore {
 
 /// How many versions each server holds.
 fn held(store: &KeyValueStore) -> Vec<u64> {
-    store.shared().inline.nodes().iter().map(|replica| replica.store().gc_counts().0).collect()
+    store.inner().driver.nodes().iter().map(|replica| replica.store().gc_counts().0).collect()
 }
 
 #[test]
 fn a_write_that_missed_a_server_is_brought_there_before_garbage_goes() {
     let store = store();
-    let shared = store.shared();
-    let equal = shared.collect_garbage(None).unwrap();
+    let inner = store.inner();
+    let equal = inner.collect_garbage(&inner.ring_lock.wait(), None).unwrap();
     assert!(equal.is_some());
-    assert_eq!(shared.collect_garbage(equal).unwrap(), equal, "nothing was missed");
+    assert_eq!(inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap(), equal, "nothing was missed");
 
     // It is back without anybody's having made it equal.
-    let node3 = shared.member(&shared.inline.topology(), "node3").unwrap().id;
-    shared.inline.change_faults(|switches| assert!(switches.kill(node3)));
-    assert_eq!(shared.collect_garbage(equal).unwrap(), None, "one is down");
+    let node3 = inner.member("node3").unwrap().id;
+    inner.driver.change_faults(|switches| assert!(switches.kill(node3)));
+    assert_eq!(inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap(), None, "one is down");
     store.set("pear", "green").unwrap();
-    shared.inline.change_faults(|switches| *switches = InjectedFaults::default());
+    inner.driver.change_faults(|switches| *switches = InjectedFaults::default());
     assert_eq!(held(&store), [2, 2, 1]);
 
-    let again = shared.collect_garbage(equal).unwrap();
+    let again = inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap();
     assert_eq!(held(&store), [2, 2, 2]);
     assert!(again.is_some() && again != equal);
 }

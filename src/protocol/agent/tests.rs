@@ -11,6 +11,7 @@ use crate::protocol::message::{Reply, Request};
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
 use crate::topology::Stage;
+use crate::types::rng::Rng;
 use crate::types::{Epoch, RangeDigest};
 
 /// Agents, what is on its way to them, and what happened, in order.
@@ -19,7 +20,7 @@ struct World {
     agents: BTreeMap<NodeId, Agent>,
     mail: VecDeque<(NodeId, NodeId, Mail)>,
     events: Vec<(NodeId, AgentEvent)>,
-    rng: u64,
+    rng: Rng,
     /// Who neither hears nor is heard.
     cut: Option<NodeId>,
 }
@@ -39,7 +40,7 @@ impl World {
             agents: BTreeMap::new(),
             mail: VecDeque::new(),
             events: Vec::new(),
-            rng: 1,
+            rng: Rng::from_seed(1),
             cut: None,
         };
         for node in 1..=nodes {
@@ -49,8 +50,8 @@ impl World {
     }
 
     fn start(&mut self, node: NodeId, topology: &Arc<Topology>) {
-        let (label, mut rng) = (Arc::from(format!("node{}", node.0)), self.rng + u64::from(node.0));
-        let random = &mut || roll(&mut rng);
+        let (label, mut rng) = (Arc::from(format!("node{}", node.0)), Rng::from_seed(self.rng.next_u64()));
+        let random = &mut || rng.next_u64();
         let new = DurableState { ballot: Some(HardState::default()), incarnation: 0 };
         let options = AgentOptions::default();
         let agent = Agent::new(node, label, new, Arc::clone(topology), None, options, self.now, random);
@@ -60,7 +61,7 @@ impl World {
     fn with(&mut self, node: NodeId, call: impl FnOnce(&mut Agent, Time, &mut dyn FnMut() -> u64, &mut AgentOutbox)) {
         let Some(agent) = self.agents.get_mut(&node) else { return };
         let (mut out, rng) = (AgentOutbox::default(), &mut self.rng);
-        call(agent, self.now, &mut || roll(rng), &mut out);
+        call(agent, self.now, &mut || rng.next_u64(), &mut out);
         // Its disk syncs at once, and its replica adopts at once what is committed.
         let mut seen = 0;
         while !out.writes.is_empty() || seen < out.events.len() {
@@ -69,7 +70,7 @@ impl World {
             }
             for event in out.events.split_off(seen) {
                 if let AgentEvent::Committed(topology) = &event {
-                    agent.on_adopted(self.now, topology, &mut || roll(rng), &mut out);
+                    agent.on_adopted(self.now, topology, &mut || rng.next_u64(), &mut out);
                 }
                 out.events.insert(seen, event);
                 seen += 1;
@@ -149,11 +150,6 @@ impl World {
             _ => None,
         })
     }
-}
-
-fn roll(rng: &mut u64) -> u64 {
-    *rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-    *rng >> 16
 }
 
 fn founded(nodes: u32) -> Topology {

@@ -8,6 +8,7 @@ use std::thread;
 
 use super::*;
 use crate::sim::checkers::history::{self, HistoryAction, Observation};
+use crate::types::rng::Rng;
 
 const THREADS: u64 = 6;
 /// Keys that all threads read and write; their histories are checked.
@@ -141,19 +142,19 @@ struct Notes {
 
 struct Worker<'a> {
     run: &'a Run,
-    random: u64,
+    rng: Rng,
     written: u64,
     notes: Notes,
 }
 
 impl<'a> Worker<'a> {
     fn new(run: &'a Run, me: u64) -> Worker<'a> {
-        Worker { run, random: me + 1, written: 0, notes: Notes { me, ..Notes::default() } }
+        Worker { run, rng: Rng::from_seed(me + 1), written: 0, notes: Notes { me, ..Notes::default() } }
     }
 
     fn work(mut self) -> Notes {
         while !self.run.is_over.load(Ordering::SeqCst) {
-            let (what, key) = (self.random() % 100, self.random());
+            let (what, key) = (self.rng.below(100), self.rng.next_u64());
             match what {
                 0..30 => self.read_contended(key % CONTENDED),
                 30..55 => self.write_contended(key % CONTENDED),
@@ -233,15 +234,6 @@ impl<'a> Worker<'a> {
     fn unique(&mut self) -> u64 {
         self.written += 1;
         self.notes.me << 40 | self.written
-    }
-
-    /// SplitMix64 (Steele, Lea and Flood 2014).
-    fn random(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ z >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ z >> 31
     }
 }
 

@@ -22,7 +22,7 @@ impl World {
     /// Errands that were begun since the event of that number, and by whom.
     fn begun(&self, since: usize) -> Vec<(NodeId, LeaderTask)> {
         let begun = self.events[since..].iter().filter_map(|(node, event)| match event {
-            AgentEvent::ChangeBegun { task: errand, .. } => Some((*node, *errand)),
+            AgentEvent::ChangeBegun { task, .. } => Some((*node, *task)),
             _ => None,
         });
         begun.collect()
@@ -76,7 +76,7 @@ fn who_lost_data_waits_for_those_that_may_still_have_it() {
 }
 
 #[test]
-fn what_comes_to_nothing_rests_and_is_tried_again() {
+fn a_failed_task_backs_off_and_is_tried_again() {
     let mut world = World::new(5);
     let leader = world.leader();
     let node = world.other_than(leader);
@@ -87,7 +87,7 @@ fn what_comes_to_nothing_rests_and_is_tried_again() {
     world.cut = Some(node);
     world.until(|world| world.events[seen..].iter().any(|(_, event)| matches!(event, AgentEvent::ChangeEnded { .. })));
     assert_eq!(world.begun(seen), [(leader, LeaderTask::HandOff(node))]);
-    assert_eq!(world.agents[&leader].next_task(world.now), None, "it rests");
+    assert_eq!(world.agents[&leader].next_task(world.now), None, "it backs off");
     assert_eq!(world.agents[&leader].next_task(world.now.plus(BACKOFF)), Some(LeaderTask::HandOff(node)));
     world.cut = None;
     world.until(|world| world.agents[&leader].membership().self_report(node).condition == DataHealth::default());
@@ -107,7 +107,7 @@ fn the_next_leader_sees_to_it_as_well() {
 }
 
 #[test]
-fn an_errand_leaves_an_operators_change_alone() {
+fn a_task_leaves_an_operators_change_alone() {
     let mut world = World::new(4);
     let leader = world.leader();
     let leaver = world.other_than(leader);
@@ -137,7 +137,7 @@ fn a_leader_repairs_once_a_minute_when_nothing_else_is_to_be_seen_to() {
     world.says(node, OWING);
     world.run(Time(10 * Time::SECOND.0));
     let begun = [LeaderTask::Repair, LeaderTask::HandOff(node), LeaderTask::Repair];
-    assert_eq!(world.begun(0), begun.map(|errand| (leader, errand)));
+    assert_eq!(world.begun(0), begun.map(|task| (leader, task)));
 }
 
 #[test]

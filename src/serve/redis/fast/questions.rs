@@ -6,7 +6,7 @@ use std::thread;
 
 use super::{FastEngine, admin};
 use crate::command::ParsedCommand;
-use crate::embedded::{BatchWrite, Voters};
+use crate::embedded::{BatchWrite, QuorumAcks};
 use crate::serve::redis::engine::HttpCall;
 use crate::serve::service::{FoundValue, QuorumInfo, WriteResult};
 use crate::types::{Entry, Key, Time};
@@ -64,6 +64,6 @@ fn read(entry: Entry, now: Time) -> Option<FoundValue> {
     Some(FoundValue { value, version: entry.version, expires: entry.expires })
 }
 
-fn votes(Voters { replicas, acks, needed }: Voters) -> QuorumInfo {
-    QuorumInfo { replicas, acks, needed }
+fn votes(QuorumAcks { replicas, acks, needed }: QuorumAcks) -> QuorumInfo {
+    QuorumInfo { replicas, acks, needed: needed as u8 }
 }

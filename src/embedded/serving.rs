@@ -1,0 +1,312 @@
+//! The calls that `kvsim serve --fast` needs beyond the public API.
+//!
+//! Its clients are served in [`ExclusiveBatch`]es. An operator's reads and writes are traced: they may name a coordinator
+//! and a level, and report which servers answered.
+
+use super::KeyValueStore;
+use super::inline::{FinishedOp, InjectedFaults, RunningOp};
+use super::inner::{StoreInner, planned};
+use super::listing::{MergedScan, PAGE};
+use crate::error::Error;
+use crate::error::outcome::ReadOrWrite;
+use crate::node::Replica;
+use crate::protocol::operation::Outcome;
+use crate::sync::atomic::Ordering;
+use crate::sync::{Arc, RwLockReadGuard};
+use crate::topology::Topology;
+use crate::types::{Entry, Key, KeyCounts, Level, Levels, NodeId, Time, Token, TokenRange, Value, Version};
+
+/// Every batch shares the stripe of this token, so a thread that owns it shuts all batches out.
+const BATCHES: Token = Token(0);
+
+/// The right to read and then write, with no traced write in between, until it is dropped.
+pub struct ExclusiveBatch<'a> {
+    inner: &'a StoreInner,
+    _writing: RwLockReadGuard<'a, ()>,
+}
+
+/// One write of an [`ExclusiveBatch`].
+pub struct BatchWrite {
+    pub key: Key,
+    /// `None` writes a tombstone.
+    pub value: Option<Value>,
+    /// By the store's clock.
+    pub expires: Option<Time>,
+}
+
+/// The options of a traced call.
+#[derive(Clone, Copy, Debug)]
+pub struct TraceOptions<'a> {
+    /// The level, instead of the store's.
+    pub level: Option<Level>,
+    /// The coordinator, instead of the key's first server that is up.
+    pub via: Option<&'a str>,
+}
+
+/// The servers that took part in an operation.
+#[derive(Clone, Debug, Default)]
+pub struct QuorumAcks {
+    /// The key's servers, in preference order.
+    pub replicas: Vec<String>,
+    /// The number of answers needed.
+    pub needed: usize,
+    /// The servers that answered before the call returned, in order of arrival.
+    pub acks: Vec<String>,
+}
+
+/// An acknowledged write.
+#[derive(Clone, Debug)]
+pub struct TracedWrite {
+    pub quorum: QuorumAcks,
+    pub coordinator: NodeId,
+    pub version: Version,
+    /// A newer version, which hides this one.
+    pub newer: Option<Version>,
+}
+
+/// An answered read.
+#[derive(Clone, Debug)]
+pub struct TracedRead {
+    pub quorum: QuorumAcks,
+    /// The newest entry, even if it is a tombstone or has expired.
+    pub entry: Option<Entry>,
+    /// True if a client may see its value.
+    pub is_visible: bool,
+    /// The servers that read repair brought up to date before the answer.
+    pub repaired: Vec<String>,
+}
+
+/// A store's servers and what they hold.
+#[derive(Default)]
+pub struct StoreSizes {
+    pub nodes: usize,
+    /// The servers that are up, with a working log.
+    pub up: usize,
+    /// The copies of each key.
+    pub copies: u8,
+    /// The keys with a value, summed over all servers.
+    pub held: KeyCounts,
+    /// The same sum over the servers that are up.
+    pub served: KeyCounts,
+    pub log_bytes: u64,
+    pub is_on_disk: bool,
+}
+
+impl KeyValueStore {
+    /// Begins a batch. It is exclusive only if the caller is the only one that writes values, traced calls aside.
+    pub(crate) fn batch(&self) -> ExclusiveBatch<'_> {
+        let inner = self.inner();
+        ExclusiveBatch { inner, _writing: inner.stripes.share(BATCHES) }
+    }
+
+    /// Like [`set_with_ttl`](KeyValueStore::set_with_ttl). Also fails if the coordinator is unknown (E133) or down (E136).
+    pub(crate) fn traced_set(
+        &self,
+        key: &[u8],
+        value: &[u8],
+        ttl: Option<Time>,
+        options: TraceOptions,
+    ) -> Result<TracedWrite, Error> {
+        let inner = self.try_inner()?;
+        let (key, value) = (Key::new(key)?, inner.check_value(value)?);
+        let _alone = inner.stripes.own_each([BATCHES, key.token()]);
+        inner.traced_put(key, inner.entry(Some(value), ttl), options)
+    }
+
+    /// Like [`get`](KeyValueStore::get).
+    pub(crate) fn traced_get(&self, key: &[u8], options: TraceOptions) -> Result<TracedRead, Error> {
+        let (inner, key) = (self.try_inner()?, Key::new(key)?);
+        let (level, via) = (options.level.unwrap_or(inner.read_level()), inner.coordinator(options)?);
+        inner.trace_read(inner.run(&mut inner.driver.start_get(key, level, via)))
+    }
+
+    /// Like [`remove`](KeyValueStore::remove), but writes a tombstone even if the key was not there.
+    pub(crate) fn traced_remove(&self, key: &[u8], options: TraceOptions) -> Result<(bool, TracedWrite), Error> {
+        let (inner, key) = (self.try_inner()?, Key::new(key)?);
+        let _alone = inner.stripes.own_each([BATCHES, key.token()]);
+        let existed = self.traced_get(key.bytes(), options)?.is_visible;
+        Ok((existed, inner.traced_put(key, inner.entry(None, None), options)?))
+    }
+
+    /// Like [`clear_data`](KeyValueStore::clear_data), but fails with E301 instead of waiting for a ring change.
+    pub(crate) fn try_clear_data(&self) -> Result<(), Error> {
+        let inner = self.try_inner()?;
+        inner.clear_data(&inner.try_ring_lock()?)
+    }
+
+    /// Looks at about `limit` keys from the token `from` on, in (token, key) order. Returns those with a value, and the
+    /// token to go on from. All keys of one token are in one page.
+    pub(crate) fn page(&self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
+        let (mut keys, mut last) = (Vec::new(), None);
+        let rest = TokenRange { first: from, ..TokenRange::ALL };
+        for (seen, (newest, _)) in MergedScan::new(self.inner(), rest, None, limit.saturating_add(1)).enumerate() {
+            let token = Some(newest.key.token());
+            if seen >= limit && last != token {
+                return (keys, token);
+            }
+            last = token;
+            keys.extend(newest.visible.then_some(newest.key));
+        }
+        (keys, None)
+    }
+
+    /// Returns every key with a value, in (token, key) order, and the servers that are up and hold one. Takes O(keys).
+    pub(crate) fn key_holders(&self) -> impl Iterator<Item = (Key, Vec<NodeId>)> {
+        let scan = MergedScan::new(self.inner(), TokenRange::ALL, None, PAGE);
+        scan.filter(|(newest, _)| newest.visible).map(|(newest, holders)| (newest.key, holders))
+    }
+
+    /// Returns the figures that need no look at each key.
+    pub(crate) fn sizes(&self) -> StoreSizes {
+        let StoreInner { driver, settings, directory, .. } = self.inner();
+        let (topology, nodes, is_on_disk) = (driver.topology(), driver.nodes(), directory.is_some());
+        let mut sizes =
+            StoreSizes { nodes: topology.nodes().len(), copies: settings.copies, is_on_disk, ..Default::default() };
+        for replica in nodes.iter() {
+            let stats = replica.store().stats();
+            let serves = replica.store().failure().is_none() && !nodes.is_down(replica.id());
+            sizes.up += usize::from(serves);
+            sizes.held.add(&stats.databases);
+            // A server that has not yet heard of a clear still has the old data.
+            if serves && replica.topology().record().cleared_before >= topology.record().cleared_before {
+                sizes.served.add(&stats.databases);
+            }
+            sizes.log_bytes += stats.log_bytes;
+        }
+        sizes
+    }
+
+    /// Returns the store's time, in microseconds since 1970.
+    pub(crate) fn now(&self) -> Time {
+        self.inner().now()
+    }
+
+    pub(crate) fn topology(&self) -> Arc<Topology> {
+        self.inner().topology()
+    }
+
+    /// Returns the faults that are injected now.
+    pub(crate) fn faults(&self) -> InjectedFaults {
+        self.inner().driver.nodes().faults().cloned().unwrap_or_default()
+    }
+
+    /// Returns a server's replica, even if it is down.
+    pub(crate) fn replica(&self, node: NodeId) -> Option<Arc<Replica>> {
+        self.inner().driver.nodes().get(node).cloned()
+    }
+
+    /// Returns the levels of requests that name none.
+    pub(crate) fn levels(&self) -> Levels {
+        Levels { read: self.inner().read_level(), write: self.inner().write_level() }
+    }
+
+    pub(crate) fn set_levels(&self, levels: Levels) {
+        let [read, write] = &self.inner().levels;
+        read.store(levels.read as u8, Ordering::Relaxed);
+        write.store(levels.write as u8, Ordering::Relaxed);
+    }
+
+    /// Returns the id in every header of the log of the server `label`.
+    pub(crate) fn host_id(&self, label: &str) -> u64 {
+        self.inner().log_uid(label)
+    }
+
+    /// Returns the size of the largest value, in bytes.
+    pub(crate) fn max_value(&self) -> usize {
+        self.inner().settings.max_value
+    }
+
+    /// Declares that the files will be thrown away. Dropping the store then skips the sync, which can take long.
+    pub(crate) fn skip_final_sync(&self) {
+        self.inner().is_scratch.store(true, Ordering::Relaxed);
+    }
+}
+
+impl ExclusiveBatch<'_> {
+    /// Returns the server that is asked for the value of `key` while it is up.
+    pub fn first_replica(&self, key: &Key) -> Option<NodeId> {
+        self.inner.driver.topology().replicas(key.token()).as_slice().first().copied()
+    }
+
+    /// Returns the newest entry of each key, even if it is a tombstone or has expired.
+    pub fn read(&self, keys: &[Key]) -> Vec<Result<Option<Entry>, Error>> {
+        self.inner.get_all(keys, |op| self.inner.found(op))
+    }
+
+    /// Writes in order, with one commit of each log, and returns the result of each write.
+    pub fn write(&self, writes: impl Iterator<Item = BatchWrite>) -> Vec<Result<(), Error>> {
+        self.inner.put_all(writes.map(|write| self.with_version(write)), |op| self.inner.stored(op))
+    }
+
+    /// Like [`ExclusiveBatch::read`], with the servers that answered.
+    pub fn read_with_acks(&self, keys: &[Key]) -> Vec<Result<(Option<Entry>, QuorumAcks), Error>> {
+        self.inner.get_all(keys, |op| self.inner.trace_read(op).map(|read| (read.entry, read.quorum)))
+    }
+
+    /// Like [`ExclusiveBatch::write`], with the versions and the servers that answered.
+    pub fn write_with_acks(&self, writes: Vec<BatchWrite>) -> Vec<Result<(Version, QuorumAcks), Error>> {
+        let puts = writes.into_iter().map(|write| self.with_version(write));
+        self.inner.put_all(puts, |op| self.inner.trace_write(op).map(|write| (write.version, write.quorum)))
+    }
+
+    fn with_version(&self, BatchWrite { key, value, expires }: BatchWrite) -> (Key, Entry) {
+        (key, Entry { value, version: self.inner.driver.clock().version(), expires })
+    }
+}
+
+impl StoreInner {
+    fn traced_put(&self, key: Key, entry: Entry, options: TraceOptions) -> Result<TracedWrite, Error> {
+        let (level, via) = (options.level.unwrap_or(self.write_level()), self.coordinator(options)?);
+        self.trace_write(self.run(&mut self.driver.start_put(key, entry, level, via)))
+    }
+
+    fn trace_write(&self, op: FinishedOp) -> Result<TracedWrite, Error> {
+        let op = planned(op, ReadOrWrite::Write)?;
+        match op.take_outcome() {
+            Ok(Outcome::Stored { version, acks, newer }) => Ok(TracedWrite {
+                quorum: self.quorum(op, acks.as_slice()),
+                coordinator: op.coordinator(),
+                version,
+                newer,
+            }),
+            failed => Err(self.error(op, &failed, ReadOrWrite::Write)),
+        }
+    }
+
+    fn trace_read(&self, op: FinishedOp) -> Result<TracedRead, Error> {
+        let op = planned(op, ReadOrWrite::Read)?;
+        match op.take_outcome() {
+            Ok(Outcome::Found { entry, acks, repaired }) => Ok(TracedRead {
+                quorum: self.quorum(op, acks.as_slice()),
+                is_visible: entry.as_ref().is_some_and(|entry| self.is_visible(entry)),
+                entry,
+                repaired: self.labels(repaired.as_slice()),
+            }),
+            failed => Err(self.error(op, &failed, ReadOrWrite::Read)),
+        }
+    }
+
+    fn coordinator(&self, options: TraceOptions) -> Result<Option<NodeId>, Error> {
+        let Some(label) = options.via else { return Ok(None) };
+        let node = self.member(label)?.id;
+        if self.driver.nodes().is_down(node) {
+            Err(Error::NodeDown { label: label.to_owned() })
+        } else {
+            Ok(Some(node))
+        }
+    }
+
+    /// Names the servers of an operation. Names none if the ring has shrunk too far meanwhile.
+    fn quorum(&self, op: &RunningOp, acks: &[NodeId]) -> QuorumAcks {
+        let Ok(plan) = self.driver.topology().read_plan(op.key().token(), op.level()) else {
+            return Default::default();
+        };
+        let replicas = self.labels(plan.current.replicas.as_slice());
+        QuorumAcks { replicas, needed: usize::from(plan.current.need), acks: self.labels(acks) }
+    }
+
+    fn labels(&self, nodes: &[NodeId]) -> Vec<String> {
+        let topology = self.driver.topology();
+        nodes.iter().filter_map(|node| Some(topology.label(*node)?.to_string())).collect()
+    }
+}
