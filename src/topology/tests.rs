@@ -176,7 +176,7 @@ fn without_members_there_is_no_plan() {
     assert_eq!(empty.read_plan(Token(1), Level::One), Err(NoPlan::NoNodes));
     assert_eq!((empty.epoch(), empty.stage(), empty.moves()), (Epoch(0), None, &[][..]));
     assert!(empty.nodes().is_empty());
-    assert!(empty.record().next_node > Version::ZERO.coordinator, "a stamp could equal zero");
+    assert!(empty.record().next_node > Version::ZERO.coordinator, "a version could equal zero");
 }
 
 #[test]

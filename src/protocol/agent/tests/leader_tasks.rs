@@ -19,7 +19,7 @@ impl World {
         }
     }
 
-    /// Errands that were begun since the event of that number, and by whom.
+    /// Returns the tasks begun since the event with that index, each with its leader.
     fn begun(&self, since: usize) -> Vec<(NodeId, LeaderTask)> {
         let begun = self.events[since..].iter().filter_map(|(node, event)| match event {
             AgentEvent::ChangeBegun { task, .. } => Some((*node, *task)),
