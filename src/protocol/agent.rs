@@ -32,7 +32,6 @@ use crate::types::{Limits, NodeId, Time};
 
 /// A message between agents. Each may be lost, late, repeated or reordered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum AgentMessage {
     /// Each node tells a random other, every round, who is up; answers have the same form. If it is lost, the next round
     /// repeats it.
@@ -51,7 +50,6 @@ pub enum AgentMessage {
 
 /// A record that the node must sync, under every policy, and then confirm by [`Agent::on_durable`].
 #[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum DurableWrite {
     /// The node's term, vote and accepted topology. `serial` numbers these writes.
     Ballot { serial: u64, ballot: HardState },
@@ -61,7 +59,6 @@ pub enum DurableWrite {
 
 /// An event at a node, for the driver and for traces.
 #[derive(Clone, Debug)]
-#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum AgentEvent {
     /// The node's view of another node has changed.
     Membership(MembershipEvent),

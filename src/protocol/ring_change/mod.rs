@@ -60,7 +60,6 @@ pub enum Change {
 
 /// The driver's next action.
 #[derive(Debug)]
-#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum ChangeStep {
     /// Make this the leader's topology, then call [`RingChange::on_published`].
     Publish(Arc<Topology>),
@@ -74,7 +73,6 @@ pub enum ChangeStep {
 
 /// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum ChangeOutcome {
     /// The change has taken effect.
     Complete(TransferStats),
