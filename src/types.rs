@@ -1,42 +1,39 @@
-//! The words every other module is written in: who (`NodeId`), where (`Token`), what (`Key`, `Entry`), when
-//! (`Time`, `Version`), and under which ring (`Epoch`).
+//! The basic types that all other modules share: nodes, tokens, keys, entries, times, versions and epochs.
 //!
-//! Nothing here does I/O, reads a clock or holds a lock. All types are cheap to copy or to clone: a `Value` and a long
-//! `Key` are reference-counted, so the three copies of a value inside one process share its bytes.
+//! A type belongs here if several layers need it and it does no I/O, reads no clock and holds no lock. All are cheap
+//! to clone: a [`Value`] and a long [`Key`] are reference-counted, so the replicas in one process share their bytes.
+//!
+//! Tests: at the end of this file and of `database.rs`; `key/tests.rs`, `escape/tests.rs` and `rng/tests.rs`.
 
 mod database;
 pub mod escape;
-mod integer;
 mod key;
 mod limits;
 mod named_enum;
-mod partition;
 pub mod rng;
-mod token_hash;
-mod whole;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use database::{DATABASES, KeyCount, KeyCounts, database_of, stored_key};
-pub(crate) use integer::parse_integer;
-pub use key::Key;
-pub use limits::Limits;
+pub use key::{ByToken, Key};
+pub use limits::{
+    DEFAULT_MAX_VALUE, LimitError, Limits, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNODES, check_label,
+};
 pub(crate) use named_enum::named_enum;
-pub use partition::Partition;
-pub use token_hash::{ByToken, TokenHasher};
 
-/// A node's number: given once by the topology, never reused, never shown. People see the node's label.
+/// The number of a node. The topology assigns it once and never reuses it. Users see the node's label instead.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct NodeId(pub u32);
 
-/// A place on the ring: an xxh3-64 hash, of a key or of a virtual node.
+/// A position on the ring: the xxh3-64 hash of a key or of a virtual node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Token(pub u64);
 
-/// Tokens from `first` to `last`, both included. A range never wraps: what crosses zero is two ranges.
+/// The tokens from `first` to `last`, both included. A range never wraps: an arc that crosses zero is two ranges.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct TokenRange {
     /// The lowest token in the range.
@@ -46,37 +43,42 @@ pub struct TokenRange {
 }
 
 impl TokenRange {
-    /// Every token there is.
+    /// The whole ring.
     pub const ALL: TokenRange = TokenRange { first: Token(0), last: Token(u64::MAX) };
 
-    /// Whether `token` lies in the range.
+    /// Returns `true` if `token` lies in the range.
     pub fn contains(&self, token: Token) -> bool {
         self.first <= token && token <= self.last
     }
+
+    /// Returns the range that holds only `token`.
+    pub fn single(token: Token) -> TokenRange {
+        TokenRange { first: token, last: token }
+    }
 }
 
-/// What a replica holds of some ranges, with its floors there. What is dead at or below the floor does not count, for
-/// replicas drop it at different times.
+/// A summary of a replica's data in some ranges. Anti-entropy compares digests instead of keys.
+///
+/// Tombstones and expired values at or below the floor are not counted, because replicas drop them at different times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RangeDigest {
-    /// Keys held, as a value or as a tombstone.
+    /// The number of keys, with a value or with a tombstone.
     pub versions: u64,
-    /// Those with a tombstone, or with a value that has expired, which is as good as one: they stay until the floor is
-    /// raised to them.
+    /// The number of keys with a tombstone or an expired value. Both are kept until the floor is raised to them.
     pub tombstones: u64,
-    /// The sum of a hash of each version's key and version.
+    /// The wrapping sum of a hash of each key and its version.
     pub sum: u64,
-    /// The floor's time, summed up over all tokens: of two replicas, who missed the raising of a floor has less.
+    /// The floor's time, summed over all tokens. A replica that missed the raising of a floor has a smaller sum.
     pub floors: u128,
 }
 
 impl RangeDigest {
-    /// Whether both have the same versions, by all appearances.
+    /// Returns `true` if both replicas have the same keys at the same versions, barring a hash collision.
     pub fn holds_same(&self, other: &RangeDigest) -> bool {
         (self.versions, self.sum) == (other.versions, other.sum)
     }
 
-    /// Counts what is held of other ranges.
+    /// Adds the digest of other ranges.
     pub fn add(&mut self, other: RangeDigest) {
         self.versions += other.versions;
         self.tombstones += other.tombstones;
@@ -85,14 +87,14 @@ impl RangeDigest {
     }
 }
 
-/// What a range must not be given without.
+/// The floor and the promise of a range. They travel with its data to a new owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RangeFloor {
     /// The range.
     pub range: TokenRange,
-    /// Versions at or below this of keys that are not held are refused.
+    /// A version at or below this is refused if the replica does not have the key: the key was deleted.
     pub floor: Version,
-    /// Puts and hints at or below this that would change anything are refused; at least the floor.
+    /// Puts and hints at or below this version are refused. It is never below the floor.
     pub promised: Version,
 }
 
@@ -101,14 +103,14 @@ pub struct RangeFloor {
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// Of the topology after this one.
+    /// Returns the epoch of the next topology.
     #[must_use]
     pub fn next(self) -> Epoch {
         Epoch(self.0 + 1)
     }
 }
 
-/// Microseconds: since the session began in virtual time, since 1970 in wall-clock time.
+/// A time or a duration in microseconds. Virtual time counts from the start of the session, wall-clock time from 1970.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Time(pub u64);
 
@@ -117,40 +119,40 @@ impl Time {
     pub const MILLISECOND: Time = Time(1_000);
     /// One second.
     pub const SECOND: Time = Time(1_000_000);
-    /// The end of time: of what is not due until something else happens.
+    /// The latest time there is, used as a deadline that never comes.
     pub const NEVER: Time = Time(u64::MAX);
 
-    /// This time and `later` more, stopping at the end of time instead of wrapping.
+    /// Returns the sum, saturating at [`Time::NEVER`].
     #[must_use]
     pub fn plus(self, later: Time) -> Time {
         Time(self.0.saturating_add(later.0))
     }
 
-    /// How much later this is than `earlier`; zero if it is not.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Time) -> Time {
         Time(self.0.saturating_sub(earlier.0))
     }
 }
 
-/// A version: (hybrid logical clock, coordinator, counter), compared in that order. The last writer wins by it.
+/// The version of a write: (hybrid logical clock, coordinator, counter), compared in that order. The highest wins.
 ///
-/// `time` is the coordinator's clock, but never behind a version it has seen (Kulkarni et al., "Logical Physical
-/// Clocks", 2014); `counter` tells apart the versions one coordinator gives within one microsecond.
+/// `time` is the coordinator's clock, but never behind a version that it has seen (Kulkarni et al., "Logical Physical
+/// Clocks", 2014).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Version {
     /// Hybrid time in microseconds.
     pub time: Time,
-    /// Who gave the version.
+    /// The node that assigned the version.
     pub coordinator: NodeId,
-    /// Distinguishes versions of one coordinator at one time.
+    /// Distinguishes the versions that one coordinator assigns within one microsecond.
     pub counter: u32,
 }
 
 impl Version {
-    /// Below every version that is ever given.
+    /// Lower than every version that is ever assigned.
     pub const ZERO: Version = Version { time: Time(0), coordinator: NodeId(0), counter: 0 };
-    /// Above every version that is ever given.
+    /// Higher than every version that is ever assigned.
     pub const MAX: Version = Version { time: Time(u64::MAX), coordinator: NodeId(u32::MAX), counter: u32::MAX };
 }
 
@@ -167,19 +169,20 @@ pub type Value = Arc<[u8]>;
 /// One version of a key: a value, or a tombstone where the key was deleted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// `None` is a tombstone: a delete that must outlive the copies it deletes.
-    #[serde(with = "whole")]
+    /// The value, or `None` for a tombstone.
+    #[serde(serialize_with = "serialize_value", deserialize_with = "deserialize_value")]
     pub value: Option<Value>,
-    /// The version.
+    /// The version of the write.
     pub version: Version,
-    /// When the value stops being visible. Judged by the coordinator; afterwards the entry is a tombstone with its
-    /// own version.
+    /// The time at which the value expires, by the coordinator's clock. From then on the entry counts as a tombstone.
     pub expires: Option<Time>,
 }
 
 impl Entry {
-    /// Whether this version replaces `other`: newer version first; at equal versions a tombstone beats a value, then the
-    /// larger bytes, then the later expiry. The rule is total, so merging in any order gives the same result.
+    /// Returns `true` if this entry replaces `other`.
+    ///
+    /// The newer version wins. At equal versions a tombstone beats a value, then the larger bytes win, then the later
+    /// expiry. The order is total, so merging entries in any order gives the same result.
     pub fn supersedes(&self, other: &Entry) -> bool {
         self.rank() > other.rank() || planted!(B18) && self.version == other.version
     }
@@ -188,23 +191,27 @@ impl Entry {
         (self.version, self.value.is_none(), self.value.as_deref(), self.expires)
     }
 
-    /// The value a client may see at `now`: nothing for a tombstone or once expired.
+    /// Returns the value that a client sees at `now`: `None` for a tombstone or an expired value.
     pub fn visible(&self, now: Time) -> Option<&Value> {
         let expired = self.expires.is_some_and(|at| at <= now) && !planted!(L25);
         self.value.as_ref().filter(|_| !expired)
     }
 }
 
-/// The largest value a cluster can be told to take, in bytes.
-pub const MAX_VALUE_CAP: usize = 16 << 20;
-/// The largest value it takes unless told otherwise, in bytes.
-pub const DEFAULT_MAX_VALUE: usize = 1 << 20;
-/// The most copies of a key a cluster can be told to keep.
-pub const MAX_COPIES: usize = 7;
-/// The most nodes of one cluster.
-pub const MAX_NODES: usize = 1_024;
-/// The most virtual nodes of one node.
-pub const MAX_VNODES: u16 = 4_096;
+/// Serializes a value as one byte string. serde's default for `[u8]` is a much slower sequence of numbers.
+fn serialize_value<S: Serializer>(value: &Option<Value>, serializer: S) -> Result<S::Ok, S::Error> {
+    struct ByteString<'a>(&'a [u8]);
+    impl Serialize for ByteString<'_> {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.serialize_bytes(self.0)
+        }
+    }
+    value.as_deref().map(ByteString).serialize(serializer)
+}
+
+fn deserialize_value<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
+    Ok(Option::<&[u8]>::deserialize(deserializer)?.map(Value::from))
+}
 
 /// The distinct nodes that hold one token, in preference order. At most [`MAX_COPIES`], on the stack.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -227,33 +234,33 @@ impl Replicas {
         free
     }
 
-    /// The nodes in preference order.
+    /// Returns the nodes in preference order.
     pub fn as_slice(&self) -> &[NodeId] {
         &self.nodes[..usize::from(self.len)]
     }
 
-    /// Whether `node` is one of them.
+    /// Returns `true` if `node` is a replica.
     pub fn contains(&self, node: NodeId) -> bool {
         self.as_slice().contains(&node)
     }
 
-    /// How many there are.
+    /// Returns the number of replicas.
     pub fn len(&self) -> usize {
         usize::from(self.len)
     }
 
-    /// Whether there are none.
+    /// Returns `true` if there are no replicas.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The nodes of this set that `other` lacks, in this set's order.
+    /// Returns the nodes that are not in `other`, in this set's order.
     #[must_use]
     pub fn without(&self, other: &Replicas) -> Replicas {
         self.as_slice().iter().filter(|node| !other.contains(**node)).copied().collect()
     }
 
-    /// Whether both hold the same nodes, in any order.
+    /// Returns `true` if both hold the same nodes, in any order.
     pub fn same_set(&self, other: &Replicas) -> bool {
         self.len == other.len && self.without(other).is_empty()
     }
@@ -270,7 +277,7 @@ impl FromIterator<NodeId> for Replicas {
 }
 
 named_enum! {
-    /// How many replicas of a key must answer.
+    /// A consistency level: how many replicas of a key must answer.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
     pub enum Level {
         /// One.
@@ -288,7 +295,7 @@ named_enum! {
 }
 
 impl Level {
-    /// Answers needed of a set of `replicas` nodes. May exceed the set (`three` of two): that is E201.
+    /// Returns the number of answers needed from `replicas` nodes. It can exceed them (`three` of two): that is E201.
     pub fn need(self, replicas: usize) -> usize {
         match self {
             Level::One => 1,
@@ -300,17 +307,17 @@ impl Level {
     }
 }
 
-/// The levels of requests that name none.
+/// The default consistency levels, for requests that name none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Levels {
-    /// Of reads.
+    /// The level of reads.
     pub read: Level,
-    /// Of writes and deletes.
+    /// The level of writes and deletes.
     pub write: Level,
 }
 
 impl Levels {
-    /// One level for both.
+    /// Returns the same level for reads and writes.
     pub const fn both(level: Level) -> Levels {
         Levels { read: level, write: level }
     }
@@ -324,57 +331,44 @@ impl fmt::Display for Levels {
     }
 }
 
-/// An input outside the limits. Nothing was changed.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum LimitError {
-    /// E130.
-    #[error("KV-E130 a key has 1 to {max} bytes, this one {len}; choose another key")]
-    Key {
-        /// Bytes of the refused key.
-        len: usize,
-        /// The limit: [`Key::MAX_LEN`], or what a numbered database leaves of it.
-        max: usize,
-    },
-    /// E131.
-    #[error(
-        "KV-E131 a value has at most {max} bytes, this one {len}; raise --max-value (to 16MiB at most) or split the value"
-    )]
-    Value {
-        /// Bytes of the refused value.
-        len: usize,
-        /// The limit in force.
-        max: usize,
-    },
-    /// E132.
-    #[error(
-        "KV-E132 '{label}' cannot name a node; use 1 to 63 of A-Z a-z 0-9 . _ -, the first a letter or digit, and not LOCK, FORMAT or PEERS"
-    )]
-    Label {
-        /// The refused name.
-        label: String,
-    },
+/// A network partition. Messages between its sides are lost. A node that is on no side is not affected.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Partition {
+    /// The nodes of each side.
+    pub sides: Vec<BTreeSet<NodeId>>,
+    /// If `true`, only messages from an earlier side to a later one are lost.
+    pub is_one_way: bool,
 }
 
-impl LimitError {
-    /// The code users search for.
-    pub fn code(&self) -> &'static str {
-        match self {
-            LimitError::Key { .. } => "KV-E130",
-            LimitError::Value { .. } => "KV-E131",
-            LimitError::Label { .. } => "KV-E132",
+impl Partition {
+    /// Returns each pair (sender, receiver) whose messages are lost.
+    pub fn cuts(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
+        let sides = || self.sides.iter().enumerate();
+        let pairs = sides().flat_map(move |from| sides().map(move |to| (from, to)));
+        let cut = pairs.filter(|((from, _), (to, _))| if self.is_one_way { from < to } else { from != to });
+        cut.flat_map(|((_, from), (_, to))| from.iter().flat_map(move |from| to.iter().map(move |to| (*from, *to))))
+    }
+}
+
+/// Parses a decimal integer as Redis does: a plus sign, a space or a leading zero makes it invalid.
+pub(crate) fn parse_integer(text: &[u8]) -> Option<i64> {
+    let is_canonical = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
+    str::from_utf8(text).ok().filter(|_| is_canonical)?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_has_one_way_to_be_written() {
+        for number in [0, 1, -1, 10, 100_000, i64::MAX, i64::MIN] {
+            assert_eq!(parse_integer(number.to_string().as_bytes()), Some(number));
+        }
+        for text in
+            ["", "-", "-0", "00", "01", "+1", " 1", "1 ", "1.0", "a", "9223372036854775808", "-9223372036854775809"]
+        {
+            assert_eq!(parse_integer(text.as_bytes()), None, "{text}");
         }
     }
-}
-
-/// Checks a node's name: `[A-Za-z0-9][A-Za-z0-9._-]{0,62}`, and not the name of a file the data directory holds
-/// itself (`LOCK`, `FORMAT`, `PEERS` and the like, in any case). It becomes the name of a directory.
-pub fn check_label(label: &str) -> Result<(), LimitError> {
-    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    let starts_well = label.as_bytes().first().is_some_and(u8::is_ascii_alphanumeric);
-    let reserved =
-        ["LOCK", "FORMAT", "FORMAT.tmp", "PEERS", "PEERS.tmp"].iter().any(|name| label.eq_ignore_ascii_case(name));
-    if starts_well && label.len() <= 63 && label.bytes().all(allowed) && !reserved {
-        return Ok(());
-    }
-    Err(LimitError::Label { label: label.to_owned() })
 }

@@ -1,15 +1,16 @@
-//! Numbered databases, as Redis has them: sets of keys that do not see each other, in one cluster.
+//! Numbered databases, as in Redis: separate sets of keys in one cluster.
 //!
-//! The key `apple` of database 7 is stored as `@db7:apple`; in database 0 it is stored as it is. A key of database 0 that
-//! itself begins like those of the others is stored behind `@db0:`, and so is one that begins like such a key. So no name
-//! reaches into another database, and every stored key is that of one name in one database.
+//! The key `apple` of database 7 is stored as `@db7:apple`. Keys of database 0 are stored unchanged, unless they look
+//! like keys of another database: then they get the prefix `@db0:`. So no name can reach into another database.
 
 use super::Key;
 
-/// Databases, numbered from 0.
+/// The number of databases. They are numbered from 0.
 pub const DATABASES: u8 = 16;
 
-/// How a key of `database` is stored; `None`: under its own name. An empty one stays empty, for there is none.
+/// Returns the key under which `key` of `database` is stored, or `None` if it is stored unchanged.
+///
+/// An empty key stays empty, and so stays invalid.
 #[inline]
 pub fn stored_key(database: u8, key: &[u8]) -> Option<Vec<u8>> {
     if key.is_empty() || (database == 0 && !looks_stored(key)) {
@@ -20,63 +21,54 @@ pub fn stored_key(database: u8, key: &[u8]) -> Option<Vec<u8>> {
     Some(stored)
 }
 
-/// The database of a stored key, and the key's name there.
+/// Splits a stored key into its database and its name there.
 #[inline]
 pub fn database_of(stored: &[u8]) -> (u8, &[u8]) {
-    match split_prefix(stored) {
-        // Only names that need it are stored so.
-        Some((0, key)) if !looks_stored(key) => (0, stored),
-        Some(found) => found,
-        None => (0, stored),
-    }
+    // `@db0:` is a prefix only in front of a name that needs it.
+    split_prefix(stored).filter(|(database, key)| *database != 0 || looks_stored(key)).unwrap_or((0, stored))
 }
 
-/// Whether a name begins like the stored keys of another database, be it behind any number of `@db0:`.
+/// Returns `true` if `name` begins with the prefix of a database other than 0, after any number of `@db0:`.
 #[inline]
 fn looks_stored(mut name: &[u8]) -> bool {
-    loop {
-        match split_prefix(name) {
-            Some((0, rest)) => name = rest,
-            found => return found.is_some(),
-        }
+    while let Some((0, rest)) = split_prefix(name) {
+        name = rest;
     }
+    split_prefix(name).is_some()
 }
 
 #[inline]
 fn split_prefix(key: &[u8]) -> Option<(u8, &[u8])> {
-    let rest = key.strip_prefix(PREFIX.as_bytes())?;
-    let split = match rest {
-        [digit @ b'0'..=b'9', b':', key @ ..] => Some((digit - b'0', key)),
-        [b'1', digit @ b'0'..=b'5', b':', key @ ..] => Some((10 + digit - b'0', key)),
+    match key.strip_prefix(PREFIX.as_bytes())? {
+        [digit @ b'0'..=b'9', b':', name @ ..] if !name.is_empty() => Some((digit - b'0', name)),
+        [b'1', digit @ b'0'..=b'5', b':', name @ ..] if !name.is_empty() => Some((10 + digit - b'0', name)),
         _ => None,
-    };
-    // No key has an empty name.
-    split.filter(|(_, key)| !key.is_empty())
+    }
 }
 
 const PREFIX: &str = "@db";
 
-/// Keys with a value, of one database.
+/// The number of keys with a value in one database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct KeyCount {
-    /// All of them.
+    /// All keys.
     pub keys: u64,
-    /// Those whose value expires.
+    /// The keys whose value expires.
     pub expiring: u64,
 }
 
-/// Keys with a value, by database.
+/// A [`KeyCount`] for each database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct KeyCounts([KeyCount; DATABASES as usize]);
 
 impl KeyCounts {
-    /// The count of the database that a stored key is in.
+    /// Returns the count of the database that a stored key belongs to.
     pub fn of_mut(&mut self, stored: &Key) -> &mut KeyCount {
         let (database, _) = database_of(stored.bytes());
         &mut self.0[usize::from(database)]
     }
 
-    /// Adds those of another set.
+    /// Adds `other`, database by database.
     pub fn add(&mut self, other: &KeyCounts) {
         for (count, other) in self.0.iter_mut().zip(&other.0) {
             count.keys += other.keys;
@@ -84,13 +76,13 @@ impl KeyCounts {
         }
     }
 
-    /// Changes every number.
+    /// Applies `change` to every number.
     #[must_use]
     pub fn map(&self, change: impl Fn(u64) -> u64) -> KeyCounts {
         KeyCounts(self.0.map(|KeyCount { keys, expiring }| KeyCount { keys: change(keys), expiring: change(expiring) }))
     }
 
-    /// The databases that have keys.
+    /// Returns the databases that have keys.
     pub fn iter(&self) -> impl Iterator<Item = (u8, KeyCount)> {
         (0..).zip(self.0).filter(|(_, count)| count.keys > 0)
     }

@@ -1,12 +1,12 @@
-//! The one escaper: whatever came from outside passes it before it reaches a terminal.
+//! Escapes untrusted text before it reaches a terminal.
 //!
-//! Escaped are control characters (ESC among them), bytes that are not UTF-8, and characters that turn the direction
-//! of text or hide: a key could otherwise clear the screen, or show one thing and be another. What is left out of
-//! the unsafe ones, zero-width joiners, belongs to ordinary Persian words and to emoji.
+//! Control characters, invalid UTF-8, and characters that are invisible or reverse the direction of text are escaped.
+//! Otherwise a key could clear the screen, or look like another key. Zero-width joiners are left alone: Persian words
+//! and emoji need them.
 
 use std::fmt::Write;
 
-/// Whether `c` may not reach a terminal as it is.
+/// Returns `true` if `c` must be escaped before it reaches a terminal.
 pub fn is_unsafe(c: char) -> bool {
     c.is_control()
         || matches!(c,
@@ -20,19 +20,12 @@ pub fn path(path: &std::path::Path) -> String {
     escaped(path.as_os_str().as_encoded_bytes())
 }
 
-/// `bytes` for a terminal: unsafe ones as `\n`, `\t`, `\r` or `\xHH`, the rest unchanged.
+/// Returns `bytes` with the unsafe characters written as `\n`, `\t`, `\r` or `\xHH`.
 pub fn escaped(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            push(&mut text, c);
-        }
-        push_hex(&mut text, chunk.invalid());
-    }
-    text
+    escape(bytes, &[])
 }
 
-/// A word as it can be typed again: as it is, or in double quotes where it must be.
+/// Returns `bytes` as a word that can be typed at the prompt again, in double quotes if it needs them.
 pub fn word(bytes: &[u8]) -> String {
     let text = escaped(bytes);
     let plain = |c: char| !c.is_whitespace() && !matches!(c, '"' | '\'' | ';');
@@ -40,53 +33,46 @@ pub fn word(bytes: &[u8]) -> String {
     if starts_plain && text.as_bytes() == bytes && text.chars().all(plain) {
         return text;
     }
-    let mut quoted = String::from("\"");
-    for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            if matches!(c, '"' | '\\') {
-                quoted.push('\\');
-            }
-            push(&mut quoted, c);
-        }
-        push_hex(&mut quoted, chunk.invalid());
-    }
-    quoted + "\""
+    format!("\"{}\"", escape(bytes, &['"', '\\']))
 }
 
-/// The beginning of `bytes`, escaped, for a message that has to fit on a line.
+/// Returns the beginning of `bytes`, escaped, for a message that has to fit on a line.
 pub fn abbreviated(bytes: &[u8]) -> String {
-    let start = bytes.get(..4 * MAX_SHOWN).unwrap_or(bytes);
-    let text = escaped(start);
-    match text.char_indices().nth(MAX_SHOWN) {
-        Some((end, _)) => text.get(..end).unwrap_or_default().to_owned() + "…",
-        None => text,
+    let mut text = escaped(bytes.get(..4 * MAX_SHOWN).unwrap_or(bytes));
+    if let Some((end, _)) = text.char_indices().nth(MAX_SHOWN) {
+        text.replace_range(end.., "…");
     }
+    text
 }
 
-/// The same text as valid JSON with unsafe characters as `\uXXXX`. `json` is JSON already: control characters below
-/// space are escaped in it, and the others can only stand in strings.
+/// Returns `json`, which must be valid JSON, with the unsafe characters in its strings written as `\uXXXX`.
 pub fn json(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for c in json.chars() {
-        if !is_unsafe(c) {
+        if is_unsafe(c) {
+            text.extend(c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")));
+        } else {
             text.push(c);
-            continue;
-        }
-        for unit in c.encode_utf16(&mut [0; 2]) {
-            let _ = write!(text, "\\u{unit:04x}");
         }
     }
     text
 }
 
-fn push(text: &mut String, c: char) {
-    match c {
-        '\n' => text.push_str("\\n"),
-        '\r' => text.push_str("\\r"),
-        '\t' => text.push_str("\\t"),
-        c if is_unsafe(c) => push_hex(text, c.encode_utf8(&mut [0; 4]).as_bytes()),
-        c => text.push(c),
+/// Escapes the unsafe characters, and puts a backslash before each of `special`.
+fn escape(bytes: &[u8], special: &[char]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            match c {
+                '\n' | '\r' | '\t' => text.extend(c.escape_default()),
+                c if is_unsafe(c) => push_hex(&mut text, c.encode_utf8(&mut [0; 4]).as_bytes()),
+                c if special.contains(&c) => text.extend(['\\', c]),
+                c => text.push(c),
+            }
+        }
+        push_hex(&mut text, chunk.invalid());
     }
+    text
 }
 
 fn push_hex(text: &mut String, bytes: &[u8]) {
@@ -95,7 +81,7 @@ fn push_hex(text: &mut String, bytes: &[u8]) {
     }
 }
 
-/// Characters of a word that a message repeats. Longer than any node id.
+/// The characters of a word that a message repeats. Every node label fits.
 const MAX_SHOWN: usize = 64;
 
 #[cfg(test)]

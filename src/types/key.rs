@@ -1,11 +1,11 @@
-//! A key: its bytes, and its token, hashed once.
+//! A key: its bytes and its token, which is hashed once.
 //!
-//! Short keys, which most are, lie in the key itself: to make, copy, compare or drop one neither allocates nor follows
-//! a pointer into cold memory. Longer ones are reference-counted. Which it is cannot be seen from outside.
+//! Most keys are short and are stored inline: creating, cloning or comparing one neither allocates nor follows a
+//! pointer. Longer keys are reference-counted.
 
 use std::cmp::Ordering;
 use std::fmt;
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasherDefault, Hash, Hasher};
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -24,7 +24,10 @@ impl Key {
     /// The longest key, in bytes.
     pub const MAX_LEN: usize = 1_024;
 
-    /// A key of 1 to 1,024 bytes; E130 otherwise.
+    /// Creates a key.
+    ///
+    /// # Errors
+    /// E130 unless it has 1 to 1,024 bytes.
     #[inline]
     pub fn new(bytes: impl AsRef<[u8]>) -> Result<Key, LimitError> {
         let bytes = bytes.as_ref();
@@ -34,13 +37,13 @@ impl Key {
         Ok(Key { token: Token(xxh3_64(bytes)), bytes: KeyBytes::new(bytes) })
     }
 
-    /// Where the key lies on the ring.
+    /// Returns the key's position on the ring.
     #[inline]
     pub fn token(&self) -> Token {
         self.token
     }
 
-    /// The key as typed.
+    /// Returns the key's bytes.
     #[inline]
     pub fn bytes(&self) -> &[u8] {
         self.bytes.as_slice()
@@ -55,21 +58,21 @@ impl Hash for Key {
     }
 }
 
-/// As its bytes alone: the token is computed again.
+/// Only the bytes are serialized. The reader computes the token again.
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_bytes(self.bytes())
     }
 }
 
-/// From bytes that lie in memory; those that are no key are refused before they are copied.
+/// Borrows the bytes from the input, so an invalid key is rejected before it is copied.
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Key, D::Error> {
         Key::new(<&[u8]>::deserialize(deserializer)?).map_err(de::Error::custom)
     }
 }
 
-/// Of equal bytes there is one form: all that are short enough are `Short`, with zeros behind their end.
+/// The bytes of a key. Those that fit are always `Short` and padded with zeros, so the derived equality is right.
 #[derive(Clone, PartialEq, Eq)]
 enum KeyBytes {
     Short { length: u8, bytes: [u8; SHORT_LEN] },
@@ -80,13 +83,9 @@ impl KeyBytes {
     #[inline]
     fn new(bytes: &[u8]) -> KeyBytes {
         let mut short = [0; SHORT_LEN];
-        match short.get_mut(..bytes.len()) {
-            Some(start) => {
-                start.copy_from_slice(bytes);
-                KeyBytes::Short { length: bytes.len() as u8, bytes: short }
-            }
-            None => KeyBytes::Long(Arc::from(bytes)),
-        }
+        let Some(start) = short.get_mut(..bytes.len()) else { return KeyBytes::Long(bytes.into()) };
+        start.copy_from_slice(bytes);
+        KeyBytes::Short { length: bytes.len() as u8, bytes: short }
     }
 
     #[inline]
@@ -116,8 +115,32 @@ impl fmt::Debug for KeyBytes {
     }
 }
 
-/// With its length and the word that tells the forms apart, as large as a long one's pointer needs.
+/// The longest inline key. With its length and the enum's tag it takes 24 bytes, as a `Long` key does.
 const SHORT_LEN: usize = 22;
+
+/// The hasher of a map whose keys are [`Key`]s or tokens. It does not hash again: a token is uniform already.
+///
+/// The standard map takes the bucket from the low bits of a hash and a tag from its top seven. In a shard all tokens
+/// have the same top bits, so a shard's map rotates them out of the way by `ROTATE` bits.
+pub type ByToken<const ROTATE: u32> = BuildHasherDefault<TokenHasher<ROTATE>>;
+
+/// Passes a token through, rotated left by `ROTATE` bits.
+#[derive(Debug, Default)]
+pub struct TokenHasher<const ROTATE: u32>(u64);
+
+impl<const ROTATE: u32> Hasher for TokenHasher<ROTATE> {
+    fn finish(&self) -> u64 {
+        self.0
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        debug_assert!(false, "a key hashes as one u64, not as {} bytes", bytes.len());
+    }
+
+    fn write_u64(&mut self, token: u64) {
+        self.0 = token.rotate_left(ROTATE);
+    }
+}
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,62 @@
-//! Sizes of pages, windows and steps.
+//! Limits on keys, values, names and clusters, and on how much a node does at once.
 
-/// How much a node does at once. The defaults suit real loads. Campaigns draw tiny ones, so that a dozen keys fill a second
-/// page and every window.
+/// The upper bound of `--max-value`, in bytes.
+pub const MAX_VALUE_CAP: usize = 16 << 20;
+/// The default limit of a value, in bytes.
+pub const DEFAULT_MAX_VALUE: usize = 1 << 20;
+/// The highest replication factor.
+pub const MAX_COPIES: usize = 7;
+/// The maximum number of nodes in a cluster.
+pub const MAX_NODES: usize = 1_024;
+/// The maximum number of virtual nodes of one node.
+pub const MAX_VNODES: u16 = 4_096;
+
+/// An input that is outside the limits. Nothing was changed.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages explain the fields")]
+pub enum LimitError {
+    /// The key is empty or too long. `max` is [`Key::MAX_LEN`](super::Key::MAX_LEN), less the prefix of a database.
+    #[error("KV-E130 a key has 1 to {max} bytes, this one {len}; choose another key")]
+    Key { len: usize, max: usize },
+    /// The value is too long.
+    #[error(
+        "KV-E131 a value has at most {max} bytes, this one {len}; raise --max-value (to 16MiB at most) or split the value"
+    )]
+    Value { len: usize, max: usize },
+    /// The name of a node is invalid: see [`check_label`].
+    #[error(
+        "KV-E132 '{label}' cannot name a node; use 1 to 63 of A-Z a-z 0-9 . _ -, the first a letter or digit, and not LOCK, FORMAT or PEERS"
+    )]
+    Label { label: String },
+}
+
+impl LimitError {
+    /// Returns the error code, such as `KV-E130`.
+    pub fn code(&self) -> &'static str {
+        match self {
+            LimitError::Key { .. } => "KV-E130",
+            LimitError::Value { .. } => "KV-E131",
+            LimitError::Label { .. } => "KV-E132",
+        }
+    }
+}
+
+/// Checks the name of a node, which becomes the name of its directory.
+///
+/// # Errors
+/// E132 unless it matches `[A-Za-z0-9][A-Za-z0-9._-]{0,62}` and differs from the data directory's own file names.
+pub fn check_label(label: &str) -> Result<(), LimitError> {
+    const RESERVED: [&str; 5] = ["LOCK", "FORMAT", "FORMAT.tmp", "PEERS", "PEERS.tmp"];
+    let is_valid = label.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && label.len() <= 63
+        && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+        && !RESERVED.iter().any(|name| label.eq_ignore_ascii_case(name));
+    if is_valid { Ok(()) } else { Err(LimitError::Label { label: label.to_owned() }) }
+}
+
+/// The sizes of a node's pages, windows and steps.
+///
+/// The defaults suit real loads. Campaigns draw tiny ones, so that a dozen keys fill a second page and every window.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// Keys in one page of a transfer, at least 1.
@@ -14,7 +69,7 @@ pub struct Limits {
     pub hint_window: usize,
     /// Parts into which a repair cuts a range that differs, at least 2. With 16, three rounds find one version among 250,000.
     pub repair_parts: usize,
-    /// A repair sends the versions of a part with at most so many versions, and does not cut it further.
+    /// A repair lists the versions of a part that has at most this many, instead of cutting it further.
     pub repair_versions: u64,
     /// Ranges in one request for digests, at least 1. Each takes 16 bytes.
     pub digest_ranges: usize,

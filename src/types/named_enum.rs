@@ -13,10 +13,10 @@ macro_rules! named_enum {
         }
 
         impl $type {
-            /// All of them, in order.
+            /// All variants, in order.
             $vis const ALL: [$type; [$($name),+].len()] = [$($type::$variant),+];
 
-            /// Its name.
+            /// Returns the variant's name.
             $vis fn name(self) -> &'static str {
                 match self {
                     $($type::$variant => $name,)+

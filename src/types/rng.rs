@@ -1,48 +1,48 @@
 //! Random numbers that are the same on every machine: xoshiro256++ (Blackman and Vigna, "Scrambled Linear Pseudorandom
 //! Number Generators", 2021), seeded through SplitMix64 (Steele, Lea and Flood, 2014).
 //!
-//! One seed gives a stream for each purpose. What one purpose draws never shifts another: a cluster with a slower disk
-//! sees the same network. Not for secrets.
+//! One seed gives a stream for each purpose. Draws for one purpose never shift another, so a cluster with a slower
+//! disk sees the same network. The generator is not cryptographic.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// The streams of one seed.
+/// The independent random streams of one seed, one for each purpose.
 #[derive(Clone, Copy, Debug)]
 pub struct RngStreams {
     seed: u64,
 }
 
 impl RngStreams {
-    /// The streams of `seed`.
+    /// Creates the streams of `seed`.
     pub fn new(seed: u64) -> RngStreams {
         RngStreams { seed }
     }
 
-    /// The generator of one purpose, from its start.
+    /// Returns a new generator for `purpose`.
     pub fn stream(&self, purpose: &str) -> Rng {
         Rng::from_seed(self.number(purpose))
     }
 
-    /// A fixed number of one purpose, such as an identity.
+    /// Returns a fixed number for `purpose`, such as an identity.
     pub fn number(&self, purpose: &str) -> u64 {
         xxh3_64_with_seed(purpose.as_bytes(), self.seed)
     }
 }
 
-/// One generator. Period 2^256 - 1.
+/// A xoshiro256++ generator. Its period is 2^256 - 1.
 #[derive(Clone, Debug)]
 pub struct Rng {
     state: [u64; 4],
 }
 
 impl Rng {
-    /// The generator whose state is the first four outputs of SplitMix64 from `seed`.
+    /// Creates a generator whose state is the first four outputs of SplitMix64 from `seed`.
     pub fn from_seed(seed: u64) -> Rng {
         let mut source = seed;
         Rng { state: std::array::from_fn(|_| split_mix(&mut source)) }
     }
 
-    /// The next 64 bits.
+    /// Returns the next 64 bits.
     pub fn next_u64(&mut self) -> u64 {
         let [a, b, c, d] = self.state;
         let result = a.wrapping_add(d).rotate_left(23).wrapping_add(a);
@@ -51,13 +51,13 @@ impl Rng {
         result
     }
 
-    /// A number from 0 to 1, 1 excluded, with 53 random bits.
+    /// Returns a number in `0.0..1.0`, with 53 random bits.
     pub fn unit(&mut self) -> f64 {
         (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// A number below `bound`, each equally likely (Lemire, "Fast Random Integer Generation in an Interval", 2019).
-    /// 0 when `bound` is.
+    /// Returns a uniform number in `0..bound`, or 0 if `bound` is 0 (Lemire, "Fast Random Integer Generation in an
+    /// Interval", 2019).
     pub fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 {
             return 0;
