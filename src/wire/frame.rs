@@ -1,162 +1,161 @@
-//! Where one frame ends and the next begins, and whether it is as it was sent.
+//! Encodes and decodes frames: header, content and checksum.
 
+use postcard::ser_flavors::Flavor;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::codec::{self, FrameContent};
-use super::content::PeerList;
-use crate::protocol::envelope::Envelope;
+use super::{Envelope, PeerList};
 use crate::types::MAX_VALUE_CAP;
 
-/// What this build writes, and the only thing it reads.
+/// The format version that this build writes. It reads no other.
 pub const VERSION: u8 = 3;
 
-/// The longest content of a frame, in bytes: a page that ends with the largest value that there can be has room.
+/// The longest content of a frame, in bytes. It has room for a page that ends with the largest possible value.
 pub const MAX_CONTENT_BYTES: usize = MAX_VALUE_CAP + (1 << 20);
 
-/// What a frame held.
+/// A decoded frame.
 #[derive(Clone, Debug)]
 pub enum Frame {
-    /// A message.
+    /// A message of the protocol.
     Envelope(Envelope),
-    /// Addresses.
+    /// The addresses of nodes.
     Peers(PeerList),
 }
 
-/// Why bytes are no frame, or why something cannot become one. The frames before it are not affected. But for
-/// [`FrameError::Incomplete`] the same again would fail in the same way.
+/// An error in encoding or decoding a frame. Earlier frames are not affected. Only `Incomplete` is worth a retry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages explain the variants")]
 pub enum FrameError {
-    /// The bytes end in the middle of it. With those that follow it may be one; where none follow, they were cut.
+    /// The rest may still arrive.
     #[error("the bytes end in the middle of a frame, which has {missing} more at least")]
-    Incomplete {
-        /// How many are missing, as far as can be seen.
-        missing: usize,
-    },
-    /// Something else than a frame begins here.
+    Incomplete { missing: usize },
     #[error("the bytes are no frame")]
     Foreign,
-    /// It is of a build that says it differently.
     #[error("the frame is of version {found}, and this build reads only version {VERSION}")]
-    Version {
-        /// Its version.
-        found: u8,
-    },
-    /// Its content is, or claims to be, longer than any.
+    Version { found: u8 },
     #[error("the frame's content is longer than {MAX_CONTENT_BYTES} bytes, or than its kind can be")]
     TooLong,
-    /// It is not what was sent.
     #[error("the frame was damaged: its checksum differs")]
     Damaged,
-    /// Undamaged, and still no message: of a kind that is unknown, not the one encoding of anything, or outside the
-    /// limits. Who sent it has a bug, or means harm.
+    /// The checksum is right, but the kind is unknown, the encoding is not canonical, or a limit is exceeded. The
+    /// sender has a bug or is hostile.
     #[error("the frame's content is no message")]
     Unsound,
 }
 
-/// The frames in a run of bytes, one after the other. After a flaw there are none: where the next one would begin is
-/// not known for sure.
+/// An iterator over the frames in a buffer. It ends after an error, because the start of the next frame is unknown.
 #[derive(Clone, Debug)]
 pub struct Frames<'a> {
     rest: &'a [u8],
-    is_over: bool,
+    has_failed: bool,
 }
 
 impl<'a> Frames<'a> {
-    /// Of all the frames in `bytes`.
+    /// Creates an iterator over the frames in `bytes`.
     pub fn new(bytes: &'a [u8]) -> Frames<'a> {
-        Frames { rest: bytes, is_over: false }
+        Frames { rest: bytes, has_failed: false }
     }
 
-    /// The bytes from the first frame on that was not read: after [`FrameError::Incomplete`] the ones to keep until there are
-    /// more.
+    /// Returns the bytes that are not decoded yet. After [`FrameError::Incomplete`], keep them until more arrive.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
+    }
+
+    fn decode_next(&mut self) -> Result<Frame, FrameError> {
+        let bytes = self.rest;
+        match *bytes {
+            _ if !MAGIC.starts_with(&bytes[..bytes.len().min(MAGIC.len())]) => return Err(FrameError::Foreign),
+            [_, _, _, found, ..] if found != VERSION => return Err(FrameError::Version { found }),
+            _ => {}
+        }
+        let incomplete = |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
+        let [.., kind, a, b, c, d] = *bytes.first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
+        let length = u32::from_le_bytes([a, b, c, d]) as usize;
+        if length > MAX_CONTENT_BYTES {
+            return Err(FrameError::TooLong);
+        }
+        let end = HEADER_BYTES + length;
+        let (frame, rest) = bytes.split_at_checked(end + CHECKSUM_BYTES).ok_or(incomplete(end + CHECKSUM_BYTES))?;
+        let frame = match kind {
+            _ if frame[end..] != xxh3_64(&frame[..end]).to_le_bytes() => return Err(FrameError::Damaged),
+            Envelope::KIND => Frame::Envelope(decode(&frame[HEADER_BYTES..end])?),
+            PeerList::KIND => Frame::Peers(decode(&frame[HEADER_BYTES..end])?),
+            _ => return Err(FrameError::Unsound),
+        };
+        self.rest = rest;
+        Ok(frame)
     }
 }
 
 impl Iterator for Frames<'_> {
     type Item = Result<Frame, FrameError>;
 
-    fn next(&mut self) -> Option<Result<Frame, FrameError>> {
-        if self.is_over || self.rest.is_empty() {
-            return None;
-        }
-        let read = cut(self.rest).and_then(|(kind, content, rest)| Ok((understood(kind, content)?, rest)));
-        Some(match read {
-            Ok((frame, rest)) => {
-                self.rest = rest;
-                Ok(frame)
-            }
-            Err(flaw) => {
-                self.is_over = true;
-                Err(flaw)
-            }
-        })
+    fn next(&mut self) -> Option<Self::Item> {
+        (!self.has_failed && !self.rest.is_empty()).then(|| self.decode_next().inspect_err(|_| self.has_failed = true))
     }
 }
 
-/// Appends the frame of `content` to `into`; where there is a flaw, nothing.
+/// A type that a frame can carry.
+pub(super) trait FrameContent: Serialize + DeserializeOwned {
+    /// The kind byte in the frame's header.
+    const KIND: u8;
+    /// The length of the longest valid encoding.
+    const MAX_BYTES: usize;
+
+    /// Returns `false` if the content exceeds a limit or breaks an order that its reader relies on.
+    fn is_valid(&self) -> bool;
+}
+
+/// Appends the frame of `content` to `into`. On an error `into` is unchanged.
 pub(super) fn append<C: FrameContent>(content: &C, into: &mut Vec<u8>) -> Result<(), FrameError> {
-    if !content.is_sound() {
+    if !content.is_valid() {
         return Err(FrameError::Unsound);
     }
-    let start = into.len();
+    let (start, content_start) = (into.len(), into.len() + HEADER_BYTES);
     into.extend_from_slice(&MAGIC);
-    into.extend_from_slice(&[VERSION, C::KIND]);
-    let length_at = into.len();
-    into.extend_from_slice(&[0; LENGTH_BYTES]);
-    let Some(length) = codec::write(content, into) else {
+    into.extend_from_slice(&[VERSION, C::KIND, 0, 0, 0, 0]);
+    if postcard::to_io(content, &mut *into).is_err() || into.len() - content_start > C::MAX_BYTES {
         into.truncate(start);
         return Err(FrameError::TooLong);
-    };
-    // At most MAX_CONTENT_BYTES.
-    into[length_at..length_at + LENGTH_BYTES].copy_from_slice(&(length as u32).to_le_bytes());
-    let checksum = xxh3_64(&into[start..]);
-    into.extend_from_slice(&checksum.to_le_bytes());
+    }
+    let length = (into.len() - content_start) as u32;
+    into[content_start - size_of::<u32>()..content_start].copy_from_slice(&length.to_le_bytes());
+    into.extend_from_slice(&xxh3_64(&into[start..]).to_le_bytes());
     Ok(())
 }
 
-/// The first frame in `bytes`, undamaged: its kind, its content, and what follows it.
-fn cut(bytes: &[u8]) -> Result<(u8, &[u8], &[u8]), FrameError> {
-    if !MAGIC.starts_with(&bytes[..bytes.len().min(MAGIC.len())]) {
-        return Err(FrameError::Foreign);
-    }
-    if let Some(found) = bytes.get(MAGIC.len()).copied().filter(|found| *found != VERSION) {
-        return Err(FrameError::Version { found });
-    }
-    let incomplete = |needed: usize| FrameError::Incomplete { missing: needed.saturating_sub(bytes.len()) };
-    let (header, behind) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or(incomplete(HEADER_BYTES))?;
-    let [.., kind, a, b, c, d] = *header;
-    let length = u32::from_le_bytes([a, b, c, d]) as usize;
-    if length > MAX_CONTENT_BYTES {
+/// Decodes content, and checks that encoding it again gives the same bytes.
+fn decode<C: FrameContent>(bytes: &[u8]) -> Result<C, FrameError> {
+    if bytes.len() > C::MAX_BYTES {
         return Err(FrameError::TooLong);
     }
-    let end = HEADER_BYTES + length;
-    let (frame, rest) = bytes.split_at_checked(end + CHECKSUM_BYTES).ok_or(incomplete(end + CHECKSUM_BYTES))?;
-    let (sealed, checksum) = frame.split_at(end);
-    if checksum != xxh3_64(sealed).to_le_bytes() {
-        return Err(FrameError::Damaged);
-    }
-    Ok((kind, &behind[..length], rest))
+    let is_canonical = |content: &C| postcard::serialize_with_flavor(content, CompareWith(bytes)) == Ok(true);
+    postcard::from_bytes(bytes).ok().filter(is_canonical).filter(C::is_valid).ok_or(FrameError::Unsound)
 }
 
-fn understood(kind: u8, content: &[u8]) -> Result<Frame, FrameError> {
-    match kind {
-        Envelope::KIND => read(content).map(Frame::Envelope),
-        PeerList::KIND => read(content).map(Frame::Peers),
-        _ => Err(FrameError::Unsound),
-    }
-}
+/// A postcard output that writes nothing. It fails at the first byte that differs from the expected ones.
+struct CompareWith<'a>(&'a [u8]);
 
-fn read<C: FrameContent>(content: &[u8]) -> Result<C, FrameError> {
-    if content.len() > C::MAX_BYTES {
-        return Err(FrameError::TooLong);
+impl Flavor for CompareWith<'_> {
+    /// `true` if no expected byte is left over.
+    type Output = bool;
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.try_extend(&[byte])
     }
-    codec::read(content).ok_or(FrameError::Unsound)
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.0 = self.0.strip_prefix(bytes).ok_or(postcard::Error::SerializeBufferFull)?;
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<bool> {
+        Ok(self.0.is_empty())
+    }
 }
 
 const MAGIC: [u8; 3] = *b"KVW";
-const LENGTH_BYTES: usize = 4;
-/// Magic, version, kind, length.
-const HEADER_BYTES: usize = MAGIC.len() + 2 + LENGTH_BYTES;
+/// Magic, version, kind and length.
+const HEADER_BYTES: usize = 9;
 const CHECKSUM_BYTES: usize = 8;

@@ -1,14 +1,13 @@
-//! The Redis protocol, as a server reads and writes it: RESP2 and RESP3
+//! The server's side of the Redis protocol, RESP2 and RESP3
 //! (<https://redis.io/docs/latest/develop/reference/protocol-spec/>).
 //!
-//! # Promise
-//! [`RequestParser`] gives the requests in what a client sends, however that is cut into pieces, and says in Redis's words what is
-//! wrong with the rest. No length that a client names is believed before its bytes are there: what is held grows by what
-//! was received. A [`Resp`] is written whole, in the version that the client has asked for.
+//! [`RequestParser`] finds the requests in a client's bytes, however they are split into packets. It reports invalid
+//! input in Redis's words. It never allocates for an announced length: its memory grows only with the bytes received.
+//! [`Resp`] encodes a reply in the version that the client asked for.
 //!
 //! # Limits
-//! An array has at most [`MAX_WORDS`] elements, a request [`MAX_REQUEST_BYTES`] bytes, an inline one and every line that names a
-//! length [`MAX_LINE_BYTES`]. Requests are arrays of bulk strings alone, as Redis takes them: nothing is nested.
+//! A request has at most [`MAX_WORDS`] elements and [`MAX_REQUEST_BYTES`] bytes. An inline request, and a line that
+//! announces a length, has at most [`MAX_LINE_BYTES`]. As in Redis, a request is a flat array of bulk strings.
 
 mod inline;
 mod reply;

@@ -1,62 +1,62 @@
-//! Replies, as bytes.
+//! Encodes replies.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::types::Value;
 
-/// The version of the protocol that a client speaks: what [`Resp`]s look like to it.
+/// The protocol version that a client speaks. It decides how a [`Resp`] is encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Protocol {
-    /// Until it says otherwise.
+    /// The version until the client sends `HELLO 3`.
     #[default]
     Resp2,
-    /// After `HELLO 3`.
+    /// The version after `HELLO 3`.
     Resp3,
 }
 
-/// What a server answers.
+/// A reply of the server.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Resp {
-    /// `+OK`.
+    /// A simple string, such as `+OK`.
     Simple(&'static str),
-    /// `-ERR ..`, in Redis's words. Line ends in it become spaces.
+    /// An error, such as `-ERR syntax error`. Line ends in it become spaces.
     Error(String),
-    /// A number.
+    /// An integer.
     Integer(i64),
-    /// Bytes.
+    /// A bulk string.
     Bulk(Bytes),
-    /// The bytes of a stored value.
+    /// A bulk string that shares the bytes of a stored value.
     Value(Value),
-    /// Text for people: of RESP3 a verbatim string, else bytes.
+    /// Text for people: a verbatim string in RESP3, a bulk string in RESP2.
     Text(String),
-    /// There is no value.
+    /// A missing value.
     Nil,
-    /// There is no list: `EXEC` was called off.
+    /// A missing array: the reply to an aborted `EXEC`.
     NilArray,
-    /// A list.
+    /// An array.
     Array(Vec<Resp>),
-    /// Names with their values: of RESP3 a map, else a list of both in turn.
+    /// A map in RESP3; in RESP2 an array of names and values in turn.
     Map(Vec<(Resp, Resp)>),
 }
 
 impl Resp {
-    /// Bytes.
+    /// Creates a bulk string.
     pub fn bulk(bytes: impl Into<Bytes>) -> Resp {
         Resp::Bulk(bytes.into())
     }
 
-    /// Appends it.
+    /// Appends the reply's bytes to `into`.
     pub fn encode(&self, protocol: Protocol, into: &mut BytesMut) {
-        let is_third = protocol == Protocol::Resp3;
+        let is_resp3 = protocol == Protocol::Resp3;
         match self {
             Resp::Simple(text) => line(b'+', text.as_bytes(), into),
             Resp::Error(text) => line(b'-', text.replace(['\r', '\n'], " ").as_bytes(), into),
             Resp::Integer(number) => line(b':', decimal(*number, &mut [0; DIGITS]), into),
             Resp::Bulk(bytes) => bulk(b'$', &[bytes], into),
             Resp::Value(value) => bulk(b'$', &[value], into),
-            Resp::Text(text) if is_third => bulk(b'=', &[b"txt:", text.as_bytes()], into),
+            Resp::Text(text) if is_resp3 => bulk(b'=', &[b"txt:", text.as_bytes()], into),
             Resp::Text(text) => bulk(b'$', &[text.as_bytes()], into),
-            Resp::Nil | Resp::NilArray if is_third => into.extend_from_slice(b"_\r\n"),
+            Resp::Nil | Resp::NilArray if is_resp3 => into.extend_from_slice(b"_\r\n"),
             Resp::Nil => into.extend_from_slice(b"$-1\r\n"),
             Resp::NilArray => into.extend_from_slice(b"*-1\r\n"),
             Resp::Array(items) => {
@@ -64,11 +64,8 @@ impl Resp {
                 items.iter().for_each(|item| item.encode(protocol, into));
             }
             Resp::Map(pairs) => {
-                if is_third {
-                    length(b'%', pairs.len(), into)
-                } else {
-                    length(b'*', 2 * pairs.len(), into)
-                }
+                let (kind, count) = if is_resp3 { (b'%', pairs.len()) } else { (b'*', 2 * pairs.len()) };
+                length(kind, count, into);
                 for (name, value) in pairs {
                     name.encode(protocol, into);
                     value.encode(protocol, into);

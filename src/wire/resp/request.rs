@@ -1,37 +1,38 @@
-//! Requests, from bytes as they arrive.
+//! Parses requests incrementally, as their bytes arrive.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::inline;
+use crate::types::parse_integer;
 
-/// The most elements of a request.
+/// The maximum number of elements in a request.
 pub const MAX_WORDS: usize = 65_536;
 
-/// The most bytes of a request, over all its elements.
+/// The maximum size of a request in bytes, summed over its elements.
 pub const MAX_REQUEST_BYTES: usize = 64 << 20;
 
-/// The most bytes of an inline request, and of a line that names a length.
+/// The maximum size in bytes of an inline request, and of a line that announces a length.
 pub const MAX_LINE_BYTES: usize = 64 << 10;
 
-/// What is wrong with the bytes of a client, in Redis's words. Whoever sent them cannot be understood any further.
+/// A protocol error, in Redis's words. The rest of the connection cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RespError {
-    /// The number of elements is none, or too large.
+    /// The number of elements is not a number, or is too large.
     #[error("Protocol error: invalid multibulk length")]
     ArrayLength,
-    /// The length of an element is none, or too large for what a request may have.
+    /// The length of an element is not a number, or makes the request too large.
     #[error("Protocol error: invalid bulk length")]
     BulkLength,
-    /// An element is no bulk string.
+    /// An element is not a bulk string.
     #[error("Protocol error: expected '$', got '{}'", char::from(*.0).escape_default())]
     NoBulk(u8),
     /// An element does not end where its length says.
     #[error("Protocol error: expected CRLF behind a bulk")]
     BulkEnd,
-    /// A line that names the number of elements is too long.
+    /// The line with the number of elements is too long.
     #[error("Protocol error: too big mbulk count string")]
     ArrayLine,
-    /// A line that names the length of an element is too long.
+    /// The line with the length of an element is too long.
     #[error("Protocol error: too big bulk count string")]
     BulkLine,
     /// An inline request is too long.
@@ -42,139 +43,92 @@ pub enum RespError {
     Quotes,
 }
 
-/// The requests of one client. See the module's page.
+/// The request parser of one connection.
 #[derive(Debug, Default)]
 pub struct RequestParser {
     received: BytesMut,
-    array: Option<PartialRequest>,
-}
-
-/// A request whose end has not come yet.
-#[derive(Debug)]
-struct PartialRequest {
+    /// The elements of the current array that are parsed already.
     words: Vec<Bytes>,
+    /// The number of its elements that are still to come; 0 between requests.
     missing: usize,
-    /// Of the words so far.
+    /// The sum of the lengths that its elements have announced.
     bytes: usize,
-    /// The length of the next, once its line was read.
-    next: Option<usize>,
+    /// The length of the next element, once the line that announces it is parsed.
+    next_length: Option<usize>,
 }
 
 impl RequestParser {
-    /// Where what is received goes, at the end.
+    /// Returns the buffer to which received bytes are appended.
     pub fn received(&mut self) -> &mut BytesMut {
         &mut self.received
     }
 
-    /// The next request: its words, at least one. `None`: its end has not come yet. After an error nothing more can be read.
+    /// Returns the words of the next request, at least one, or `None` if it is not complete yet.
+    ///
+    /// # Errors
+    /// The bytes are not a request. The parser cannot be used any further.
     pub fn next_request(&mut self) -> Result<Option<Vec<Bytes>>, RespError> {
-        loop {
-            if self.array.is_some() {
-                return self.rest_of_array();
-            }
-            match self.received.first() {
-                None => return Ok(None),
-                Some(b'*') => {
-                    let Some(count) = self.length(RespError::ArrayLine)? else { return Ok(None) };
-                    let count = count.ok_or(RespError::ArrayLength)?;
-                    let missing = usize::try_from(count.max(0)).unwrap_or(usize::MAX);
-                    if missing > MAX_WORDS {
-                        return Err(RespError::ArrayLength);
-                    }
-                    // As Redis: an array of nothing asks nothing.
-                    let words = Vec::with_capacity(missing.min(FEW_WORDS));
-                    let array = PartialRequest { words, missing, bytes: 0, next: None };
-                    self.array = Some(array).filter(|array| array.missing > 0);
-                }
-                Some(_) => {
-                    let Some(line) = self.inline_line()? else { return Ok(None) };
-                    let words = inline::split(&line).ok_or(RespError::Quotes)?;
-                    if !words.is_empty() {
-                        return Ok(Some(words));
-                    }
+        // As in Redis, empty arrays and empty lines are skipped.
+        while self.missing == 0 {
+            if self.received.starts_with(b"*") {
+                let Some(count) = self.length(RespError::ArrayLine, RespError::ArrayLength)? else { return Ok(None) };
+                let count = usize::try_from(count.max(0)).ok().filter(|count| *count <= MAX_WORDS);
+                (self.missing, self.bytes) = (count.ok_or(RespError::ArrayLength)?, 0);
+                self.words.reserve_exact(self.missing.min(PREALLOCATED_WORDS));
+            } else {
+                let Some(end) = self.line_end(b"\n", RespError::Inline)? else { return Ok(None) };
+                let words = inline::split(&self.received.split_to(end + 1)).ok_or(RespError::Quotes)?;
+                if !words.is_empty() {
+                    return Ok(Some(words));
                 }
             }
         }
-    }
-
-    fn rest_of_array(&mut self) -> Result<Option<Vec<Bytes>>, RespError> {
-        while let Some(word) = self.word()? {
-            let Some(array) = &mut self.array else { break };
-            array.words.push(word);
-            array.missing -= 1;
-            if array.missing == 0 {
-                return Ok(self.array.take().map(|array| array.words));
-            }
+        while self.missing > 0 {
+            let Some(word) = self.bulk_string()? else { return Ok(None) };
+            self.words.push(word);
+            self.missing -= 1;
         }
-        Ok(None)
+        Ok(Some(std::mem::take(&mut self.words)))
     }
 
-    /// The next bulk string of the array.
-    fn word(&mut self) -> Result<Option<Bytes>, RespError> {
-        let Some(PartialRequest { bytes, next, .. }) = self.array else { return Ok(None) };
-        let length = match next {
-            Some(length) => length,
-            None => {
-                if let Some(other) = self.received.first().filter(|first| **first != b'$') {
-                    return Err(RespError::NoBulk(*other));
-                }
-                let Some(length) = self.length(RespError::BulkLine)? else { return Ok(None) };
-                let length = length.and_then(|length| usize::try_from(length).ok());
-                let length = length.filter(|length| *length <= MAX_REQUEST_BYTES - bytes);
-                let length = length.ok_or(RespError::BulkLength)?;
-                if let Some(array) = &mut self.array {
-                    (array.next, array.bytes) = (Some(length), bytes + length);
-                }
-                length
+    /// Takes the next element of the array, if it is complete.
+    fn bulk_string(&mut self) -> Result<Option<Bytes>, RespError> {
+        if self.next_length.is_none() {
+            if let Some(other) = self.received.first().filter(|first| **first != b'$') {
+                return Err(RespError::NoBulk(*other));
             }
-        };
-        if self.received.len() < length + END.len() {
+            let Some(length) = self.length(RespError::BulkLine, RespError::BulkLength)? else { return Ok(None) };
+            self.next_length = usize::try_from(length).ok().filter(|length| *length <= MAX_REQUEST_BYTES - self.bytes);
+            self.bytes += self.next_length.ok_or(RespError::BulkLength)?;
+        }
+        let available = self.received.len();
+        let Some(length) = self.next_length.take_if(|length| *length + CRLF.len() <= available) else {
             return Ok(None);
-        }
+        };
         let word = self.received.split_to(length).freeze();
-        if !self.received.starts_with(END) {
+        if !self.received.starts_with(CRLF) {
             return Err(RespError::BulkEnd);
         }
-        self.received.advance(END.len());
-        if let Some(array) = &mut self.array {
-            array.next = None;
-        }
+        self.received.advance(CRLF.len());
         Ok(Some(word))
     }
 
-    /// What the next line names behind its first byte, if it is a number; once all of the line is there.
-    fn length(&mut self, too_long: RespError) -> Result<Option<Option<i64>>, RespError> {
-        let looked = self.received.get(..MAX_LINE_BYTES.min(self.received.len())).unwrap_or_default();
-        let Some(at) = looked.windows(END.len()).position(|end| end == END) else {
-            return if self.received.len() > MAX_LINE_BYTES { Err(too_long) } else { Ok(None) };
-        };
-        let length = number(looked.get(1..at).unwrap_or_default());
-        self.received.advance(at + END.len());
+    /// Takes a line such as `*3` or `$5`, if it is complete, and returns its number.
+    fn length(&mut self, too_long: RespError, invalid: RespError) -> Result<Option<i64>, RespError> {
+        let Some(end) = self.line_end(CRLF, too_long)? else { return Ok(None) };
+        let length = parse_integer(&self.received[1..end]).ok_or(invalid)?;
+        self.received.advance(end + CRLF.len());
         Ok(Some(length))
     }
 
-    /// An inline request, without its end, which may be a line feed alone.
-    fn inline_line(&mut self) -> Result<Option<BytesMut>, RespError> {
-        let looked = self.received.get(..MAX_LINE_BYTES.min(self.received.len())).unwrap_or_default();
-        let Some(at) = looked.iter().position(|byte| *byte == b'\n') else {
-            return if self.received.len() > MAX_LINE_BYTES { Err(RespError::Inline) } else { Ok(None) };
-        };
-        let mut line = self.received.split_to(at);
-        self.received.advance(1);
-        if line.last() == Some(&b'\r') {
-            line.truncate(line.len() - 1);
-        }
-        Ok(Some(line))
+    /// Returns the position of the first `terminator`, if it has arrived.
+    fn line_end<const N: usize>(&self, terminator: &[u8; N], too_long: RespError) -> Result<Option<usize>, RespError> {
+        let line = &self.received[..MAX_LINE_BYTES.min(self.received.len())];
+        let end = line.windows(N).position(|bytes| bytes == terminator);
+        if end.is_none() && self.received.len() > MAX_LINE_BYTES { Err(too_long) } else { Ok(end) }
     }
 }
 
-/// A decimal number as Redis takes it: without a plus, a space or a zero in front.
-fn number(text: &[u8]) -> Option<i64> {
-    let digits = text.strip_prefix(b"-").unwrap_or(text);
-    let is_plain = digits.iter().all(u8::is_ascii_digit) && (digits.first() != Some(&b'0') || text == b"0");
-    std::str::from_utf8(text).ok().filter(|_| is_plain)?.parse().ok()
-}
-
-const END: &[u8] = b"\r\n";
-/// No memory is taken for more words than these before they are there.
-const FEW_WORDS: usize = 8;
+const CRLF: &[u8; 2] = b"\r\n";
+/// Room is reserved for at most this many elements before they arrive.
+const PREALLOCATED_WORDS: usize = 8;
