@@ -21,7 +21,7 @@ from tree_sitter import Language, Node, Parser
 # The share of each module's possible mutants that is chosen. Small modules need more for their score to mean something.
 SHARES = {"node": 0.13, "protocol": 0.07, "ring": 1, "storage": 0.075, "topology": 0.4}
 # Tests and their models, simulated disks, code for other systems, and prefetching.
-SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|prefetch|table/hint)\b")
+SPARED_FILES = re.compile(r"\b(tests|testing|naive|disk/(faulty|memory|real/paths)|cache_line)\b")
 SPARED_ATTRIBUTES = re.compile(r"#\[cfg\((all\()?(test|kvsim_bugs|windows|not\(unix)")
 SPARED_TEXT = re.compile(r"planted!|assert\w*!|prefetch|\.reserve\(|\.shrink_to")
 CONSTANTS = {"const_item", "static_item", "const_block", "enum_item", "array_type", "type_arguments"}

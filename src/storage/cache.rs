@@ -1,352 +1,253 @@
-//! The value cache: of the values used, the least recently used goes first.
+//! The LRU cache of values.
 //!
-//! A shard is a slab of values. There is no way in by key: whoever looks up a key in the table finds there the [`CacheIndex`]
-//! that the cache gave its value, so one hash table serves both. Beside each value lies of which version it is, so a
-//! place whose value has gone finds nothing. The key's token and the version say that: as versions are given once, no two
-//! keys have both in common.
+//! The cache has no lookup by key. [`Cache::put`] returns a [`CacheIndex`], and the table stores it beside the key, so
+//! one hash table serves both. Each value is tagged with its key's token and its version, so a stale index finds nothing.
 //!
-//! The order of use costs a read nothing but to note the time in the value's own entry, which it has in hand and which
-//! is one cache line: a list would have it write to three others, each somewhere else in memory. Beside the slab lies a heap of when each entry
-//! was used, as far as the heap knows. Entries are only ever used later than that, so what is on top, and true, is the
-//! oldest of all; what has been used since is put back where it belongs. That is paid when something is evicted,
-//! O(log entries).
+//! A read only writes the time of use into the value's own entry. A linked list would touch three more cache lines. A
+//! heap orders the entries by a time of use that may be out of date, and eviction corrects it lazily in O(log entries).
 //!
-//! A small cache is one shard and evicts in exact order. A large one is cut by bits of the token that the table's
-//! maps do not use, each shard with its share of the capacity and its own exact order, so that threads rarely meet;
-//! the order across shards is then only nearly that of use.
+//! A small cache is one shard and evicts in exact LRU order. A large one is sharded by token, so that threads rarely
+//! contend. Then the order is exact only within each shard.
 //!
-//! A value is held because it was read. A write takes the place of the value that it supersedes, and takes none where that
-//! was not held: so writes push out nothing that is read, and of a key's replicas only those that are asked for values
-//! hold them.
+//! Only a read adds a value. A write replaces a cached value but adds none, so writes evict nothing, and only the
+//! replicas that are asked for a value cache it.
 //!
-//! Caveats: the capacity counts values, not bytes. Hits and misses are exact, but a count read while others work is
-//! already past. The cache does not know which version is the newest: whoever changes the table changes the cache under
-//! the same lock, and keeps the place it was given last. A value whose place is lost stays until it is evicted.
+//! The capacity counts values, not bytes. The cache does not know which version is the newest: the store changes it
+//! under the lock of the table's shard. A value whose index is lost stays until it is evicted.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::mem::{self, offset_of};
 
-use super::prefetch::prefetch;
-use crate::sync::{Mutex, MutexGuard, PoisonError};
+use super::cache_line::{CacheLine, LINE_BYTES, prefetch_bytes};
+use super::lock;
+use crate::sync::{Mutex, MutexGuard};
 use crate::types::{Key, Token, Value, Version};
 
 #[cfg(test)]
 mod tests;
 
-/// Where in the cache a version's value was put.
+/// The position of a value in its shard of the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct CacheIndex(u32);
+pub struct CacheIndex(pub(super) u32);
 
 impl CacheIndex {
-    /// Nowhere.
+    /// The index of a value that is not cached.
     pub const NONE: CacheIndex = CacheIndex(u32::MAX);
-
-    #[cfg(test)]
-    pub(super) fn at(index: u32) -> CacheIndex {
-        CacheIndex(index)
-    }
 }
 
-/// A bounded set of values, each found by its key, version and place. Thread-safe; cut into shards when large, one shard
-/// when small.
+/// A bounded set of values, each found by its key, version and index. It is thread-safe.
 #[derive(Debug)]
 pub struct Cache {
-    /// A power of two of them.
-    shards: Box<[AlignedShard]>,
+    /// Their number is a power of two.
+    shards: Box<[CacheLine<Mutex<CacheShard>>]>,
     capacity: usize,
 }
 
-/// A shard that begins with a cache line.
-#[derive(Debug)]
-#[repr(align(64))]
-struct AlignedShard(Mutex<CacheShard>);
-
-/// Lookups since the cache was made, and values held now.
+/// The counters of a cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CacheStats {
-    /// Lookups that found a value.
+    /// The lookups that found a value.
     pub hits: u64,
-    /// Lookups that did not, and those counted by [`Cache::count_miss`].
+    /// The lookups that found none, including those of [`Cache::count_miss`].
     pub misses: u64,
-    /// Values held.
+    /// The values that are cached now.
     pub entries: usize,
 }
 
 impl Cache {
-    /// A cache of at most `entries` values; 0 for none. Memory grows with what is held, not with `entries`.
-    pub fn new(entries: usize) -> Cache {
-        let count = shard_count(entries);
-        let share = |shard: usize| entries / count + usize::from(shard < entries % count);
-        let shards = (0..count).map(|shard| AlignedShard(Mutex::new(CacheShard::new(share(shard))))).collect();
-        Cache { shards, capacity: entries }
+    /// Creates a cache for at most `capacity` values, which may be 0. Memory is allocated as values arrive.
+    pub fn new(capacity: usize) -> Cache {
+        let count = if capacity < SHARDED_FROM { 1 } else { 1 << (capacity / SHARD_VALUES).min(MAX_SHARDS).ilog2() };
+        let share = |index: usize| (capacity / count + usize::from(index < capacity % count)).min(u32::MAX as usize);
+        let shard = |index| CacheLine(Mutex::new(CacheShard { capacity: share(index), ..CacheShard::default() }));
+        Cache { shards: (0..count).map(shard).collect(), capacity }
     }
 
-    /// The value of this version, if it is at `place` still; now the most recently used. Counts a hit or a miss.
-    pub fn get(&self, key: &Key, version: Version, place: CacheIndex) -> Option<Value> {
-        self.shard(key).get(CacheTag::of(key, version), place)
-    }
-
-    /// Holds the value of this version of a key of which no other is held, now the most recently used, evicting the least
-    /// recently used when full. Returns where it is.
-    pub fn put(&self, key: &Key, version: Version, value: Value) -> CacheIndex {
-        // What is evicted is freed after the lock is released.
-        let (place, _freed) = self.shard(key).put(CacheTag::of(key, version), value);
-        place
-    }
-
-    /// Holds the value of this version, now the most recently used, in place of the key's `old` version, if that is at
-    /// `place` still. Returns where it is: there, or nowhere.
-    pub fn replace(&self, key: &Key, old: Version, place: CacheIndex, version: Version, value: Value) -> CacheIndex {
-        if place == CacheIndex::NONE {
-            return place;
+    /// Returns the value of this version if it is still at `index`, and marks it as used. Counts a hit or a miss.
+    pub fn get(&self, key: &Key, version: Version, index: CacheIndex) -> Option<Value> {
+        let mut shard = self.shard(key);
+        let value = shard.touch((key.token(), version), index).map(|(_, value)| value.clone());
+        match value {
+            Some(_) => shard.hits += 1 + u64::from(planted!(L07)),
+            None => shard.misses += 1,
         }
-        let (old, new) = (CacheTag::of(key, old), CacheTag::of(key, version));
-        // What is replaced is freed after the lock is released, and so is the new value where it is not held.
-        let freed = self.shard(key).replace(old, place, new, value);
-        if freed.is_ok() { place } else { CacheIndex::NONE }
+        value
     }
 
-    /// Forgets the value of this version, if it is at `place` still.
-    pub fn remove(&self, key: &Key, version: Version, place: CacheIndex) {
-        let _freed = self.shard(key).remove(CacheTag::of(key, version), place);
+    /// Like [`Cache::get`], but neither marks nor counts.
+    pub fn peek(&self, key: &Key, version: Version, index: CacheIndex) -> Option<Value> {
+        self.shard(key).find((key.token(), version), index)?.value.clone().map(|(_, value)| value)
     }
 
-    /// The value, without making it recently used and without counting.
-    pub fn peek(&self, key: &Key, version: Version, place: CacheIndex) -> Option<Value> {
-        self.shard(key).peek(CacheTag::of(key, version), place)
+    /// Adds the value of a key that has none in the cache, and returns its index. If full, evicts the least recently used.
+    pub fn put(&self, key: &Key, version: Version, value: Value) -> CacheIndex {
+        if self.capacity == 0 {
+            return CacheIndex::NONE;
+        }
+        let mut shard = self.shard(key);
+        let index = shard.vacate();
+        shard.clock += 1;
+        let entry = CacheEntry { used: shard.clock, value: Some(((key.token(), version), value)) };
+        let _evicted = mem::replace(&mut shard.entries[index as usize].0, entry);
+        // The evicted value is freed after the lock is released.
+        drop(shard);
+        CacheIndex(index)
     }
 
-    /// Counts a miss without a lookup: for a read known to have no value here.
+    /// Replaces the version `old` by `new` if it is still at `index`, and marks it as used. Returns the new index.
+    pub fn replace(&self, key: &Key, old: Version, index: CacheIndex, new: Version, mut value: Value) -> CacheIndex {
+        if index == CacheIndex::NONE {
+            return index;
+        }
+        // `value` is a parameter, so whatever it holds in the end is freed after the lock is released.
+        let mut shard = self.shard(key);
+        let Some(((_, version), cached)) = shard.touch((key.token(), old), index) else { return CacheIndex::NONE };
+        *version = new;
+        // Copying frees the new allocation, which is warm and will be reused soon, instead of the cold old one.
+        match Value::get_mut(cached).filter(|cached| cached.len() == value.len()) {
+            Some(cached) => cached.copy_from_slice(&value),
+            None => mem::swap(cached, &mut value),
+        }
+        index
+    }
+
+    /// Removes the value of this version if it is still at `index`.
+    pub fn remove(&self, key: &Key, version: Version, index: CacheIndex) {
+        let mut shard = self.shard(key);
+        let removed = shard.find((key.token(), version), index).and_then(|entry| entry.value.take());
+        shard.free.extend(removed.is_some().then_some(index.0));
+        // The value is freed after the lock is released.
+        drop(shard);
+    }
+
+    /// Counts a miss for a read that is known to have no value.
     pub fn count_miss(&self, key: &Key) {
         self.shard(key).misses += 1;
     }
 
-    /// Values held, O(shards).
-    pub fn len(&self) -> usize {
-        self.stats().entries
-    }
-
-    /// Whether nothing is held.
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// The most values it may hold.
+    /// Returns the maximum number of values.
     pub fn capacity(&self) -> usize {
         self.capacity
     }
 
-    /// The counters, O(shards).
+    /// Returns the counters, in O(shards).
     pub fn stats(&self) -> CacheStats {
-        let mut stats = CacheStats::default();
-        for shard in &self.shards {
-            let shard = locked(shard);
-            stats.hits += shard.hits;
-            stats.misses += shard.misses;
-            stats.entries += shard.len();
-        }
-        stats
+        self.shards.iter().map(|shard| lock(&shard.0)).fold(CacheStats::default(), |sum, shard| CacheStats {
+            hits: sum.hits + shard.hits,
+            misses: sum.misses + shard.misses,
+            entries: sum.entries + shard.len(),
+        })
     }
 
-    /// Has the processor fetch what [`Cache::get`] will read first, without waiting for it.
+    /// Prefetches the lock of the shard of `key`.
     #[inline]
     pub(super) fn prefetch(&self, key: &Key) {
-        prefetch(&raw const self.shards[self.index(key)]);
+        self.line(key).prefetch();
     }
 
-    /// Has the processor fetch what [`Cache::get`] and [`Cache::replace`] will read then: the entry at `place`.
+    /// Prefetches the entry at `index`.
     #[inline]
-    pub(super) fn prefetch_entry(&self, key: &Key, place: CacheIndex) {
-        if let Some(entry) = self.shard(key).entries.get(place.0 as usize) {
-            prefetch(entry);
+    pub(super) fn prefetch_entry(&self, key: &Key, index: CacheIndex) {
+        self.shard(key).entries.get(index.0 as usize).inspect(|entry| entry.prefetch());
+    }
+
+    /// Prefetches the beginning of the value at `index`.
+    #[inline]
+    pub(super) fn prefetch_value(&self, key: &Key, index: CacheIndex) {
+        if let Some(CacheLine(CacheEntry { value: Some((_, value)), .. })) =
+            self.shard(key).entries.get(index.0 as usize)
+        {
+            prefetch_bytes(value);
         }
     }
 
-    /// And last, the beginning of the value in that entry.
-    #[inline]
-    pub(super) fn prefetch_value(&self, key: &Key, place: CacheIndex) {
-        if let Some(CacheEntry { held: Some((_, value)), .. }) = self.shard(key).entries.get(place.0 as usize) {
-            let start = value.as_ptr();
-            prefetch(start);
-            prefetch(start.wrapping_add(LINE));
-        }
-    }
-
-    fn index(&self, key: &Key) -> usize {
-        (key.token().0 >> SHARD_BITS_FROM) as usize & (self.shards.len() - 1)
+    fn line(&self, key: &Key) -> &CacheLine<Mutex<CacheShard>> {
+        &self.shards[(key.token().0 >> SHARD_BITS_FROM) as usize & (self.shards.len() - 1)]
     }
 
     fn shard(&self, key: &Key) -> MutexGuard<'_, CacheShard> {
-        locked(&self.shards[self.index(key)])
+        lock(&self.line(key).0)
     }
 }
 
-/// A slab, and the order of use. What a lookup needs comes first, to share the line of the lock.
-#[derive(Debug)]
+/// A slab of entries and their order of use. The fields that a lookup needs come first, to share the lock's line.
+#[derive(Debug, Default)]
 #[repr(C)]
 struct CacheShard {
-    entries: Vec<CacheEntry>,
-    /// Counts uses. No two have the same number, and none has 0.
+    entries: Vec<CacheLine<CacheEntry>>,
+    /// Counts uses, so that each has its own time. No use has the time 0.
     clock: u64,
     hits: u64,
     misses: u64,
     capacity: usize,
-    /// Entries that hold nothing.
+    /// The indices of the entries without a value.
     free: Vec<u32>,
-    /// Each entry once: a time at which it was used, but perhaps not the last, and its index.
+    /// The index of each entry, with a time at which it was used. It may have been used again since.
     order: BinaryHeap<Reverse<(u64, u32)>>,
 }
 
-/// The lock's word takes eight bytes of its line.
-const _: () = assert!(offset_of!(CacheShard, capacity) <= LINE - 8);
+// The lock takes eight bytes of the line.
+const _: () = assert!(offset_of!(CacheShard, capacity) <= LINE_BYTES - 8);
 
-/// One cache line.
-#[derive(Debug)]
-#[repr(align(64))]
+#[derive(Debug, Default)]
 struct CacheEntry {
     used: u64,
-    held: Option<(CacheTag, Value)>,
+    value: Option<(CacheTag, Value)>,
 }
 
-impl CacheEntry {
-    fn value_of(&self, version: CacheTag) -> Option<&Value> {
-        self.held
-            .as_ref()
-            .filter(|(of, _)| *of == version || planted!(L01) && of.token == version.token)
-            .map(|(_, value)| value)
-    }
-}
-
-/// What no two values held are both of.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct CacheTag {
-    token: Token,
-    version: Version,
-}
-
-impl CacheTag {
-    fn of(key: &Key, version: Version) -> CacheTag {
-        CacheTag { token: key.token(), version }
-    }
-}
+/// Identifies a value. Each version is assigned once, so two keys never have both token and version in common.
+type CacheTag = (Token, Version);
 
 impl CacheShard {
-    fn new(capacity: usize) -> CacheShard {
-        CacheShard {
-            entries: Vec::new(),
-            clock: 0,
-            hits: 0,
-            misses: 0,
-            capacity: capacity.min(u32::MAX as usize),
-            free: Vec::new(),
-            order: BinaryHeap::new(),
-        }
-    }
-
     fn len(&self) -> usize {
         self.entries.len() - self.free.len()
     }
 
-    fn get(&mut self, version: CacheTag, place: CacheIndex) -> Option<Value> {
+    /// Returns the entry at `index` if it holds the value with this tag.
+    fn find(&mut self, tag: CacheTag, index: CacheIndex) -> Option<&mut CacheEntry> {
+        let CacheLine(entry) = self.entries.get_mut(index.0 as usize)?;
+        let (found, _) = entry.value.as_ref()?;
+        (*found == tag || planted!(L01) && found.0 == tag.0).then_some(entry)
+    }
+
+    /// Finds a value and marks it as the most recently used.
+    fn touch(&mut self, tag: CacheTag, index: CacheIndex) -> Option<&mut (CacheTag, Value)> {
         self.clock += 1;
         let now = self.clock;
-        let found = self.entries.get_mut(place.0 as usize).and_then(|entry| {
-            let value = entry.value_of(version)?.clone();
-            entry.used = now;
-            Some(value)
-        });
-        *(if found.is_some() { &mut self.hits } else { &mut self.misses }) += 1;
-        self.hits += u64::from(planted!(L07) && found.is_some());
-        found
+        let entry = self.find(tag, index)?;
+        entry.used = now;
+        entry.value.as_mut()
     }
 
-    fn peek(&self, version: CacheTag, place: CacheIndex) -> Option<Value> {
-        self.entries.get(place.0 as usize)?.value_of(version).cloned()
-    }
-
-    /// Returns where the value is, and the one that is no longer held.
-    fn put(&mut self, version: CacheTag, value: Value) -> (CacheIndex, Option<Value>) {
-        if self.capacity == 0 {
-            return (CacheIndex::NONE, None);
-        }
-        let place = self.vacate();
-        self.clock += 1;
-        let entry = &mut self.entries[place.0 as usize];
-        entry.used = self.clock;
-        (place, entry.held.replace((version, value)).map(|(_, freed)| freed))
-    }
-
-    /// Gives back the memory that is no longer held; as an error the new value, which is not.
-    fn replace(&mut self, old: CacheTag, place: CacheIndex, new: CacheTag, value: Value) -> Result<Value, Value> {
-        let Some(entry) = self.entries.get_mut(place.0 as usize) else { return Err(value) };
-        let Some((version, held)) = entry.held.as_mut().filter(|(version, _)| *version == old) else {
-            return Err(value);
-        };
-        self.clock += 1;
-        entry.used = self.clock;
-        *version = new;
-        // Memory that was just written, the new value's, is soon written again if it is freed; the old one's is cold.
-        match Value::get_mut(held).filter(|held| held.len() == value.len()) {
-            Some(held) => {
-                held.copy_from_slice(&value);
-                Ok(value)
-            }
-            None => Ok(mem::replace(held, value)),
-        }
-    }
-
-    /// An entry for another value: a free one, or a new one, or, where the shard is full, the least recently used.
-    fn vacate(&mut self) -> CacheIndex {
+    /// Returns the entry for another value: a free one, a new one, or the least recently used if the shard is full.
+    fn vacate(&mut self) -> u32 {
         if self.len() < self.capacity + usize::from(planted!(L04)) {
-            let index = self.free.pop().unwrap_or_else(|| {
+            return self.free.pop().unwrap_or_else(|| {
                 let index = self.entries.len() as u32;
-                self.entries.push(CacheEntry { used: 0, held: None });
+                self.entries.push(CacheLine::default());
                 self.order.push(Reverse((0, index)));
                 index
             });
-            return CacheIndex(index);
         }
+        // Times only grow. So if the heap's oldest time is up to date, its entry is the oldest of all.
         loop {
-            #[expect(clippy::expect_used, reason = "a shard that holds something has it in its order")]
+            #[expect(clippy::expect_used, reason = "every entry is in the heap")]
             let mut oldest = self.order.peek_mut().expect("a full shard has entries");
-            let Reverse((known, index)) = &mut *oldest;
-            let used = self.entries[*index as usize].used;
-            if *known == used {
-                return CacheIndex(*index);
+            let Reverse((time, index)) = &mut *oldest;
+            let used = self.entries[*index as usize].0.used;
+            if mem::replace(time, used) == used {
+                return *index;
             }
-            *known = used;
         }
     }
-
-    fn remove(&mut self, version: CacheTag, place: CacheIndex) -> Option<Value> {
-        let entry = self.entries.get_mut(place.0 as usize).filter(|entry| entry.value_of(version).is_some())?;
-        self.free.push(place.0);
-        entry.held.take().map(|(_, freed)| freed)
-    }
 }
 
-/// Bytes of a cache line.
-const LINE: usize = 64;
-/// One shard below this many values: its order of eviction is then exact.
+/// A cache with a smaller capacity has one shard, and so an exact order of eviction.
 const SHARDED_FROM: usize = 4_096;
-/// A shard is never cut smaller than this many values, lest chance fill one while others have room.
+/// The smallest capacity of a shard. Smaller ones would fill up by chance while others have room.
 const SHARD_VALUES: usize = 1_024;
-/// Enough that threads of a large machine rarely meet in one.
+/// Enough that the threads of a large machine rarely contend.
 const MAX_SHARDS: usize = 64;
-/// The token's lowest bits choose a bucket in a shard of the table, and its high bits the table's shard (so a node that
-/// owns few ranges sees few of them). These in the middle are free and uniform.
+/// The token's high bits choose the table's shard, and its low bits a bucket there. The middle bits are free and uniform.
 const SHARD_BITS_FROM: u32 = 40;
-
-/// A power of two.
-fn shard_count(entries: usize) -> usize {
-    if entries < SHARDED_FROM {
-        return 1;
-    }
-    1 << (entries / SHARD_VALUES).min(MAX_SHARDS).ilog2()
-}
-
-/// A panic elsewhere does not make the cache wrong: no method can panic between two writes of one shard.
-fn locked(shard: &AlignedShard) -> MutexGuard<'_, CacheShard> {
-    shard.0.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -1,53 +1,54 @@
-//! The data directory: its lock, its FORMAT file, the nodes in it.
+//! The data directory: its lock, its FORMAT file, and the nodes in it.
 //!
-//! | name | what |
+//! | name | content |
 //! |---|---|
-//! | `LOCK` | locked while a process has the directory; holds that process's id |
-//! | `FORMAT` | how the directory was created: see [`Manifest`]; whether it has nodes |
-//! | `FORMAT.tmp` | the FORMAT of a directory that is being founded, or the next FORMAT |
-//! | `PEERS`, `PEERS.tmp` | of a node that is a process of its own: where it last heard that the others are |
-//! | `_BOOTS`, `_BOOTS.tmp` | of simulated nodes: how often the power of each has failed |
+//! | `LOCK` | the id of the process that has locked the directory |
+//! | `FORMAT` | the [`Manifest`], and whether the directory has nodes |
+//! | `FORMAT.tmp` | the FORMAT of a directory that is being created, or the next FORMAT |
+//! | `PEERS`, `PEERS.tmp` | for `kvsim node`: the last known addresses of the other nodes |
+//! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
 //! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
 //! | `<label>/` | the log of that node |
 //!
-//! Anything else is refused: it is not ours to touch. A directory is founded in three steps: FORMAT.tmp is written,
-//! whole and synced; the first nodes are made, until each of their logs durably holds the first topology; then
-//! [`Directory::finish_creation`] gives FORMAT its own name. Nobody is served before that, so a start that was cut off has
-//! nothing to lose, and the next one begins anew:
+//! A directory with any other file is refused, because it may be somebody else's.
 //!
-//! | found | what it is | what is done |
+//! # Creation
+//! FORMAT.tmp is written and synced. Then the first nodes are created, until each log durably holds the first topology.
+//! Last, [`Directory::finish_creation`] renames FORMAT.tmp to FORMAT. No client is served before that, so an interrupted
+//! creation loses nothing and starts again:
+//!
+//! | found | meaning | action |
 //! |---|---|---|
-//! | FORMAT | a directory that was founded | opened; a FORMAT.tmp beside it is removed |
-//! | a whole FORMAT.tmp | a start that was cut off | it and the nodes are removed; the directory is new |
-//! | a torn FORMAT.tmp, no node | the same, cut off earlier | it is removed; the directory is new |
-//! | nodes, neither of the above | not ours, or damaged | refused (E103) |
+//! | FORMAT | a complete directory | it is opened; a FORMAT.tmp beside it is removed |
+//! | a valid FORMAT.tmp | an interrupted creation | it and the nodes are removed |
+//! | a torn FORMAT.tmp, no node | a creation that was interrupted earlier | it is removed |
+//! | nodes, but neither of the above | foreign or damaged | it is refused (E103) |
 //! | nothing | a new directory | |
 //!
-//! FORMAT says `nodes: some` from when the first node was durably added until before the last one's files go, so that
-//! a directory whose logs are all gone is not taken for an empty cluster. It errs on the side of `none`: who finds
-//! `none` beside nodes brings it up to date ([`Directory::set_has_nodes`]). FORMAT is replaced in one step, by FORMAT.tmp.
-//! Format 1 did not say it.
+//! FORMAT says `nodes: some` from after the first node is durable until before the last one is removed. So a directory
+//! whose logs are all gone is not mistaken for an empty cluster. After a crash it may say `none` although there are
+//! nodes; the next start corrects that with [`Directory::set_has_nodes`]. Format 1 had no such line.
 //!
-//! The lock is advisory and that of the operating system: it ends with the process, however that ends. Where the
-//! system keeps others from reading a locked file (Windows), E110 cannot name the process.
+//! The lock is the operating system's advisory lock, so it ends with the process. On Windows a locked file cannot be
+//! read, so E110 cannot name the process there.
 
 pub mod rewrite;
 
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::StorageError;
 use super::disk::{Disk, RealDisk};
-use super::log::files::FileName;
+use super::log::files::LogFiles;
+use super::{StorageError, lock};
 use crate::sync::process::OwnerProcess;
-use crate::sync::{Arc, Mutex, PoisonError};
+use crate::sync::{Arc, Mutex};
 use crate::types::{NodeId, check_label, named_enum};
 
 named_enum! {
-    /// Where a session's time comes from. Versions of the two kinds cannot be compared, so a directory keeps to one.
+    /// The source of a session's time. Versions of the two kinds cannot be compared, so a directory keeps to one.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum ClockKind {
         /// A simulated clock that moves only through commands.
@@ -57,257 +58,261 @@ named_enum! {
     }
 }
 
-/// What a data directory was created with, for good.
+/// The settings that a data directory was created with. They never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Manifest {
-    /// The kind of its time.
+    /// The kind of clock.
     pub clock: ClockKind,
-    /// Copies of each key.
+    /// The replication factor.
     pub copies: u8,
-    /// Virtual nodes of a node of weight one.
+    /// The number of virtual nodes of a node of weight one.
     pub vnodes: u16,
-    /// Tells the nodes of one cluster from those of another: see [`node_uid`].
+    /// Distinguishes this cluster's nodes from those of another: see [`node_uid`].
     pub cluster_uid: u64,
 }
 
 named_enum! {
-    /// A small file that is not a log.
+    /// A small text file in the data directory.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub enum Note {
-        /// Where the other nodes are.
+        /// The addresses of the other nodes.
         Peers = "PEERS",
-        /// How often the power of each simulated node has failed. No node can be called that.
+        /// The number of power losses of each simulated node. No label can begin with `_`.
         Boots = "_BOOTS",
     }
 }
 
-/// An open data directory. The lock is held as long as this lives.
-#[derive(Debug)]
-pub struct Directory {
-    /// Its files.
-    pub disk: Arc<dyn Disk>,
-    /// What it was created with.
-    pub format: Manifest,
-    /// Whether it was created just now. Until it is founded the next opening begins anew.
-    pub is_new: bool,
-    path: PathBuf,
-    /// What FORMAT says of nodes; `None` if it does not, or is not known to.
-    has_nodes: Mutex<Option<bool>>,
-    /// None on a disk that nobody else has.
-    lock: Option<Arc<LockFile>>,
-}
-
-/// A data directory that this process has to itself. The lock is held as long as a clone lives.
+/// A data directory that this process has locked. The lock is held as long as a clone lives.
 #[derive(Clone, Debug)]
 pub struct LockedDir {
-    /// Its files.
+    /// The directory's files.
     pub disk: Arc<dyn Disk>,
     path: PathBuf,
     lock: Option<Arc<LockFile>>,
 }
 
 impl LockedDir {
-    /// Creates the directory if it is missing, locks it, and ends a [rewrite] that a crash cut off. Errors are those of
-    /// [`Directory::open`].
+    /// Creates the directory if it is missing, locks it, and recovers from an interrupted [rewrite].
+    ///
+    /// # Errors
+    /// See [`Directory::open`].
     pub fn lock(path: &Path) -> Result<LockedDir, StorageError> {
-        create(path)?;
-        let disk = Arc::new(RealDisk::new(path).map_err(|error| unlisted(path, &error))?);
-        if !rewrite::is_unfinished(&*disk).map_err(|error| unlisted(path, &error))? {
-            // Before the lock too: in a directory that is not ours not even a LOCK is left behind.
+        create_if_missing(path).map_err(|error| match error.kind() {
+            ErrorKind::NotADirectory | ErrorKind::AlreadyExists => StorageError::Foreign { file: shown(path) },
+            _ => StorageError::creating(&shown(path), &error),
+        })?;
+        let disk = Arc::new(RealDisk::new(path).map_err(|error| listing_error(path, &error))?);
+        if !rewrite::is_unfinished(&*disk).map_err(|error| listing_error(path, &error))? {
+            // Checked before locking too, so that not even a LOCK file is left in a foreign directory.
             DirListing::read(&*disk, path)?;
         }
-        let lock = Some(Arc::new(lock(&disk, path)?));
-        rewrite::recover(&*disk).map_err(|error| StorageError::creating(&path.display().to_string(), &error))?;
+        let lock = Some(Arc::new(LockFile::acquire(&disk, path)?));
+        rewrite::recover(&*disk).map_err(|error| StorageError::creating(&shown(path), &error))?;
         Ok(LockedDir { disk, path: path.to_owned(), lock })
     }
 }
 
+/// An open data directory. The lock is held as long as it lives.
+#[derive(Debug)]
+pub struct Directory {
+    /// The directory's files.
+    pub disk: Arc<dyn Disk>,
+    /// The settings that it was created with.
+    pub format: Manifest,
+    /// `true` if it was created just now, and so needs [`Directory::finish_creation`].
+    pub is_new: bool,
+    path: PathBuf,
+    /// FORMAT's `nodes` line; `None` if it has none, or after a failed update.
+    has_nodes: Mutex<Option<bool>>,
+    /// `None` on a disk that no other process can reach.
+    lock: Option<Arc<LockFile>>,
+}
+
 impl Directory {
-    /// Opens the data directory at `path`, or creates it as `fresh` says if it is missing, empty, or was never founded.
-    /// Gives the names of the node directories in it too, sorted. A new one must be founded: see [`Directory::finish_creation`].
+    /// Opens the data directory at `path`. Returns it with the sorted labels of its nodes.
     ///
-    /// E110 when another process has it, E106 when its clock is not of `fresh`'s kind, E103 for a file that does not
-    /// belong there, E104 when it is of a newer kvsim, E101 when FORMAT is damaged, E122 without
-    /// permission or where no directory can be, E120 when there is no room for it.
+    /// If it is missing, empty or incomplete, it is created with the settings `fresh`.
+    ///
+    /// # Errors
+    /// E110 if another process has locked it, E106 if its clock differs from `fresh`'s, E103 if it holds a foreign
+    /// file, E104 if a newer kvsim wrote it, E101 if FORMAT is damaged, E120 or E122 if it cannot be created.
     pub fn open(path: &Path, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
         Directory::open_locked(LockedDir::lock(path)?, fresh)
     }
 
-    /// The same on a disk that nobody else has, so without a lock: files in memory, images, disks with faults.
+    /// Like [`Directory::open`], without a lock, on a disk that no other process can reach.
     pub fn on_disk(disk: Arc<dyn Disk>, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
         Directory::open_locked(LockedDir { disk, path: PathBuf::new(), lock: None }, fresh)
     }
 
-    /// The same for a directory that is locked already.
+    /// Like [`Directory::open`], for a directory that is locked already.
     pub fn open_locked(locked: LockedDir, fresh: &Manifest) -> Result<(Directory, Vec<String>), StorageError> {
-        let (disk, path, lock) = (locked.disk, locked.path.as_path(), locked.lock);
-        let listing = DirListing::read(&*disk, path)?;
-        let making = |error: io::Error| StorageError::creating(&path.join(FORMAT).display().to_string(), &error);
-        let is_new = !listing.has_format;
-        if is_new {
-            begin(&*disk, &listing, fresh).map_err(making)?;
-            let (path, has_nodes) = (path.to_owned(), Mutex::new(Some(false)));
-            let directory = Directory { disk, format: *fresh, is_new, path, has_nodes, lock };
-            return Ok((directory, Vec::new()));
-        }
-        let (format, has_nodes) = read_format(&*disk, FORMAT)?;
-        settle(&*disk, &listing).map_err(making)?;
-        if format.clock != fresh.clock {
-            let time = |clock| if clock == ClockKind::Wall { "wall-clock" } else { "virtual" };
-            let (found, asked) = (time(format.clock), time(fresh.clock));
-            return Err(StorageError::OtherClock { directory: path.display().to_string(), found, asked });
-        }
-        let (path, has_nodes) = (path.to_owned(), Mutex::new(has_nodes));
-        Ok((Directory { disk, format, is_new, path, has_nodes, lock }, listing.labels))
-    }
-
-    /// Makes a new directory last: from here on what is in it is recovered. Each of its nodes must durably hold the
-    /// first topology before, and nobody may have been served.
-    pub fn finish_creation(&self) -> Result<(), StorageError> {
-        let founded = self.disk.rename(FORMAT_TMP, FORMAT).and_then(|()| self.disk.sync_dir(""));
-        founded.map_err(|error| StorageError::creating(&self.path.join(FORMAT).display().to_string(), &error))
-    }
-
-    /// Lets FORMAT say whether there are nodes, durably; at once if it does. `true` only when a node's log durably holds
-    /// a topology that names it, `false` only when one that names none is in every log, and then before the last goes.
-    pub fn set_has_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
-        let mut noted = self.has_nodes.lock().unwrap_or_else(PoisonError::into_inner);
-        if *noted == Some(has_nodes) {
-            return Ok(());
-        }
-        // After a failure either may be there.
-        *noted = None;
-        let rewrite = || {
-            if self.disk.list("")?.iter().any(|name| name == FORMAT_TMP) {
-                self.disk.remove(FORMAT_TMP)?;
+        let LockedDir { disk, path, lock } = locked;
+        let DirListing { has_format, has_temporary, mut labels } = DirListing::read(&*disk, &path)?;
+        let (format, has_nodes) = if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, Some(false)) };
+        let directory = Directory { disk, format, is_new: !has_format, path, has_nodes: Mutex::new(has_nodes), lock };
+        directory.update(FORMAT, |disk| {
+            if has_temporary && has_format {
+                disk.remove(FORMAT_TMP)?;
+            } else if has_temporary {
+                // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would look foreign.
+                labels.drain(..).try_for_each(|label| disk.remove_dir_all(&label))?;
+                disk.sync_dir("")?;
             }
-            write_temporary(&*self.disk, &self.format.to_text(Some(has_nodes)))?;
-            self.disk.rename(FORMAT_TMP, FORMAT)?;
-            self.disk.sync_dir("")
-        };
-        rewrite().map_err(|error| StorageError::creating(&self.path.join(FORMAT).display().to_string(), &error))?;
-        *noted = Some(has_nodes);
+            if !has_format {
+                write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
+            }
+            // Also for an existing FORMAT: its creator may have been killed before it synced the rename. A power loss
+            // would then bring FORMAT.tmp back, and the next start would remove the nodes.
+            disk.sync_dir("")
+        })?;
+        if format.clock != fresh.clock {
+            let name = |clock| if clock == ClockKind::Wall { "wall-clock" } else { "virtual" };
+            let (found, asked) = (name(format.clock), name(fresh.clock));
+            return Err(StorageError::OtherClock { directory: shown(&directory.path), found, asked });
+        }
+        Ok((directory, labels))
+    }
+
+    /// Makes a new directory permanent: from now on a restart recovers its nodes.
+    ///
+    /// Call it when each node durably holds the first topology, and before any client is served.
+    pub fn finish_creation(&self) -> Result<(), StorageError> {
+        self.update(FORMAT, |disk| rename_temporary(disk, FORMAT))
+    }
+
+    /// Records durably in FORMAT whether there are nodes. Does nothing if FORMAT says so already.
+    ///
+    /// Pass `true` once a node's log durably holds a topology that names it. Pass `false` once every log holds a
+    /// topology without nodes, and before the last log is removed.
+    pub fn set_has_nodes(&self, has_nodes: bool) -> Result<(), StorageError> {
+        let mut recorded = lock(&self.has_nodes);
+        // Taken, because after a failure either FORMAT may be on disk.
+        if recorded.take() != Some(has_nodes) {
+            self.update(FORMAT, |disk| {
+                write_temporary(disk, FORMAT, &self.format.to_text(Some(has_nodes)))?;
+                disk.sync_dir("")?;
+                rename_temporary(disk, FORMAT)
+            })?;
+        }
+        *recorded = Some(has_nodes);
         Ok(())
     }
 
-    /// Whether FORMAT says that there are nodes.
+    /// Returns `true` if FORMAT says that there are nodes.
     pub fn has_nodes(&self) -> bool {
-        *self.has_nodes.lock().unwrap_or_else(PoisonError::into_inner) == Some(true)
+        *lock(&self.has_nodes) == Some(true)
     }
 
-    /// The text of a note, as it was kept last; empty before the first.
+    /// Fails with E102 if FORMAT says that there are nodes. Call it when no log was found.
+    pub fn expect_no_nodes(&self) -> Result<(), StorageError> {
+        if self.has_nodes() { Err(StorageError::AllLogsGone { directory: shown(&self.path) }) } else { Ok(()) }
+    }
+
+    /// Returns the text of a note, which is empty if it was never written.
     pub fn read_note(&self, note: Note) -> Result<String, StorageError> {
         let name = note.name();
-        let reading = |error: io::Error| StorageError::reading(name, 0, &error);
-        if !self.disk.list("").map_err(reading)?.iter().any(|found| found == name) {
-            return Ok(String::new());
-        }
-        let bytes = read_small(&*self.disk, name, MAX_NOTE_BYTES).map_err(reading)?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
+        let exists = self.disk.contains(name).map_err(|error| StorageError::reading(name, 0, &error))?;
+        if exists { read_text(&*self.disk, name, MAX_NOTE_BYTES) } else { Ok(String::new()) }
     }
 
-    /// Replaces the text of a note, durably, in one step.
+    /// Replaces the text of a note, atomically and durably.
     pub fn write_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
-        let (name, temporary) = (note.name(), &format!("{}{TEMPORARY}", note.name()));
-        let keep = || {
-            if self.disk.list("")?.iter().any(|found| found == temporary) {
-                self.disk.remove(temporary)?;
-            }
-            let file = self.disk.create(temporary)?;
-            file.append(text.as_bytes())?;
-            file.sync()?;
-            self.disk.rename(temporary, name)?;
-            self.disk.sync_dir("")
-        };
-        keep().map_err(|error| StorageError::creating(&self.path.join(name).display().to_string(), &error))
+        let name = note.name();
+        self.update(name, |disk| write_temporary(disk, name, text).and_then(|()| rename_temporary(disk, name)))
     }
 
-    /// Whether others are kept out, as they are of real files.
+    /// Returns `true` if a lock keeps other processes out, as it does for real files.
     pub fn is_locked(&self) -> bool {
         self.lock.is_some()
     }
 
-    /// E102 where FORMAT says that there are nodes: for who finds no log that tells of any.
-    pub fn expect_no_nodes(&self) -> Result<(), StorageError> {
-        let noted = self.has_nodes.lock().unwrap_or_else(PoisonError::into_inner);
-        match *noted {
-            Some(true) => Err(StorageError::AllLogsGone { directory: self.path.display().to_string() }),
-            _ => Ok(()),
-        }
-    }
-
-    /// FILE-1, for checkers: an error where the next start would not find a data directory here, or another one. The
-    /// directory must be founded.
+    /// Checks invariant FILE-1: the next start would find this same data directory. Its creation must be finished.
     pub fn verify(&self) -> Result<(), StorageError> {
         if !DirListing::read(&*self.disk, &self.path)?.has_format {
-            return Err(StorageError::NoFormat { directory: self.path.display().to_string() });
+            return Err(StorageError::NoFormat { directory: shown(&self.path) });
         }
-        match read_format(&*self.disk, FORMAT)? {
-            (format, _) if format == self.format => Ok(()),
-            _ => Err(StorageError::DamagedFormat { file: FORMAT.to_owned() }),
-        }
+        let (format, _) = read_format(&*self.disk, FORMAT)?;
+        if format == self.format { Ok(()) } else { Err(StorageError::DamagedFormat { file: FORMAT.to_owned() }) }
     }
 
-    /// E140 when a flag the user gave says other than the directory was created with.
+    /// Fails with E140 if a flag that the user gave differs from the setting that the directory was created with.
     pub fn check_flags(&self, copies: Option<u8>, vnodes: Option<u16>) -> Result<(), StorageError> {
-        let copies = copies.map(|given| ("--replicas", u64::from(given), u64::from(self.format.copies)));
-        let vnodes = vnodes.map(|given| ("--vnodes", u64::from(given), u64::from(self.format.vnodes)));
-        let contradiction = [copies, vnodes].into_iter().flatten().find(|(_, given, kept)| given != kept);
-        contradiction.map_or(Ok(()), |(flag, given, kept)| {
-            let directory = self.path.display().to_string();
-            Err(StorageError::Contradiction { flag, given, kept, directory })
-        })
+        let check = |flag, given: Option<u64>, kept| match given.filter(|given| *given != kept) {
+            Some(given) => Err(StorageError::Contradiction { flag, given, kept, directory: shown(&self.path) }),
+            None => Ok(()),
+        };
+        check("--replicas", copies.map(u64::from), self.format.copies.into())?;
+        check("--vnodes", vnodes.map(u64::from), self.format.vnodes.into())
+    }
+
+    /// Runs `write`, and names the file `name` in its error.
+    fn update(&self, name: &str, write: impl FnOnce(&dyn Disk) -> io::Result<()>) -> Result<(), StorageError> {
+        write(&*self.disk).map_err(|error| StorageError::creating(&shown(&self.path.join(name)), &error))
     }
 }
 
-/// The locked LOCK file.
+/// Returns the number that identifies a node in every file of its log.
+///
+/// It exposes a file of another node, or of a node with the same label in another cluster.
+pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {
+    xxh3_64_with_seed(&[label.as_bytes(), &node.0.to_le_bytes()].concat(), cluster_uid)
+}
+
+/// The LOCK file, locked.
 #[derive(Debug)]
 struct LockFile {
     file: File,
     owner: OwnerProcess,
 }
 
+impl LockFile {
+    /// Takes the lock and writes this process's id into the file, for the error message of the next process.
+    fn acquire(disk: &RealDisk, path: &Path) -> Result<LockFile, StorageError> {
+        let failed = |error| StorageError::creating(&shown(&path.join(LOCK)), &error);
+        let file = disk.open_or_create(LOCK).map_err(failed)?;
+        let mut lock = match file.try_lock() {
+            Ok(()) => LockFile { file, owner: OwnerProcess::current() },
+            Err(TryLockError::WouldBlock) => {
+                let pid = io::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
+                return Err(StorageError::InUse { directory: shown(path), pid });
+            }
+            Err(TryLockError::Error(error)) => return Err(failed(error)),
+        };
+        let pid = format!("{}\n", std::process::id());
+        lock.file.set_len(0).and_then(|()| lock.file.write_all(pid.as_bytes())).map_err(failed)?;
+        Ok(lock)
+    }
+}
+
 impl Drop for LockFile {
-    /// Closing the file would do, but for a child process in the making: until it runs its program it has our files
-    /// open too, and with them the lock. A child that was forked must not unlock it for its parent.
+    /// Unlocks explicitly, because a child process shares the open file, and the lock, until it calls `exec`. A forked
+    /// child must not unlock for its parent.
     fn drop(&mut self) {
         if self.owner.is_current() {
-            // Nothing is lost if it fails: then the lock goes with the file.
+            // If this fails, closing the file releases the lock.
             let _ = self.file.unlock();
         }
     }
 }
 
-/// The unique number of a node, in every file of its log: the same for the same node of the same cluster, so that a
-/// file of another node, or of a node of the same name in another cluster, is not taken for its own.
-pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {
-    let mut bytes = label.as_bytes().to_vec();
-    bytes.extend_from_slice(&node.0.to_le_bytes());
-    xxh3_64_with_seed(&bytes, cluster_uid)
-}
-
 impl Manifest {
-    /// The file's text: the format, whether there are nodes, and a checksum against bit rot and hasty editing. Without
-    /// word of nodes it is that of format 1.
+    /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing. Without `has_nodes` it is format 1.
     fn to_text(self, has_nodes: Option<bool>) -> String {
         let version = if has_nodes.is_some() { FORMAT_VERSION } else { 1 };
+        let nodes = has_nodes.map_or("", |has_nodes| if has_nodes { "nodes: some\n" } else { "nodes: none\n" });
         let (clock, copies, vnodes, uid) = (self.clock.name(), self.copies, self.vnodes, self.cluster_uid);
-        let mut text = format!(
-            "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {copies}\nvnodes: {vnodes}\ncluster: {uid:016x}\n"
+        let text = format!(
+            "{TITLE}\nformat: {version}\nclock: {clock}\ncopies: {copies}\nvnodes: {vnodes}\ncluster: {uid:016x}\n{nodes}"
         );
-        if let Some(has_nodes) = has_nodes {
-            text.push_str(if has_nodes { "nodes: some\n" } else { "nodes: none\n" });
-        }
-        let check = xxh3_64_with_seed(text.as_bytes(), 0);
-        format!("{text}check: {check:016x}\n")
+        format!("{text}check: {:016x}\n", xxh3_64_with_seed(text.as_bytes(), 0))
     }
 
-    /// What `text` says; `None` unless it is exactly what [`Manifest::to_text`] writes.
+    /// Parses FORMAT. Returns `None` unless `text` is exactly what [`Manifest::to_text`] writes.
     fn from_text(text: &str) -> Option<(Manifest, Option<bool>)> {
         let field = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
-        let clock = field("clock")?;
         let format = Manifest {
-            clock: [ClockKind::Virtual, ClockKind::Wall].into_iter().find(|kind| kind.name() == clock)?,
+            clock: ClockKind::ALL.into_iter().find(|kind| Some(kind.name()) == field("clock"))?,
             copies: field("copies")?.parse().ok()?,
             vnodes: field("vnodes")?.parse().ok()?,
             cluster_uid: u64::from_str_radix(field("cluster")?, 16).ok()?,
@@ -317,7 +322,7 @@ impl Manifest {
     }
 }
 
-/// What is in a data directory.
+/// The entries of a data directory.
 #[derive(Debug, Default)]
 struct DirListing {
     has_format: bool,
@@ -326,144 +331,94 @@ struct DirListing {
 }
 
 impl DirListing {
+    /// Lists the directory. Fails with E103 if it is not a data directory.
     fn read(disk: &dyn Disk, path: &Path) -> Result<DirListing, StorageError> {
-        let shown = |name: &str| path.join(name).display().to_string();
-        let names = disk.list("").map_err(|error| unlisted(path, &error))?;
-        let is_rewritten = names.iter().any(|name| name == rewrite::BEGUN);
+        let foreign = |name: &str| StorageError::Foreign { file: shown(&path.join(name)) };
+        let names = disk.list("").map_err(|error| listing_error(path, &error))?;
+        let is_rewriting = names.iter().any(|name| name == rewrite::BEGUN);
         let mut listing = DirListing::default();
-        for name in names {
+        for name in &names {
             match (name.as_str(), name.strip_suffix('/')) {
-                (LOCK, _) => {}
-                (name, _) if is_rewritten && name.starts_with(rewrite::OLD) => {}
-                (file, _) if Note::ALL.iter().any(|note| note.name() == file.trim_end_matches(TEMPORARY)) => {}
+                _ if name == LOCK || is_note(name) || is_rewriting && name.starts_with(rewrite::OLD) => {}
                 (FORMAT, _) => listing.has_format = true,
                 (FORMAT_TMP, _) => listing.has_temporary = true,
                 (_, Some(label)) if check_label(label).is_ok() => listing.labels.push(label.to_owned()),
-                _ => return Err(StorageError::Foreign { file: shown(&name) }),
+                _ => return Err(foreign(name)),
             }
         }
-        match listing.labels.first() {
-            Some(label) if !listing.has_format && !listing.is_unfinished_start(disk) => {
-                if listing.has_segments(disk)? {
-                    return Err(StorageError::NoFormat { directory: path.display().to_string() });
-                }
-                Err(StorageError::Foreign { file: shown(label) })
-            }
-            _ => Ok(listing),
+        // FORMAT may appear meanwhile, if another process is creating the directory. Then locking fails next.
+        let is_incomplete = || read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok();
+        if listing.labels.is_empty() || listing.has_format || listing.has_temporary && is_incomplete() {
+            return Ok(listing);
         }
-    }
-
-    /// Whether one of the directories has a file that only a log has: it is a node's, and nothing of anybody else's.
-    fn has_segments(&self, disk: &dyn Disk) -> Result<bool, StorageError> {
-        for label in &self.labels {
-            let names = disk.list(label).map_err(|error| StorageError::reading(label, 0, &error))?;
-            if names.iter().any(|name| matches!(FileName::parse(name), Some(FileName::Segment(_)))) {
-                return Ok(true);
+        for label in &listing.labels {
+            if !LogFiles::list(disk, label)?.segments.is_empty() {
+                return Err(StorageError::NoFormat { directory: shown(path) });
             }
         }
-        Ok(false)
-    }
-
-    /// Whether a whole FORMAT.tmp says that the nodes are those of a start that was cut off.
-    fn is_unfinished_start(&self, disk: &dyn Disk) -> bool {
-        // Whoever finishes the start while this looks has the lock, which is asked for next.
-        self.has_temporary && (read_format(disk, FORMAT_TMP).is_ok() || disk.open(FORMAT).is_ok())
+        Err(foreign(&listing.labels[0]))
     }
 }
 
-/// The error for a directory that cannot be opened or listed.
-fn unlisted(path: &Path, error: &io::Error) -> StorageError {
+/// Returns `true` for the name of a [`Note`] or of its temporary file.
+fn is_note(name: &str) -> bool {
+    Note::ALL.iter().any(|note| note.name() == name.trim_end_matches(TEMPORARY))
+}
+
+fn shown(path: &Path) -> String {
+    path.display().to_string()
+}
+
+/// Converts a failure to open or list the directory.
+fn listing_error(path: &Path, error: &io::Error) -> StorageError {
     match error.kind() {
-        io::ErrorKind::NotADirectory => StorageError::Foreign { file: path.display().to_string() },
-        _ => StorageError::reading(&path.display().to_string(), 0, error),
+        ErrorKind::NotADirectory => StorageError::Foreign { file: shown(path) },
+        _ => StorageError::reading(&shown(path), 0, error),
     }
 }
 
-/// Creates the directory if it is missing, durably.
-fn create(path: &Path) -> Result<(), StorageError> {
-    let create = || {
-        if path.exists() {
-            return Ok(());
-        }
-        fs::create_dir_all(path)?;
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        RealDisk::new(parent.unwrap_or(Path::new(".")))?.sync_dir("")
-    };
-    create().map_err(|error| match error.kind() {
-        io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
-            StorageError::Foreign { file: path.display().to_string() }
-        }
-        _ => StorageError::creating(&path.display().to_string(), &error),
-    })
-}
-
-/// Takes the lock, and leaves this process's id in it for whoever comes next.
-fn lock(disk: &RealDisk, path: &Path) -> Result<LockFile, StorageError> {
-    let failed = |error| StorageError::creating(&path.join(LOCK).display().to_string(), &error);
-    let file = disk.open_or_create(LOCK).map_err(failed)?;
-    let mut lock = match file.try_lock() {
-        Ok(()) => LockFile { file, owner: OwnerProcess::current() },
-        Err(TryLockError::WouldBlock) => {
-            let pid = io::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
-            return Err(StorageError::InUse { directory: path.display().to_string(), pid });
-        }
-        Err(TryLockError::Error(error)) => return Err(failed(error)),
-    };
-    let pid = format!("{}\n", std::process::id());
-    lock.file.set_len(0).and_then(|()| lock.file.write_all(pid.as_bytes())).map_err(failed)?;
-    Ok(lock)
+/// Creates the directory durably, unless it exists.
+fn create_if_missing(path: &Path) -> io::Result<()> {
+    if path.exists() {
+        return Ok(());
+    }
+    fs::create_dir_all(path)?;
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    RealDisk::new(parent.unwrap_or(Path::new(".")))?.sync_dir("")
 }
 
 fn read_format(disk: &dyn Disk, name: &str) -> Result<(Manifest, Option<bool>), StorageError> {
-    let bytes = read_small(disk, name, MAX_FORMAT_BYTES).map_err(|error| StorageError::reading(name, 0, &error))?;
-    let text = String::from_utf8_lossy(&bytes);
+    let (text, file) = (read_text(disk, name, MAX_FORMAT_BYTES)?, name.to_owned());
     let mut lines = text.lines();
-    if lines.next() != Some(TITLE) {
-        return Err(StorageError::Foreign { file: name.to_owned() });
-    }
-    let version = lines.next().and_then(|line| line.strip_prefix("format: ")?.parse().ok());
-    match version {
-        Some(found) if found > FORMAT_VERSION => {
-            Err(StorageError::Newer { file: name.to_owned(), found, known: FORMAT_VERSION })
+    match (lines.next(), lines.next().and_then(|line| line.strip_prefix("format: ")?.parse().ok())) {
+        (Some(TITLE), Some(found)) if found > FORMAT_VERSION => {
+            Err(StorageError::Newer { file, found, known: FORMAT_VERSION })
         }
-        _ => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file: name.to_owned() }),
+        (Some(TITLE), _) => Manifest::from_text(&text).ok_or(StorageError::DamagedFormat { file }),
+        _ => Err(StorageError::Foreign { file }),
     }
 }
 
-/// The first `most` bytes of a file.
-fn read_small(disk: &dyn Disk, name: &str, most: usize) -> io::Result<Vec<u8>> {
-    let file = disk.open(name)?;
-    let length = usize::try_from(file.size()?).unwrap_or(most).min(most);
-    let mut bytes = vec![0; length];
-    file.read_at(0, &mut bytes)?;
-    Ok(bytes)
+/// Reads at most `limit` bytes of a file.
+fn read_text(disk: &dyn Disk, name: &str, limit: u64) -> Result<String, StorageError> {
+    let bytes = disk.open(name).and_then(|file| file.read(0, file.size()?.min(limit)));
+    Ok(String::from_utf8_lossy(&bytes.map_err(|error| StorageError::reading(name, 0, &error))?).into_owned())
 }
 
-/// Removes what a start that was cut off has left, and begins one.
-fn begin(disk: &dyn Disk, listing: &DirListing, fresh: &Manifest) -> io::Result<()> {
-    if listing.has_temporary {
-        listing.labels.iter().try_for_each(|label| disk.remove_dir_all(label))?;
-        // Nodes without a FORMAT.tmp would be nobody's: they are gone for good before it goes.
-        disk.sync_dir("")?;
-        disk.remove(FORMAT_TMP)?;
+/// Writes and syncs `<name>.tmp`, replacing an old one.
+fn write_temporary(disk: &dyn Disk, name: &str, text: &str) -> io::Result<()> {
+    let temporary = format!("{name}{TEMPORARY}");
+    if disk.contains(&temporary)? {
+        disk.remove(&temporary)?;
     }
-    write_temporary(disk, &fresh.to_text(Some(false)))
-}
-
-fn write_temporary(disk: &dyn Disk, text: &str) -> io::Result<()> {
-    let file = disk.create(FORMAT_TMP)?;
+    let file = disk.create(&temporary)?;
     file.append(text.as_bytes())?;
-    file.sync()?;
-    disk.sync_dir("")
+    file.sync()
 }
 
-/// Ends what the last process left undone in a directory that was founded.
-fn settle(disk: &dyn Disk, listing: &DirListing) -> io::Result<()> {
-    if listing.has_temporary {
-        disk.remove(FORMAT_TMP)?;
-    }
-    // A process killed while it founded the directory may not have come to this, and a power loss would give FORMAT
-    // its old name again, under which everything is taken for the remains of a start.
+/// Renames `<name>.tmp` to `name`, durably.
+fn rename_temporary(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    disk.rename(&format!("{name}{TEMPORARY}"), name)?;
     disk.sync_dir("")
 }
 
@@ -472,14 +427,14 @@ pub(crate) const FORMAT: &str = "FORMAT";
 const FORMAT_TMP: &str = "FORMAT.tmp";
 /// The first line of FORMAT.
 const TITLE: &str = "kvsim data directory";
-/// The version of FORMAT, and with it of the directory's layout, that this code writes.
+/// The version of FORMAT, and of the directory's layout, that this code writes.
 const FORMAT_VERSION: u32 = 2;
-/// The end of the name of a note that is being written.
+/// The suffix of a file that is being written.
 const TEMPORARY: &str = ".tmp";
-/// No note is this long: a line for each of the most nodes there can be.
-const MAX_NOTE_BYTES: usize = 1 << 20;
-/// No FORMAT is this long: what is longer is not read further.
-const MAX_FORMAT_BYTES: usize = 4_096;
+/// The read limit for a note. It has room for a line for each node of the largest cluster.
+const MAX_NOTE_BYTES: u64 = 1 << 20;
+/// The read limit for FORMAT.
+const MAX_FORMAT_BYTES: u64 = 4_096;
 
 #[cfg(test)]
 mod tests;

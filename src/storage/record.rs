@@ -1,403 +1,361 @@
-//! The bytes of a record, and of a segment's [header](SegmentHeader). Pinned by vectors in the tests: a change is a new
-//! format version.
+//! The on-disk format of a record and of a segment's [header](SegmentHeader).
 //!
-//! All numbers are little-endian. A record is
+//! The tests pin the bytes. Any change needs a new [`FORMAT_VERSION`]. All numbers are little-endian. A record is:
 //!
-//! | bytes | what |
+//! | bytes | field |
 //! |---|---|
 //! | 8 | xxh3-64 of everything after it, seeded with [`seed`] |
 //! | 4 | length of the whole record |
 //! | 8 | sequence number |
-//! | 8 | highest sequence number known synced when it was written |
+//! | 8 | highest sequence number that was known to be synced when the record was written |
 //! | 8 | epoch |
-//! | 1 | type |
+//! | 1 | kind |
 //! | rest | body |
 //!
-//! The seed comes from the node and the segment, so a record that strayed in from another file does not pass for one
-//! of this file. Decoding takes any bytes: it checks the length against its limit and against the bytes there are,
-//! then the checksum, and only then allocates.
+//! The seed depends on the node and the segment, so a record that strayed in from another file fails its checksum.
+//! Decoding accepts any bytes: it checks the length, then the checksum, and only then allocates.
 
-mod header;
+use std::mem::take;
 
-use std::fmt;
-
+use bytes::{Buf, BufMut, TryGetError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::types::{Entry, Epoch, Key, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, Version, named_enum};
+use crate::types::{Entry, Epoch, Key, MAX_VALUE_CAP, NodeId, Time, Token, TokenRange, Version};
 
-pub use header::{FORMAT_VERSION, HEADER_BYTES, HeaderError, SegmentHeader};
+/// The format version that this code writes, and the newest that it reads.
+///
+/// Version 1 had no promises. A log of version 1 is continued in its last segment, so an old program may find a promise
+/// there and report damage.
+pub const FORMAT_VERSION: u32 = 2;
+/// The size of a segment's header, in bytes.
+pub const HEADER_BYTES: usize = 64;
+/// The size of a record without its body, in bytes.
+pub const FRAME_BYTES: usize = 37;
+/// The longest record, in bytes. The largest value needs half of it; a list of ranges may need more than a value.
+pub const MAX_RECORD_BYTES: usize = 2 * MAX_VALUE_CAP;
 
-/// What a record says.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Body {
-    /// A version of a key, tombstones included.
-    Version {
-        /// The key.
-        key: Key,
-        /// The version.
-        entry: Entry,
-    },
-    /// The node dropped what it held of these ranges with a version at or below `upto`.
-    Discard {
-        /// Ascending, disjoint.
-        ranges: Vec<TokenRange>,
-        /// `Version::MAX` for everything.
-        upto: Version,
-    },
-    /// Versions at or below `version` of keys that are not held are refused in this range from here on.
-    Floor {
-        /// The range.
-        range: TokenRange,
-        /// The floor.
-        version: Version,
-    },
-    /// Puts and hints at or below `version` that would change something are refused in this range from here on.
-    Promise {
-        /// The range.
-        range: TokenRange,
-        /// Up to where.
-        version: Version,
-    },
-    /// The node adopted this topology (its encoding) and with it the record's epoch.
-    Topology {
-        /// `Topology::encode`.
-        encoded: Vec<u8>,
-    },
-    /// Time had come this far: a session resumes after it.
-    Clock {
-        /// The time.
-        time: Time,
-    },
-    /// Whether the node has lost acknowledged data that it has not merged back.
-    Recovering {
-        /// From this record on.
-        recovering: bool,
-    },
-    /// In which boot of the machine the node acknowledges writes before they are synced, from this record on; `None`
-    /// says that all it acknowledged is in the log.
-    Boot {
-        /// The boot's number, not 0.
-        boot: Option<u128>,
-    },
-    /// What the node promised in elections: its term, its vote, the topology it accepted.
-    Ballot {
-        /// `Ballot::encode`.
-        encoded: Vec<u8>,
-    },
-    /// Which life of the node this is: above every rumour about the lives before.
-    Incarnation {
-        /// Raised by the node alone, never lowered.
-        incarnation: u64,
-    },
-}
-
-/// A record as read back.
+/// A decoded record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// Its number: one more than the record before.
+    /// The sequence number, one more than that of the record before.
     pub sequence: u64,
-    /// The highest sequence number known synced when it was written.
+    /// The highest sequence number that was known to be synced when the record was written.
     pub synced: u64,
-    /// The node's epoch when it was written.
+    /// The node's epoch when the record was written.
     pub epoch: Epoch,
-    /// What it says.
+    /// The content.
     pub body: Body,
 }
 
-/// The longest record, in bytes. The largest value needs half of it; lists of ranges may need more than a value.
-pub const MAX_RECORD_BYTES: usize = 2 * MAX_VALUE_CAP;
-/// Bytes of a record before its body.
-pub const FRAME_BYTES: usize = 37;
+/// The content of a record. All variants but `Version` are *control records*.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "each variant explains its fields")]
+pub enum Body {
+    /// A write of a key: a value or a tombstone.
+    Version { key: Key, entry: Entry },
+    /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version. `Version::MAX` drops all.
+    Discard { ranges: Vec<TokenRange>, upto: Version },
+    /// In `range`, the node now refuses entries at or below `version` for keys that it does not have.
+    Floor { range: TokenRange, version: Version },
+    /// In `range`, the node now refuses puts and hints at or below `version`.
+    Promise { range: TokenRange, version: Version },
+    /// The node adopted this topology (`Topology::encode`), and with it the record's epoch.
+    Topology { encoded: Vec<u8> },
+    /// The clock has reached `time`. The next session resumes after it.
+    Clock { time: Time },
+    /// `true` while the node has lost acknowledged data and has not merged it back from other replicas.
+    Recovering { recovering: bool },
+    /// The node acknowledges unsynced writes during this boot (never 0) of the machine. `None` says that all
+    /// acknowledged writes are in the log.
+    Boot { boot: Option<u128> },
+    /// The node's election state: term, vote and accepted topology. If it is empty, that state was lost.
+    Ballot { encoded: Vec<u8> },
+    /// The node's SWIM incarnation. Only the node raises it, and it never falls.
+    Incarnation { incarnation: u64 },
+}
 
-/// The seed of every checksum in one segment of one node's log.
+/// The reason why bytes are not a valid record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages explain the variants")]
+pub enum RecordError {
+    #[error("the record is cut off")]
+    CutOff,
+    #[error("the record has an impossible length")]
+    Length,
+    #[error("the record's checksum does not match")]
+    Checksum,
+    #[error("the record's body makes no sense")]
+    Body,
+    #[error("the record is out of sequence")]
+    Sequence,
+}
+
+/// A body that ends too early is invalid.
+impl From<TryGetError> for RecordError {
+    fn from(_: TryGetError) -> RecordError {
+        RecordError::Body
+    }
+}
+
+/// Returns the seed of every record checksum in one segment of one node's log.
 pub fn seed(uid: u64, first_sequence: u64) -> u64 {
     xxh3_64_with_seed(&first_sequence.to_le_bytes(), uid)
 }
 
-/// Bytes that a record of `body` takes. O(1).
+/// Returns the size of a record with this body, in bytes. O(1).
 pub fn encoded_len(body: &Body) -> usize {
-    FRAME_BYTES
-        + match body {
-            Body::Version { key, entry } => {
-                let expires = if entry.expires.is_some() { 8 } else { 0 };
-                VERSION_BYTES + 1 + expires + 2 + key.bytes().len() + entry.value.as_deref().map_or(0, <[u8]>::len)
-            }
-            Body::Discard { ranges, .. } => VERSION_BYTES + RANGE_BYTES * ranges.len(),
-            Body::Floor { .. } | Body::Promise { .. } => RANGE_BYTES + VERSION_BYTES,
-            Body::Topology { encoded } => encoded.len(),
-            Body::Clock { .. } => 8,
-            Body::Recovering { .. } => 1,
-            Body::Boot { .. } => 16,
-            Body::Ballot { encoded } => encoded.len(),
-            Body::Incarnation { .. } => 8,
+    let body_bytes = match body {
+        Body::Version { key, entry } => {
+            let (expires, value) = (entry.expires.map_or(0, |_| 8), entry.value.as_deref().unwrap_or_default());
+            VERSION_BYTES + 1 + expires + 2 + key.bytes().len() + value.len()
         }
+        Body::Discard { ranges, .. } => VERSION_BYTES + RANGE_BYTES * ranges.len(),
+        Body::Floor { .. } | Body::Promise { .. } => RANGE_BYTES + VERSION_BYTES,
+        Body::Topology { encoded } | Body::Ballot { encoded } => encoded.len(),
+        Body::Clock { .. } | Body::Incarnation { .. } => 8,
+        Body::Recovering { .. } => 1,
+        Body::Boot { .. } => 16,
+    };
+    FRAME_BYTES + body_bytes
 }
 
-/// Appends the record to `buffer`; nothing else is allocated. At most [`MAX_RECORD_BYTES`], which the caller checks.
+/// Appends a record to `buffer`, and allocates nothing else. The caller checks it against [`MAX_RECORD_BYTES`].
 pub fn encode(buffer: &mut Vec<u8>, seed: u64, sequence: u64, synced: u64, epoch: Epoch, body: &Body) {
-    let start = buffer.len();
-    let length = encoded_len(body);
+    let (start, length) = (buffer.len(), encoded_len(body));
     buffer.reserve(length);
-    buffer.extend_from_slice(&[0; CHECKSUM_BYTES]);
-    buffer.extend_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
-    buffer.extend_from_slice(&sequence.to_le_bytes());
-    buffer.extend_from_slice(&synced.to_le_bytes());
-    buffer.extend_from_slice(&epoch.0.to_le_bytes());
-    encode_body(buffer, body);
-    if let Some(record) = buffer.get_mut(start..) {
-        seal(record, seed);
-    }
+    buffer.put_u64_le(0);
+    buffer.put_u32_le(length as u32);
+    [sequence, synced, epoch.0].into_iter().for_each(|number| buffer.put_u64_le(number));
+    buffer.push(body.kind());
+    body.encode(buffer);
+    seal(&mut buffer[start..], seed);
 }
 
-/// Gives a record's bytes the checksum they need in the segment of `seed`.
+/// Sets the checksum of `record` for the segment with this `seed`.
 pub(super) fn seal(record: &mut [u8], seed: u64) {
-    if let Some((checksum, rest)) = record.split_first_chunk_mut::<CHECKSUM_BYTES>() {
-        *checksum = xxh3_64_with_seed(rest, seed).to_le_bytes();
-    }
+    let (checksum, rest) = record.split_at_mut(CHECKSUM_BYTES);
+    checksum.copy_from_slice(&xxh3_64_with_seed(rest, seed).to_le_bytes());
 }
 
-/// Whether `bytes` are those of one record that was written with `seed`.
+/// Checks that `bytes` are exactly one record that was written with `seed`.
 pub(super) fn verify(bytes: &[u8], seed: u64) -> Result<(), RecordError> {
-    match framed(bytes, seed)? {
-        (_, whole) if whole.len() == bytes.len() => Ok(()),
-        _ => Err(RecordError::Length),
-    }
+    let length = RecordHeader::read(bytes)?.verify(bytes, seed)?;
+    if length == bytes.len() { Ok(()) } else { Err(RecordError::Length) }
 }
 
-/// The record at the start of `bytes`, and how long it is.
+/// Decodes the record at the start of `bytes`. Returns it with its length.
 pub fn decode(bytes: &[u8], seed: u64) -> Result<(Record, usize), RecordError> {
-    let (frame, whole) = framed(bytes, seed)?;
-    let body = whole.get(FRAME_BYTES..).and_then(|body| decode_body(frame.kind, body)).ok_or(RecordError::Body)?;
-    let RecordHeader { sequence, synced, epoch, .. } = frame;
-    Ok((Record { sequence, synced, epoch: Epoch(epoch), body }, whole.len()))
+    let header @ RecordHeader { sequence, synced, epoch, kind, .. } = RecordHeader::read(bytes)?;
+    let length = header.verify(bytes, seed)?;
+    let body = Body::decode(kind, &bytes[FRAME_BYTES..length])?;
+    Ok((Record { sequence, synced, epoch, body }, length))
 }
 
-/// The frame at the start of `bytes`, and all bytes of its record, whose checksum is right.
-fn framed(bytes: &[u8], seed: u64) -> Result<(RecordHeader, &[u8]), RecordError> {
-    let frame = RecordHeader::read(bytes).ok_or(RecordError::CutOff)?;
-    let length = frame.checked_length().ok_or(RecordError::Length)?;
-    let whole = bytes.get(..length).ok_or(RecordError::CutOff)?;
-    if frame.matches(whole, seed) { Ok((frame, whole)) } else { Err(RecordError::Checksum) }
-}
-
-named_enum! {
-    /// Why bytes are no record.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum RecordError {
-        /// They end before the record does.
-        CutOff = "the record is cut off",
-        /// A length that no record has.
-        Length = "the record has an impossible length",
-        /// They are not what was written.
-        Checksum = "the record's checksum does not match",
-        /// The checksum is right, the body makes no sense.
-        Body = "the record's body makes no sense",
-        /// A record, but of another sequence number than must come here.
-        Sequence = "the record is out of sequence",
-    }
-}
-
-impl fmt::Display for RecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
-    }
-}
-
-/// The fixed part of a record, not yet verified.
+/// The fields of a record before its body. They cannot be trusted before [`RecordHeader::verify`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RecordHeader {
-    pub(super) checksum: u64,
-    pub(super) length: u32,
-    pub(super) sequence: u64,
-    pub(super) synced: u64,
-    pub(super) epoch: u64,
-    pub(super) kind: u8,
+    checksum: u64,
+    length: usize,
+    pub sequence: u64,
+    pub synced: u64,
+    epoch: Epoch,
+    kind: u8,
 }
 
 impl RecordHeader {
-    /// The first bytes as a frame; `None` when there are too few.
-    pub(super) fn read(bytes: &[u8]) -> Option<RecordHeader> {
-        let mut reader = ByteReader(bytes);
-        Some(RecordHeader {
-            checksum: reader.u64()?,
-            length: reader.u32()?,
-            sequence: reader.u64()?,
-            synced: reader.u64()?,
-            epoch: reader.u64()?,
-            kind: reader.u8()?,
-        })
+    /// Reads the header at the start of `bytes`.
+    pub fn read(bytes: &[u8]) -> Result<RecordHeader, RecordError> {
+        let mut bytes = bytes.get(..FRAME_BYTES).ok_or(RecordError::CutOff)?;
+        let (checksum, length) = (bytes.get_u64_le(), bytes.get_u32_le() as usize);
+        let (sequence, synced, epoch) = (bytes.get_u64_le(), bytes.get_u64_le(), Epoch(bytes.get_u64_le()));
+        Ok(RecordHeader { checksum, length, sequence, synced, epoch, kind: bytes.get_u8() })
     }
 
-    /// The record's length, if a record can have it.
-    pub(super) fn checked_length(&self) -> Option<usize> {
-        let length = usize::try_from(self.length).ok()?;
-        (planted!(L06) || (FRAME_BYTES..=MAX_RECORD_BYTES).contains(&length)).then_some(length)
+    /// Returns the record's length, if a record can have it.
+    pub fn checked_length(&self) -> Result<usize, RecordError> {
+        let is_possible = (FRAME_BYTES..=MAX_RECORD_BYTES).contains(&self.length) || planted!(L06);
+        if is_possible { Ok(self.length) } else { Err(RecordError::Length) }
     }
 
-    /// Whether the type is one there is, and what was synced comes before the record: a cheap test that random bytes
-    /// rarely pass.
-    pub(super) fn is_plausible(&self) -> bool {
+    /// Returns `true` if the kind exists and `synced` precedes the record. Random bytes rarely pass this cheap test.
+    pub fn is_plausible(&self) -> bool {
         (KIND_VERSION..=KIND_PROMISE).contains(&self.kind) && self.synced < self.sequence
     }
 
-    /// Whether the checksum is that of `record`, all of its bytes.
-    pub(super) fn matches(&self, record: &[u8], seed: u64) -> bool {
-        record.get(CHECKSUM_BYTES..).is_some_and(|rest| xxh3_64_with_seed(rest, seed) == self.checksum)
+    /// Checks the length and the checksum of the record at the start of `bytes`. Returns its length.
+    pub fn verify(&self, bytes: &[u8], seed: u64) -> Result<usize, RecordError> {
+        let covered = bytes.get(CHECKSUM_BYTES..self.checked_length()?).ok_or(RecordError::CutOff)?;
+        if xxh3_64_with_seed(covered, seed) == self.checksum { Ok(self.length) } else { Err(RecordError::Checksum) }
     }
 }
 
-fn encode_body(buffer: &mut Vec<u8>, body: &Body) {
-    match body {
-        Body::Version { key, entry } => {
-            buffer.push(KIND_VERSION);
-            encode_version(buffer, entry.version);
-            let flags = (u8::from(entry.value.is_some()) * HAS_VALUE) | (u8::from(entry.expires.is_some()) * EXPIRES);
-            buffer.push(flags);
-            if let Some(expires) = entry.expires {
-                buffer.extend_from_slice(&expires.0.to_le_bytes());
+impl Body {
+    /// Returns the byte that identifies the variant on disk.
+    pub(super) fn kind(&self) -> u8 {
+        match self {
+            Body::Version { .. } => KIND_VERSION,
+            Body::Discard { .. } => KIND_DISCARD,
+            Body::Floor { .. } => KIND_FLOOR,
+            Body::Promise { .. } => KIND_PROMISE,
+            Body::Topology { .. } => KIND_TOPOLOGY,
+            Body::Clock { .. } => KIND_CLOCK,
+            Body::Recovering { .. } => KIND_RECOVERING,
+            Body::Boot { .. } => KIND_BOOT,
+            Body::Ballot { .. } => KIND_BALLOT,
+            Body::Incarnation { .. } => KIND_INCARNATION,
+        }
+    }
+
+    fn encode(&self, buffer: &mut Vec<u8>) {
+        match self {
+            Body::Version { key, entry: Entry { value, version, expires } } => {
+                put_version(buffer, *version);
+                buffer.push((u8::from(value.is_some()) * HAS_VALUE) | (u8::from(expires.is_some()) * EXPIRES));
+                expires.iter().for_each(|expires| buffer.put_u64_le(expires.0));
+                buffer.put_u16_le(key.bytes().len() as u16);
+                buffer.put_slice(key.bytes());
+                buffer.put_slice(value.as_deref().unwrap_or_default());
             }
-            let length = u16::try_from(key.bytes().len()).unwrap_or(u16::MAX);
-            buffer.extend_from_slice(&length.to_le_bytes());
-            buffer.extend_from_slice(key.bytes());
-            buffer.extend_from_slice(entry.value.as_deref().unwrap_or_default());
-        }
-        Body::Discard { ranges, upto } => {
-            buffer.push(KIND_DISCARD);
-            encode_version(buffer, *upto);
-            ranges.iter().for_each(|range| encode_range(buffer, *range));
-        }
-        Body::Floor { range, version } => {
-            buffer.push(KIND_FLOOR);
-            encode_range(buffer, *range);
-            encode_version(buffer, *version);
-        }
-        Body::Promise { range, version } => {
-            buffer.push(KIND_PROMISE);
-            encode_range(buffer, *range);
-            encode_version(buffer, *version);
-        }
-        Body::Topology { encoded } => {
-            buffer.push(KIND_TOPOLOGY);
-            buffer.extend_from_slice(encoded);
-        }
-        Body::Clock { time } => {
-            buffer.push(KIND_CLOCK);
-            buffer.extend_from_slice(&time.0.to_le_bytes());
-        }
-        Body::Recovering { recovering } => buffer.extend_from_slice(&[KIND_RECOVERING, u8::from(*recovering)]),
-        Body::Boot { boot } => {
-            buffer.push(KIND_BOOT);
-            buffer.extend_from_slice(&boot.unwrap_or(NO_BOOT).to_le_bytes());
-        }
-        Body::Ballot { encoded } => {
-            buffer.push(KIND_BALLOT);
-            buffer.extend_from_slice(encoded);
-        }
-        Body::Incarnation { incarnation } => {
-            buffer.push(KIND_INCARNATION);
-            buffer.extend_from_slice(&incarnation.to_le_bytes());
-        }
-    }
-}
-
-fn encode_version(buffer: &mut Vec<u8>, version: Version) {
-    buffer.extend_from_slice(&version.time.0.to_le_bytes());
-    buffer.extend_from_slice(&version.coordinator.0.to_le_bytes());
-    buffer.extend_from_slice(&version.counter.to_le_bytes());
-}
-
-fn encode_range(buffer: &mut Vec<u8>, range: TokenRange) {
-    buffer.extend_from_slice(&range.first.0.to_le_bytes());
-    buffer.extend_from_slice(&range.last.0.to_le_bytes());
-}
-
-/// The body of a record of type `kind`; `None` unless `bytes` are exactly one.
-fn decode_body(kind: u8, bytes: &[u8]) -> Option<Body> {
-    let mut reader = ByteReader(bytes);
-    let body = match kind {
-        KIND_VERSION => decode_version(&mut reader)?,
-        KIND_DISCARD => {
-            let upto = reader.version()?;
-            let mut ranges = Vec::with_capacity(reader.0.len() / RANGE_BYTES);
-            while !reader.0.is_empty() {
-                ranges.push(reader.range()?);
+            Body::Discard { ranges, upto } => {
+                put_version(buffer, *upto);
+                ranges.iter().for_each(|range| put_range(buffer, *range));
             }
-            Body::Discard { ranges, upto }
+            Body::Floor { range, version } | Body::Promise { range, version } => {
+                put_range(buffer, *range);
+                put_version(buffer, *version);
+            }
+            Body::Topology { encoded } | Body::Ballot { encoded } => buffer.put_slice(encoded),
+            Body::Clock { time } => buffer.put_u64_le(time.0),
+            Body::Recovering { recovering } => buffer.push(u8::from(*recovering)),
+            Body::Boot { boot } => buffer.put_u128_le(boot.unwrap_or(0)),
+            Body::Incarnation { incarnation } => buffer.put_u64_le(*incarnation),
         }
-        KIND_FLOOR => Body::Floor { range: reader.range()?, version: reader.version()? },
-        KIND_PROMISE => Body::Promise { range: reader.range()?, version: reader.version()? },
-        KIND_TOPOLOGY => Body::Topology { encoded: reader.rest().to_vec() },
-        KIND_CLOCK => Body::Clock { time: Time(reader.u64()?) },
-        KIND_RECOVERING => Body::Recovering { recovering: reader.flag()? },
-        KIND_BOOT => Body::Boot {
-            boot: reader.array().map(u128::from_le_bytes).map(|boot| Some(boot).filter(|boot| *boot != NO_BOOT))?,
-        },
-        KIND_BALLOT => Body::Ballot { encoded: reader.rest().to_vec() },
-        KIND_INCARNATION => Body::Incarnation { incarnation: reader.u64()? },
-        _ => return None,
-    };
-    reader.0.is_empty().then_some(body)
-}
-
-fn decode_version(reader: &mut ByteReader<'_>) -> Option<Body> {
-    let version = reader.version()?;
-    let flags = reader.u8()?;
-    let expires = if flags & EXPIRES == 0 { None } else { Some(Time(reader.u64()?)) };
-    let length = usize::from(reader.u16()?);
-    let key = Key::new(reader.bytes(length)?).ok()?;
-    let value = if flags & HAS_VALUE == 0 { None } else { Some(reader.rest().into()) };
-    (flags & !(EXPIRES | HAS_VALUE) == 0).then_some(Body::Version { key, entry: Entry { value, version, expires } })
-}
-
-/// Takes numbers off the front of bytes; `None` where they run out.
-struct ByteReader<'a>(&'a [u8]);
-
-impl<'a> ByteReader<'a> {
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (array, rest) = self.0.split_first_chunk::<N>()?;
-        self.0 = rest;
-        Some(*array)
     }
 
-    fn bytes(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (bytes, rest) = self.0.split_at_checked(count)?;
-        self.0 = rest;
-        Some(bytes)
-    }
-
-    fn rest(&mut self) -> &'a [u8] {
-        std::mem::take(&mut self.0)
-    }
-
-    fn u8(&mut self) -> Option<u8> {
-        self.array().map(u8::from_le_bytes)
-    }
-
-    fn u16(&mut self) -> Option<u16> {
-        self.array().map(u16::from_le_bytes)
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.array().map(u32::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_le_bytes)
-    }
-
-    fn flag(&mut self) -> Option<bool> {
-        self.u8().filter(|byte| *byte <= 1).map(|byte| byte == 1)
-    }
-
-    fn version(&mut self) -> Option<Version> {
-        let time = Time(self.u64()?);
-        Some(Version { time, coordinator: NodeId(self.u32()?), counter: self.u32()? })
-    }
-
-    fn range(&mut self) -> Option<TokenRange> {
-        Some(TokenRange { first: Token(self.u64()?), last: Token(self.u64()?) })
+    /// Decodes a body that takes all of `bytes`.
+    fn decode(kind: u8, mut bytes: &[u8]) -> Result<Body, RecordError> {
+        let bytes = &mut bytes;
+        let body = match kind {
+            KIND_VERSION => get_write(bytes)?,
+            KIND_DISCARD => Body::Discard {
+                upto: get_version(bytes)?,
+                ranges: (0..bytes.len() / RANGE_BYTES).map(|_| get_range(bytes)).collect::<Result<_, _>>()?,
+            },
+            KIND_FLOOR => Body::Floor { range: get_range(bytes)?, version: get_version(bytes)? },
+            KIND_PROMISE => Body::Promise { range: get_range(bytes)?, version: get_version(bytes)? },
+            KIND_TOPOLOGY => Body::Topology { encoded: take(bytes).to_vec() },
+            KIND_CLOCK => Body::Clock { time: Time(bytes.try_get_u64_le()?) },
+            KIND_RECOVERING if matches!(bytes, [0 | 1]) => Body::Recovering { recovering: bytes.get_u8() == 1 },
+            KIND_BOOT => Body::Boot { boot: Some(bytes.try_get_u128_le()?).filter(|boot| *boot != 0) },
+            KIND_BALLOT => Body::Ballot { encoded: take(bytes).to_vec() },
+            KIND_INCARNATION => Body::Incarnation { incarnation: bytes.try_get_u64_le()? },
+            _ => return Err(RecordError::Body),
+        };
+        if bytes.is_empty() { Ok(body) } else { Err(RecordError::Body) }
     }
 }
+
+fn get_write(bytes: &mut &[u8]) -> Result<Body, RecordError> {
+    let (version, flags) = (get_version(bytes)?, bytes.try_get_u8()?);
+    let expires = if flags & EXPIRES == 0 { None } else { Some(Time(bytes.try_get_u64_le()?)) };
+    let length = usize::from(bytes.try_get_u16_le()?);
+    let key = bytes.split_off(..length).and_then(|key| Key::new(key).ok()).ok_or(RecordError::Body)?;
+    let entry = Entry { value: (flags & HAS_VALUE != 0).then(|| take(bytes).into()), version, expires };
+    if flags & !(EXPIRES | HAS_VALUE) == 0 { Ok(Body::Version { key, entry }) } else { Err(RecordError::Body) }
+}
+
+/// Writes the 16 bytes of a version. Digests hash the same bytes.
+pub(super) fn put_version(buffer: &mut impl BufMut, version: Version) {
+    buffer.put_u64_le(version.time.0);
+    buffer.put_u32_le(version.coordinator.0);
+    buffer.put_u32_le(version.counter);
+}
+
+fn get_version(bytes: &mut &[u8]) -> Result<Version, TryGetError> {
+    let time = Time(bytes.try_get_u64_le()?);
+    Ok(Version { time, coordinator: NodeId(bytes.try_get_u32_le()?), counter: bytes.try_get_u32_le()? })
+}
+
+fn put_range(buffer: &mut Vec<u8>, range: TokenRange) {
+    buffer.put_u64_le(range.first.0);
+    buffer.put_u64_le(range.last.0);
+}
+
+fn get_range(bytes: &mut &[u8]) -> Result<TokenRange, TryGetError> {
+    Ok(TokenRange { first: Token(bytes.try_get_u64_le()?), last: Token(bytes.try_get_u64_le()?) })
+}
+
+/// The header of a segment file: the log that it belongs to, and its position in that log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SegmentHeader {
+    /// The node that the log belongs to.
+    pub uid: u64,
+    /// The sequence number of the first record. It is also the file's name.
+    pub first_sequence: u64,
+    /// The node's epoch when the segment was created.
+    pub epoch: Epoch,
+    /// The last sequence number of the segment before; 0 in the first segment.
+    pub previous_last: u64,
+    /// In a merged segment, the last sequence number that it covers. Records up to there may have been left out.
+    pub merged_upto: Option<u64>,
+}
+
+/// The reason why bytes are not a valid segment header.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HeaderError {
+    /// The file is not a kvsim log.
+    Foreign,
+    /// The file has this newer format version.
+    Newer(u32),
+    /// The header is cut off, or is not what was written.
+    Damaged,
+}
+
+impl SegmentHeader {
+    /// Returns the header of a new segment that follows the record `previous_last`.
+    pub(super) fn after(uid: u64, previous_last: u64, epoch: Epoch) -> SegmentHeader {
+        SegmentHeader { uid, first_sequence: previous_last + 1, epoch, previous_last, merged_upto: None }
+    }
+
+    /// Returns the header's bytes. The format version takes eight, of which the upper four are reserved.
+    pub fn encode(&self) -> [u8; HEADER_BYTES] {
+        let SegmentHeader { uid, first_sequence, epoch, previous_last, merged_upto } = *self;
+        let fields = [FORMAT_VERSION.into(), uid, first_sequence, epoch.0, previous_last, merged_upto.unwrap_or(0)];
+        let mut bytes = MAGIC.to_vec();
+        fields.into_iter().for_each(|field| bytes.put_u64_le(field));
+        bytes.put_u64_le(header_checksum(&bytes));
+        std::array::from_fn(|index| bytes[index])
+    }
+
+    /// Decodes the header at the start of a file.
+    pub fn decode(bytes: &[u8]) -> Result<SegmentHeader, HeaderError> {
+        let Some(mut rest) = bytes.strip_prefix(&MAGIC) else {
+            return Err(if MAGIC.starts_with(bytes) { HeaderError::Damaged } else { HeaderError::Foreign });
+        };
+        match rest.try_get_u32_le() {
+            Ok(version) if version > FORMAT_VERSION => return Err(HeaderError::Newer(version)),
+            Ok(_) if bytes.len() >= HEADER_BYTES => rest.advance(size_of::<u32>()),
+            _ => return Err(HeaderError::Damaged),
+        }
+        let [uid, first_sequence, epoch, previous_last, upto, checksum] = std::array::from_fn(|_| rest.get_u64_le());
+        let merged_upto = Some(upto).filter(|upto| *upto != 0);
+        let is_valid = checksum == header_checksum(bytes)
+            && previous_last.checked_add(1) == Some(first_sequence)
+            && (first_sequence..=MAX_SEQUENCE).contains(&merged_upto.unwrap_or(first_sequence));
+        let header = SegmentHeader { uid, first_sequence, epoch: Epoch(epoch), previous_last, merged_upto };
+        if is_valid { Ok(header) } else { Err(HeaderError::Damaged) }
+    }
+}
+
+/// Returns the checksum of a segment header. It is seeded, so that a run of zeros is not a valid header.
+fn header_checksum(header: &[u8]) -> u64 {
+    xxh3_64_with_seed(&header[..HEADER_BYTES - CHECKSUM_BYTES], u64::from_le_bytes(MAGIC))
+}
+
+/// The first bytes of every segment.
+const MAGIC: [u8; 8] = *b"kvsimlog";
+/// No log gets this far, and counting on from here cannot overflow.
+const MAX_SEQUENCE: u64 = u64::MAX / 2;
 
 const CHECKSUM_BYTES: usize = 8;
 const VERSION_BYTES: usize = 16;
@@ -410,14 +368,11 @@ const KIND_TOPOLOGY: u8 = 4;
 const KIND_CLOCK: u8 = 5;
 const KIND_RECOVERING: u8 = 6;
 const KIND_BOOT: u8 = 7;
-const KIND_BALLOT: u8 = 8;
-const KIND_INCARNATION: u8 = 9;
+pub(super) const KIND_BALLOT: u8 = 8;
+pub(super) const KIND_INCARNATION: u8 = 9;
 const KIND_PROMISE: u8 = 10;
 
-/// Stands for no boot at all.
-const NO_BOOT: u128 = 0;
-
-/// Bits of a version's flags.
+/// The flag bits of a write.
 const HAS_VALUE: u8 = 1;
 const EXPIRES: u8 = 2;
 

@@ -1,420 +1,330 @@
-//! Where the newest record of each key is: shards with digests.
+//! The in-memory index: it maps each key to the location of its newest record.
 //!
-//! The table is cut by the token's top bits into shards, each behind its own lock, so that walking the shards in turn
-//! walks the tokens in order. Within a shard keys lie by their tokens' low bits, because nearly every call looks one key
-//! up. The first page of a walk sorts them by (token, key), and the next ones go on in that order. A shard keeps beside
-//! its keys what would be expensive to count again: keys and tombstones, the sum of its versions' digests, the bytes of
-//! live records in each log segment, and the floors of its tokens. A digest of ranges takes whole shards at their sum and
-//! walks only those that they cut.
+//! The token's top bits choose a shard, each behind its own lock, so the shards are in token order. Within a shard the
+//! keys are in a hash table (`slots`). A shard also keeps what would be expensive to count again (`counts`), and the
+//! floors of its tokens (`floors`).
 //!
-//! A lookup mostly waits for cold memory, so it is made to touch little: one cache line of its shard, and mostly one of
-//! the shard's map (see `slots`).
+//! An entry is *droppable* if it is at or below its floor and dead: a tombstone, or a value that had expired by the
+//! floor's time. Every replica has it, and each drops it in some later merge. Until then no answer, page or digest shows
+//! it, so replicas that have dropped it and replicas that have not look the same.
 //!
-//! What is dead at or below its floor is *droppable*: a tombstone, or a value that had expired by the floor's time. Every
-//! replica has it, and each drops it when it comes to a merge. Until then nobody is told of it, so that replicas that have
-//! dropped it and replicas that have not are alike.
-//!
-//! Caveats: the table holds every key in memory, its values nowhere. A page or a digest over several shards locks
-//! them one by one: it is exact for each shard, not for one moment. Nothing here does I/O.
+//! The table holds all keys and no values, and does no I/O. A page or a digest locks the shards one by one, so it is not
+//! a snapshot.
 
 use std::collections::BTreeMap;
 use std::mem::offset_of;
-use std::ops::RangeInclusive;
 
 use super::cache::CacheIndex;
+use super::cache_line::{CacheLine, LINE_BYTES, LineAddresses};
+use super::lock;
 use super::log::Location;
-use super::prefetch::prefetch;
-use crate::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use crate::sync::{Mutex, MutexGuard};
 use crate::types::{Entry, Key, KeyCounts, RangeFloor, Time, Token, TokenRange, Value, Version};
-pub(super) use counts::Usage;
-pub(super) use digest::digest_of;
+pub use counts::{Usage, UsageBySegment, digest_of, total_usage};
 use floors::Floors;
-pub(super) use floors::clip;
-use hint::{Hint, Hinted};
-use slots::{Bucket, Slots};
+use slots::Slots;
 
 mod counts;
-mod digest;
 mod floors;
-mod hint;
 mod slots;
 #[cfg(test)]
 mod tests;
 
-/// What the table knows of a key's newest version.
+/// The table's information about the newest entry of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Slot {
-    /// The version.
-    pub(super) version: Version,
-    /// When its value stops being visible.
-    pub(super) expires: Option<Time>,
-    /// Whether it is a delete.
-    pub(super) tombstone: bool,
-    /// Its record.
-    pub(super) at: Location,
-    /// Where in the cache its value is, if it is there.
-    pub(super) cached: CacheIndex,
+pub struct Slot {
+    pub version: Version,
+    pub expires: Option<Time>,
+    pub tombstone: bool,
+    /// The location of its record.
+    pub at: Location,
+    /// The index of its value in the cache. The value may have been evicted since.
+    pub cached: CacheIndex,
 }
 
 impl Slot {
-    /// What the table knows of `entry`, whose record is `at`.
-    pub(super) fn new(entry: &Entry, at: Location, cached: CacheIndex) -> Slot {
+    pub fn new(entry: &Entry, at: Location, cached: CacheIndex) -> Slot {
         Slot { version: entry.version, expires: entry.expires, tombstone: entry.value.is_none(), at, cached }
     }
 
-    /// Whether it is dead now, or will be.
-    fn dies(&self) -> bool {
-        self.tombstone || self.expires.is_some()
-    }
-
-    /// Whether it says at `now` that the key has no value.
-    pub(super) fn is_dead(&self, now: Time) -> bool {
+    /// Returns `true` for a tombstone, and for a value that has expired at `now`.
+    pub fn is_dead(&self, now: Time) -> bool {
         self.tombstone || self.expires.is_some_and(|at| at <= now)
     }
 
-    /// The version, with this value.
-    pub(super) fn entry(&self, value: Option<Value>) -> Entry {
+    /// Returns the whole entry, given its value.
+    pub fn entry(&self, value: Option<Value>) -> Entry {
         Entry { value, version: self.version, expires: self.expires }
     }
 }
 
-/// The shards. Thread-safe.
+/// The index of one store. It is thread-safe.
 #[derive(Debug)]
-pub(super) struct Table {
-    /// A power of two of them, by the token's top bits.
-    shards: Box<[Aligned]>,
-    hints: Arc<[Hint<Option<Bucket>>]>,
+pub struct Table {
+    /// Their number is a power of two.
+    shards: Box<[CacheLine<Mutex<Shard>>]>,
+    buckets: LineAddresses,
 }
 
-/// A shard that begins with a cache line.
-#[derive(Debug)]
-#[repr(align(64))]
-struct Aligned(Mutex<Shard>);
-
-/// One lock's worth of the table.
-pub(super) type ShardGuard<'a> = MutexGuard<'a, Shard>;
+/// A locked shard.
+pub type ShardGuard<'a> = MutexGuard<'a, Shard>;
 
 impl Table {
-    /// An empty table of `shards` shards, rounded up to a power of two.
-    pub(super) fn new(shards: usize) -> Table {
+    /// Creates an empty table. The number of shards is rounded up to a power of two.
+    pub fn new(shards: usize) -> Table {
         let count = shards.clamp(1, MAX_SHARDS).next_power_of_two();
-        let hints: Arc<[Hint<Option<Bucket>>]> = (0..count).map(|_| Hint::new()).collect();
-        let shard = |shard| Shard::empty(Hinted { hints: Arc::clone(&hints), shard });
-        Table { shards: (0..count).map(|index| Aligned(Mutex::new(shard(index)))).collect(), hints }
+        let buckets = LineAddresses::new(count);
+        let shard = |index| Shard { slots: Slots::new(buckets.clone(), index), ..Shard::default() };
+        Table { shards: (0..count).map(|index| CacheLine(Mutex::new(shard(index)))).collect(), buckets }
     }
 
-    /// The shard that holds `token`.
-    pub(super) fn lock(&self, token: Token) -> ShardGuard<'_> {
+    /// Locks the shard of `token`.
+    pub fn lock(&self, token: Token) -> ShardGuard<'_> {
         self.lock_shard(self.index(token))
     }
 
-    /// Has the processor fetch what a lookup of `token` will read first, without waiting for it.
+    pub fn lock_shard(&self, index: usize) -> ShardGuard<'_> {
+        lock(&self.shards[index].0)
+    }
+
+    /// Locks the shards in ascending order, which is the only order in which several may be held.
+    pub fn lock_each(&self) -> impl Iterator<Item = ShardGuard<'_>> {
+        self.shards.iter().map(|shard| lock(&shard.0))
+    }
+
+    /// Splits `range` at the shards' bounds. Returns each part with the index of its shard, ascending.
+    pub fn parts(&self, range: TokenRange) -> impl Iterator<Item = (usize, TokenRange)> {
+        (self.index(range.first)..=self.index(range.last))
+            .filter_map(move |index| Some((index, self.clip(range, index)?)))
+    }
+
+    /// Like [`Table::parts`], but locks each part's shard.
+    pub fn lock_parts(&self, range: TokenRange) -> impl Iterator<Item = (ShardGuard<'_>, TokenRange)> {
+        self.parts(range).map(|(index, part)| (self.lock_shard(index), part))
+    }
+
+    /// Prefetches the lock and the bucket that a lookup of `token` will read.
     #[inline]
-    pub(super) fn prefetch(&self, token: Token) {
-        let index = self.index(token);
-        prefetch(&raw const self.shards[index]);
-        self.hints[index].fetch(token);
+    pub fn prefetch(&self, token: Token) {
+        self.shards[self.index(token)].prefetch();
+        self.buckets.prefetch(self.index(token), token.0);
     }
 
-    /// Every shard, locked in ascending order: the one order in which more than one may be held.
-    pub(super) fn lock_all(&self) -> Vec<ShardGuard<'_>> {
-        (0..self.shards.len()).map(|index| self.lock_shard(index)).collect()
-    }
-
-    /// The parts of `range` with the indices of their shards, ascending.
-    pub(super) fn parts(&self, range: TokenRange) -> impl Iterator<Item = (usize, TokenRange)> + use<'_> {
-        let shards = self.index(range.first)..=self.index(range.last);
-        shards.filter_map(move |index| Some((index, clip(range, self.bounds(index))?)))
-    }
-
-    /// A shard by its index, as [`Table::parts`] gives it.
-    pub(super) fn lock_shard(&self, index: usize) -> ShardGuard<'_> {
-        // No method of a shard can panic half-way, so a poisoned one is whole.
-        self.shards[index].0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// At most `limit` versions in `ranges` (ascending, disjoint) after the key `after`, in (token, key) order, and
-    /// whether more follow; droppable tombstones are left out. Sorts the shards it takes, unless a page before it did and
-    /// no key was added or removed since.
-    pub(super) fn page(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Slot)>, bool) {
+    /// Returns at most `limit` entries in `ranges` (ascending, disjoint) after the key `after`, and whether more follow.
+    ///
+    /// They are in key order, without droppable ones. A shard is sorted again only if its keys have changed.
+    pub fn page(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Slot)>, bool) {
         let mut page = Vec::new();
-        let first = after.map_or(Token(0), Key::token);
-        for index in self.index(first)..self.shards.len() {
-            let bounds = self.bounds(index);
-            let start = ranges.partition_point(|range| range.last < bounds.first);
-            let end = ranges.partition_point(|range| range.first <= bounds.last);
-            let Some(ranges) = ranges.get(start..end).filter(|ranges| !ranges.is_empty()) else { continue };
-            // One more than wanted tells whether more follow.
-            let wanted = (limit - page.len()).saturating_add(1);
-            page.extend(self.lock_shard(index).first(ranges, after, wanted));
-            if page.len() > limit {
-                page.truncate(limit);
-                return (page, true);
+        for index in self.index(after.map_or(Token(0), Key::token))..self.shards.len() {
+            let ranges @ [_, ..] = self.overlapping(index, ranges, |range| *range) else { continue };
+            let mut shard = self.lock_shard(index);
+            shard.slots.sort();
+            let ahead = ranges.iter().filter(|range| after.is_none_or(|after| after.token() <= range.last));
+            let found = ahead.flat_map(|range| shard.slots.sorted(*range, after));
+            for (key, slot) in found.filter(|(key, slot)| !shard.is_droppable(key, slot)) {
+                if page.len() == limit {
+                    return (page, true);
+                }
+                page.push((key.clone(), slot));
             }
         }
         (page, false)
     }
 
-    /// Bytes of live records in each log segment that has any, over all shards.
-    pub(super) fn usage(&self) -> BTreeMap<u32, Usage> {
-        let mut total = BTreeMap::<u32, Usage>::new();
-        for index in 0..self.shards.len() {
-            for (segment, usage) in self.lock_shard(index).usage() {
-                total.entry(segment).or_default().add(usage);
-            }
-        }
-        total
+    /// Returns the bytes of live records in each segment that has any.
+    pub fn usage(&self) -> BTreeMap<u32, Usage> {
+        total_usage(self.lock_each())
     }
 
-    /// How many versions are droppable, and how many are not.
-    pub(super) fn droppable(&self) -> (u64, u64) {
-        (0..self.shards.len()).fold((0, 0), |(droppable, lasting), index| {
-            let shard = self.lock_shard(index);
-            (droppable + shard.droppable, lasting + shard.slots.len() as u64 - shard.droppable)
-        })
+    /// Returns the number of entries, and the sum of `count` over all shards.
+    pub fn len_and(&self, count: impl Fn(&Shard) -> u64) -> (u64, u64) {
+        self.lock_each().fold((0, 0), |(len, sum), shard| (len + shard.len() as u64, sum + count(&shard)))
     }
 
-    /// How many versions there are; and how many are dead, or will be, and are not droppable.
-    pub(super) fn held_and_gc_candidates(&self) -> (u64, u64) {
-        (0..self.shards.len()).fold((0, 0), |(held, gc_candidates), index| {
-            let shard = self.lock_shard(index);
-            (held + shard.len() as u64, gc_candidates + shard.gc_candidates())
-        })
-    }
-
-    /// How many shards there are.
-    pub(super) fn shards(&self) -> usize {
+    /// Returns the number of shards.
+    pub fn shards(&self) -> usize {
         self.shards.len()
     }
 
-    fn index(&self, token: Token) -> usize {
-        // Two shifts, because the whole width is one too many for a single shard.
-        (token.0 >> 1 >> (63 - self.bits())) as usize
+    /// Returns the index of the shard of `token`.
+    pub fn index(&self, token: Token) -> usize {
+        token.0.unbounded_shr(64 - self.shards.len().ilog2()) as usize
     }
 
+    /// Returns the tokens of a shard.
     fn bounds(&self, index: usize) -> TokenRange {
-        let first = (index as u64) << 1 << (63 - self.bits());
-        TokenRange { first: Token(first), last: Token(first | u64::MAX >> self.bits()) }
+        let bits = self.shards.len().ilog2();
+        let first = (index as u64).unbounded_shl(64 - bits);
+        TokenRange { first: Token(first), last: Token(first | u64::MAX >> bits) }
     }
 
-    fn bits(&self) -> u32 {
-        self.shards.len().ilog2()
+    /// Returns the part of `range` that lies in a shard.
+    fn clip(&self, range: TokenRange, index: usize) -> Option<TokenRange> {
+        let bounds = self.bounds(index);
+        let part = TokenRange { first: range.first.max(bounds.first), last: range.last.min(bounds.last) };
+        (part.first <= part.last).then_some(part)
+    }
+
+    /// Returns the `items` whose ranges (ascending, disjoint) overlap a shard.
+    fn overlapping<'a, T>(&self, index: usize, items: &'a [T], range: impl Fn(&T) -> TokenRange) -> &'a [T] {
+        let bounds = self.bounds(index);
+        let ahead = &items[items.partition_point(|item| range(item).last < bounds.first)..];
+        &ahead[..ahead.partition_point(|item| range(item).first <= bounds.last)]
     }
 }
 
-/// A range of tokens: its keys, and what is counted of them. What a read needs comes first, to share the line of the
-/// lock.
-#[derive(Debug)]
+/// The keys, counts and floors of one range of tokens. The fields that a read needs come first, to share the lock's line.
+#[derive(Debug, Default)]
 #[repr(C)]
-pub(super) struct Shard {
-    /// Reads of values, for whoever counts them under this lock.
-    pub(super) reads: u64,
+pub struct Shard {
+    /// The number of reads of values. The store counts them here because it holds this lock anyway.
+    pub reads: u64,
     slots: Slots,
-    tombstones: u64,
-    /// Tombstones and values that are droppable.
-    droppable: u64,
-    /// The values among them.
+    /// The number of tombstones, including droppable ones.
+    pub tombstones: u64,
+    /// The number of droppable entries.
+    pub droppable: u64,
+    /// The number of droppable entries that are expired values.
     expired: u64,
-    /// The sum over versions that are not droppable.
+    /// The sum of [`digest_of`] over the entries that are not droppable.
     sum: u64,
-    /// By segment, ascending; none is zero.
-    usage: Vec<(u32, Usage)>,
-    floors: Floors,
-    promised: Floors,
-    cleared: Floors,
-    databases: KeyCounts,
+    pub usage: UsageBySegment,
+    /// The floors that repair has raised. They go to the range's next owner.
+    pub floors: Floors,
+    /// The versions up to which puts are refused, while repair prepares a new floor.
+    pub promised: Floors,
+    /// The versions up to which data was cleared. They act as floors, and stay when the range moves away.
+    pub cleared: Floors,
+    /// The keys with a value that is not droppable.
+    pub databases: KeyCounts,
 }
 
-/// The lock's word takes eight bytes of its line.
-const _: () = assert!(offset_of!(Shard, slots) + Slots::LOOKED_AT <= LINE - 8);
+// The lock takes eight bytes of the line, and a lookup reads only the slice at the start of `Slots`.
+const _: () = assert!(offset_of!(Shard, slots) + size_of::<&[u8]>() <= LINE_BYTES - 8);
 
 impl Shard {
-    fn empty(hinted: Hinted<Option<Bucket>>) -> Shard {
-        Shard {
-            reads: 0,
-            slots: Slots::new(hinted),
-            tombstones: 0,
-            droppable: 0,
-            expired: 0,
-            sum: 0,
-            usage: Vec::new(),
-            floors: Floors::default(),
-            promised: Floors::default(),
-            cleared: Floors::default(),
-            databases: KeyCounts::default(),
-        }
+    /// Returns the number of entries, including tombstones and droppable ones.
+    pub fn len(&self) -> usize {
+        self.slots.len
     }
 
-    /// The newest version of `key`, unless it is droppable.
-    pub(super) fn current(&self, key: &Key) -> Option<Slot> {
+    /// Returns the slot of `key`, even if it is droppable.
+    pub fn get(&self, key: &Key) -> Option<Slot> {
+        self.slots.get(key)
+    }
+
+    /// Returns the slot of `key`, unless it is droppable.
+    pub fn current(&self, key: &Key) -> Option<Slot> {
         self.get(key).filter(|slot| !self.is_droppable(key, slot))
     }
 
-    /// Whether a merge may drop what `slot` says of `key`: it is at or below its floor, and dead by the floor's time.
-    pub(super) fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
+    /// Returns the entries in `range`, including droppable ones, in no order.
+    pub fn within(&self, range: TokenRange) -> impl Iterator<Item = (&Key, Slot)> {
+        self.slots.within(range)
+    }
+
+    /// Returns the entries in `range` that are not droppable, in no order.
+    pub fn current_within(&self, range: TokenRange) -> impl Iterator<Item = (&Key, Slot)> {
+        self.within(range).filter(|(key, slot)| !self.is_droppable(key, slot))
+    }
+
+    /// Returns `true` if the entry is at or below its floor, and dead by the floor's time.
+    pub fn is_droppable(&self, key: &Key, slot: &Slot) -> bool {
         // Most values never expire, and need no look at the floors.
-        slot.dies() && {
+        slot.is_dead(Time::NEVER) && {
             let floor = self.floor(key.token());
             slot.version <= floor && slot.is_dead(floor.time)
         }
     }
 
-    /// The newest version of `key`, whatever it is.
-    pub(super) fn get(&self, key: &Key) -> Option<Slot> {
-        self.slots.get(key)
-    }
-
-    /// Holds this version of `key` in place of any other.
-    pub(super) fn insert(&mut self, key: &Key, slot: Slot) {
-        self.count(key, slot);
+    /// Inserts or replaces the slot of `key`.
+    pub fn insert(&mut self, key: &Key, slot: Slot) {
+        self.count(key, slot, u64::wrapping_add);
         if let Some(old) = self.slots.insert(key, slot) {
-            self.uncount(key, old);
+            self.count(key, old, u64::wrapping_sub);
         }
     }
 
-    /// Notes where in the cache the value of `key` is now.
-    pub(super) fn set_cached(&mut self, key: &Key, place: CacheIndex) {
-        self.slots.set_cached(key, place);
+    pub fn set_cached(&mut self, key: &Key, index: CacheIndex) {
+        self.slots.set_cached(key, index);
     }
 
-    /// Forgets `key`.
-    pub(super) fn remove(&mut self, key: &Key) -> Option<Slot> {
-        let slot = self.slots.remove(key)?;
-        self.uncount(key, slot);
-        Some(slot)
+    pub fn remove(&mut self, key: &Key) -> Option<Slot> {
+        self.slots.remove(key).inspect(|slot| self.count(key, *slot, u64::wrapping_sub))
     }
 
-    /// Notes that the record of `key` moved, if the table still means that record.
-    pub(super) fn relocate(&mut self, key: &Key, from: Location, to: Location) {
+    /// Records that a merge moved the record of `key`, unless the key has a newer record by now.
+    pub fn relocate(&mut self, key: &Key, from: Location, to: Location) {
         if let Some(slot) = self.get(key).filter(|slot| slot.at == from) {
             self.insert(key, Slot { at: to, ..slot });
         }
     }
 
-    /// Forgets what is held of `range` with a version at or below `upto`, and returns it in the order of its keys.
-    /// Everything (`Version::MAX`) is what a node does that loses the range: its floors and promises go too, for they were
-    /// the range's. Less is a clearing: it stays a floor for good.
-    pub(super) fn discard(&mut self, range: TokenRange, upto: Version) -> Vec<(Key, Slot)> {
-        let doomed = self.within(range).filter(|(_, slot)| slot.version <= upto);
-        let mut doomed: Vec<(Key, Slot)> = doomed.map(|(key, slot)| (key.clone(), slot)).collect();
-        doomed.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        for (key, _) in &doomed {
+    /// Removes the entries in `range` up to the version `upto`, and returns them in key order.
+    ///
+    /// `Version::MAX` means that the node loses the range, so its floors and promises go too. Any other version clears
+    /// the range, and stays as a floor for good.
+    pub fn discard(&mut self, range: TokenRange, upto: Version) -> Vec<(Key, Slot)> {
+        let mut discarded = self.collect(range, |slot| slot.version <= upto);
+        discarded.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+        for (key, _) in &discarded {
             self.remove(key);
         }
-        // No tombstone is left whose place among the droppable ones these floors could change.
-        match upto {
-            Version::MAX => {
-                self.floors.forget(range);
-                self.promised.forget(range);
-            }
-            upto => self.cleared.raise(range, upto),
+        // No entry is left that these changes could make droppable, so the counts stay right.
+        if upto == Version::MAX {
+            self.floors.forget(range);
+            self.promised.forget(range);
+        } else {
+            self.cleared.raise(range, upto);
         }
-        doomed
+        discarded
     }
 
-    /// The versions in `range`, in no order.
-    pub(super) fn within(&self, range: TokenRange) -> impl Iterator<Item = (&Key, Slot)> {
-        let buckets = self.slots.buckets().filter(move |bucket| range.contains(bucket.key().token()));
-        buckets.map(|bucket| (bucket.key(), self.slots.slot(bucket)))
+    /// Returns `true` if [`Shard::discard`] would change anything.
+    pub fn would_discard(&self, range: TokenRange, upto: Version) -> bool {
+        match upto {
+            Version::MAX => self.within(range).next().is_some() || !self.range_floors(range).is_empty(),
+            upto => self.cleared.pieces(range).any(|(_, cleared)| cleared < upto),
+        }
     }
 
-    /// The versions whose records are in these segments, in no order. O(keys).
-    pub(super) fn recorded_in(&self, segments: &RangeInclusive<u32>) -> impl Iterator<Item = (&Key, Slot)> {
-        self.within(TokenRange::ALL).filter(|(_, slot)| segments.contains(&slot.at.segment))
-    }
-
-    /// The first `limit` versions in `ranges` (ascending, disjoint) after the key `after`, in order.
-    fn first(&mut self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> Vec<(Key, Slot)> {
-        self.slots.sort();
-        let ahead = ranges.iter().filter(|range| after.is_none_or(|after| after.token() <= range.last));
-        let found = ahead.flat_map(|range| self.slots.sorted(*range, after));
-        let found = found.map(|bucket| (bucket.key(), self.slots.slot(bucket)));
-        let lasting = found.filter(|(key, slot)| self.droppable == 0 || !self.is_droppable(key, slot));
-        lasting.take(limit).map(|(key, slot)| (key.clone(), slot)).collect()
-    }
-
-    /// Versions at or below this are refused for a key of this token that is not held.
-    pub(super) fn floor(&self, token: Token) -> Version {
+    /// Returns the version at or below which an entry is refused if its key is missing.
+    pub fn floor(&self, token: Token) -> Version {
         self.floors.at(token).max(self.cleared.at(token))
     }
 
-    /// New versions at or below this are refused of those who may bring what no other replica has.
-    pub(super) fn bound(&self, token: Token) -> Version {
+    /// Returns the version at or below which puts and hints are refused: the higher of floor and promise.
+    pub fn bound(&self, token: Token) -> Version {
         self.floor(token).max(self.promised.at(token))
     }
 
-    /// What was promised in `range`: pieces that cover it, ascending, at zero where a floor covers the promise.
-    pub(super) fn promises(&self, range: TokenRange) -> Vec<(TokenRange, Version)> {
-        let above = |(piece, promised): (TokenRange, Version)| {
-            let floors = self.floors.pieces(piece).into_iter();
-            floors.map(move |(part, floor)| (part, if floor >= promised { Version::ZERO } else { promised }))
-        };
-        self.promised.pieces(range).into_iter().flat_map(above).collect()
+    /// Splits `range` wherever its floor or its promise changes. Here a promise may be below the floor.
+    pub fn pieces(&self, range: TokenRange) -> impl Iterator<Item = RangeFloor> {
+        self.promised.pieces(range).flat_map(|(piece, promised)| {
+            self.floors.pieces(piece).map(move |(range, floor)| RangeFloor { range, floor, promised })
+        })
     }
 
-    /// [`Shard::bound`] in `range`: pieces that cover it, ascending.
-    pub(super) fn bounds(&self, range: TokenRange) -> Vec<(TokenRange, Version)> {
-        let promised = self.promised.pieces(range).into_iter();
-        promised
-            .flat_map(|(piece, _)| self.floors.pieces(piece))
-            .map(|(part, _)| (part, self.bound(part.first)))
-            .collect()
-    }
-
-    /// What goes with `range` to its next owner: pieces, ascending, those without floor or promise left out.
-    pub(super) fn range_floors(&self, range: TokenRange) -> Vec<RangeFloor> {
-        let promised = self.promised.pieces(range).into_iter();
-        let pieces = promised.flat_map(|(piece, promised)| {
-            let floors = self.floors.pieces(piece).into_iter();
-            floors.map(move |(range, floor)| RangeFloor { range, floor, promised: promised.max(floor) })
-        });
+    /// Returns the floors and promises that go with `range` to its next owner, ascending.
+    pub fn range_floors(&self, range: TokenRange) -> Vec<RangeFloor> {
+        let pieces = self.pieces(range).map(|piece| RangeFloor { promised: piece.promised.max(piece.floor), ..piece });
         pieces.filter(|piece| piece.promised > Version::ZERO).collect()
     }
 
-    /// The floors that were raised in `range`: pieces that cover it, ascending.
-    pub(super) fn floors(&self, range: TokenRange) -> Vec<(TokenRange, Version)> {
-        self.floors.pieces(range)
-    }
-
-    /// Up to where `range` was cleared: pieces that cover it, ascending.
-    pub(super) fn cleared(&self, range: TokenRange) -> Vec<(TokenRange, Version)> {
-        self.cleared.pieces(range)
-    }
-
-    /// Raises the floor of `range`, O(keys in it).
-    pub(super) fn raise_floor(&mut self, range: TokenRange, floor: Version) {
-        // The floor decides what is droppable, so that is counted out before it moves, and in after.
-        let mortal = self.within(range).filter(|(_, slot)| slot.dies());
-        let mortal: Vec<(Key, Slot)> = mortal.map(|(key, slot)| (key.clone(), slot)).collect();
-        for (key, slot) in &mortal {
-            self.uncount(key, *slot);
-        }
+    /// Raises the floor of `range`, in O(keys of the shard).
+    pub fn raise_floor(&mut self, range: TokenRange, floor: Version) {
+        // The floor decides which entries are droppable, so those that can be are counted again.
+        let affected = self.collect(range, |slot| slot.is_dead(Time::NEVER));
+        affected.iter().for_each(|(key, slot)| self.count(key, *slot, u64::wrapping_sub));
         self.floors.raise(range, floor);
-        for (key, slot) in &mortal {
-            self.count(key, *slot);
-        }
+        affected.iter().for_each(|(key, slot)| self.count(key, *slot, u64::wrapping_add));
     }
 
-    /// Promises `range` up to `upto`, where it is not promised further already.
-    pub(super) fn promise(&mut self, range: TokenRange, upto: Version) {
-        self.promised.raise(range, upto);
-    }
-
-    /// Whether [`Shard::discard`] would change anything.
-    pub(super) fn would_discard(&self, range: TokenRange, upto: Version) -> bool {
-        match upto {
-            Version::MAX => self.within(range).next().is_some() || !self.range_floors(range).is_empty(),
-            upto => self.cleared.pieces(range).iter().any(|(_, cleared)| *cleared < upto),
-        }
-    }
-
-    /// Keys, with a value or a tombstone.
-    pub(super) fn len(&self) -> usize {
-        self.slots.len()
+    /// Returns copies of the entries in `range` that `select` accepts, in no order.
+    fn collect(&self, range: TokenRange, select: impl Fn(&Slot) -> bool) -> Vec<(Key, Slot)> {
+        self.within(range).filter(|(_, slot)| select(slot)).map(|(key, slot)| (key.clone(), slot)).collect()
     }
 }
 
-/// Bytes of a cache line.
-const LINE: usize = 64;
-/// More would only cost memory: each shard is some hundred bytes when empty.
+/// More shards would only cost memory: an empty one takes some hundred bytes.
 const MAX_SHARDS: usize = 65_536;

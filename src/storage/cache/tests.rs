@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::types::Time;
+use crate::types::rng::Rng;
 
 fn key(number: u32) -> Key {
     Key::new(number.to_be_bytes().as_slice()).unwrap()
@@ -63,14 +64,13 @@ impl Placed {
     fn contents(&self) -> Vec<(Key, Value)> {
         let mut contents = Vec::new();
         for (number, shard) in self.cache.shards.iter().enumerate() {
-            let shard = locked(shard);
             let found = |(key, (version, place)): (&Key, &(Version, CacheIndex))| {
-                let value = shard.peek(CacheTag::of(key, *version), *place)?;
-                Some((shard.entries[place.0 as usize].used, key.clone(), value))
+                let value = self.cache.peek(key, *version, *place)?;
+                Some((lock(&shard.0).entries[place.0 as usize].0.used, key.clone(), value))
             };
             let is_here = |key: &Key| (key.token().0 >> SHARD_BITS_FROM) as usize % self.cache.shards.len() == number;
             let mut held: Vec<_> = self.places.iter().filter(|(key, _)| is_here(key)).filter_map(found).collect();
-            assert_eq!(held.len(), shard.len(), "a value that nobody can find");
+            assert_eq!(held.len(), lock(&shard.0).len(), "a value that nobody can find");
             held.sort_unstable_by_key(|(used, ..)| std::cmp::Reverse(*used));
             contents.extend(held.into_iter().map(|(_, key, value)| (key, value)));
         }
@@ -167,14 +167,13 @@ fn each_shard_of_a_large_cache_is_a_naive_one() {
     let shards = cache.cache.shards.len();
     assert_eq!(shards, 4);
     let mut naive: Vec<Naive> = (0..shards)
-        .map(|shard| Naive { capacity: locked(&cache.cache.shards[shard]).capacity, ..Naive::default() })
+        .map(|shard| Naive { capacity: lock(&cache.cache.shards[shard].0).capacity, ..Naive::default() })
         .collect();
     assert_eq!(naive.iter().map(|naive| naive.capacity).sum::<usize>(), capacity);
-    // A multiplicative step through more keys than fit, so that hits, misses and evictions all occur.
-    let mut state = 1_u32;
+    // More keys than fit, so that hits, misses and evictions all occur.
+    let mut rng = Rng::from_seed(1);
     for step in 0..20_000_u64 {
-        state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-        let key = key((state >> 8) % 6_000);
+        let key = key(rng.below(6_000) as u32);
         let naive = &mut naive[(key.token().0 >> SHARD_BITS_FROM) as usize % shards];
         if step % 3 == 0 {
             assert_eq!(cache.get(&key), naive.get(&key));
@@ -199,7 +198,7 @@ fn shards_follow_the_capacity_and_never_exceed_it() {
         let cache = Cache::new(entries);
         assert_eq!(cache.shards.len(), shards, "{entries} entries");
         assert_eq!(cache.capacity(), entries);
-        assert!(cache.is_empty());
+        assert_eq!(cache.stats().entries, 0);
     }
 }
 
@@ -210,7 +209,7 @@ fn a_key_spread_over_the_table_spreads_over_the_cache() {
     for key in (0..200_000).map(key).filter(|key| key.token().0 >> 56 == 7) {
         cache.put(&key, version(0), value(0));
     }
-    assert!(cache.cache.shards.iter().all(|shard| !locked(shard).entries.is_empty()));
+    assert!(cache.cache.shards.iter().all(|shard| !lock(&shard.0).entries.is_empty()));
 }
 
 #[test]

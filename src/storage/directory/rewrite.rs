@@ -14,16 +14,15 @@
 
 use std::io;
 
-use super::{FORMAT, LOCK, Note, TEMPORARY};
+use super::{FORMAT, LOCK, TEMPORARY, is_note};
 use crate::storage::disk::Disk;
 use crate::storage::log::files::FileName;
 use crate::types::check_label;
 
 /// Lists the files that hold the cluster: FORMAT, notes and logs.
 pub fn files(disk: &dyn Disk) -> io::Result<Vec<String>> {
-    let is_ours = |name: &str| name == FORMAT || Note::ALL.iter().any(|note| note.name() == name);
     let mut files = disk.list("")?;
-    files.retain(|name| is_ours(name.trim_end_matches(TEMPORARY)));
+    files.retain(|name| name.trim_end_matches(TEMPORARY) == FORMAT || is_note(name));
     for node in node_dirs(disk)? {
         let logs = disk.list(&node)?.into_iter().filter(|name| FileName::parse(name).is_some());
         files.extend(logs.map(|name| format!("{node}/{name}")));
@@ -57,17 +56,17 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
     if !is_unfinished(disk)? {
         return Ok(());
     }
-    // A power loss must not bring another marker back than the one that decides here.
+    // The marker that decides here must be durable: a power loss must not bring the other one back.
     disk.sync_dir("")?;
-    let [is_begun, is_done] = [has(disk, BEGUN)?, has(disk, DONE)?];
-    if is_begun {
+    let is_done = disk.contains(DONE)?;
+    if disk.contains(BEGUN)? {
         files(disk)?.iter().try_for_each(|name| disk.remove(name))?;
         sync_dirs(disk)?;
         disk.remove(BEGUN)?;
         disk.sync_dir("")?;
     }
     if !is_done {
-        // The moves to here are durable before the moves back.
+        // The moves into `_UNDO/` must be durable before the moves back.
         disk.sync_dir(OLD)?;
         for old in disk.list(OLD)? {
             let name = old.replace(SEPARATOR, "/");
@@ -88,11 +87,7 @@ pub fn create_parent(disk: &dyn Disk, name: &str) -> io::Result<()> {
 
 pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
     // Without a LOCK the directory is somebody else's, whatever its folders are called.
-    Ok(has(disk, LOCK)? && (has(disk, &format!("{OLD}/"))? || has(disk, DONE)?))
-}
-
-fn has(disk: &dyn Disk, name: &str) -> io::Result<bool> {
-    Ok(disk.list("")?.iter().any(|found| found == name))
+    Ok(disk.contains(LOCK)? && (disk.contains(&format!("{OLD}/"))? || disk.contains(DONE)?))
 }
 
 fn node_dirs(disk: &dyn Disk) -> io::Result<Vec<String>> {
@@ -101,7 +96,7 @@ fn node_dirs(disk: &dyn Disk) -> io::Result<Vec<String>> {
     Ok(dirs.filter(|dir| check_label(dir).is_ok()).map(str::to_owned).collect())
 }
 
-/// Syncs the data directory and those of its nodes. Empty ones go: they would be taken for nodes whose logs are lost.
+/// Syncs the data directory and those of its nodes. Removes empty ones: they would look like lost logs.
 fn sync_dirs(disk: &dyn Disk) -> io::Result<()> {
     for node in node_dirs(disk)? {
         disk.sync_dir(&node)?;

@@ -1,55 +1,55 @@
-//! A disk that fails on request: full, unreadable, unable to sync or lying about it, or dead at a chosen step.
+//! A disk that fails on request: it is full, cannot read, cannot sync or lies about it, or crashes at a chosen step.
 //!
-//! It wraps any disk. Every call that changes something is a numbered step, so a test runs a scenario once to count
-//! its steps and then once for each of them with the machine dying there. It also keeps its own account of how much
-//! of each file was synced, and can cut the files below to that, as a power loss would, on real files too.
+//! It wraps any disk. Every call that changes something is a numbered step. A test runs a scenario once to count its
+//! steps, and then once for each step with a crash there. The wrapper also tracks how much of each file was synced, so
+//! it can simulate a power loss by truncating the files, even real ones.
 //!
-//! What was in a file when the wrapper first met it counts as synced. Entries of directories are taken as durable at
-//! once; for their loss, ask the [`MemoryDisk`] below for its images.
+//! Bytes that a file had when the wrapper first opened it count as synced. Directory entries count as durable at once;
+//! [`MemoryDisk`] models their loss.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, ErrorKind};
 
-use super::{Disk, DiskFile, MemoryDisk, lock};
+use super::{Disk, DiskFile, MemoryDisk, is_inside};
+use crate::storage::lock;
 use crate::sync::{Arc, Mutex};
 
-/// How syncs fail.
+/// A way in which syncs fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SyncFault {
-    /// They do not.
+    /// Syncs succeed.
     #[default]
     None,
-    /// The next one fails; later ones of that file report success and sync nothing, as Linux page caches did
-    /// ("fsyncgate": the failed pages were marked clean).
+    /// The next sync fails. Later syncs of that file report success and sync nothing, as Linux did ("fsyncgate").
     OnceThenLie,
-    /// Every one fails.
+    /// Every sync fails.
     Always,
 }
 
-/// How reads fail.
+/// A way in which reads fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReadFault {
-    /// They do not.
+    /// Reads succeed.
     #[default]
     None,
-    /// Every one is an input/output error.
+    /// Every read is an I/O error.
     Error,
-    /// Every one ends half-way through its buffer.
+    /// Every read fills half of its buffer and then fails.
     Short,
 }
 
-/// What the step that the machine dies in still does.
+/// The effect of the step during which the machine crashes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CrashEffect {
-    /// Nothing.
+    /// The step has no effect.
     Nothing,
-    /// An append writes half of its bytes; other steps do nothing.
+    /// An append writes half of its bytes. Other steps have no effect.
     Half,
-    /// All of it, but nobody hears of it.
+    /// The step has its whole effect, but reports an error.
     Whole,
 }
 
-/// A disk with faults.
+/// A disk with injected faults.
 #[derive(Debug)]
 pub struct FaultyDisk {
     inner: Arc<dyn Disk>,
@@ -57,193 +57,162 @@ pub struct FaultyDisk {
 }
 
 impl FaultyDisk {
-    /// `inner`, without a fault yet.
+    /// Wraps `inner`, without any fault yet.
     pub fn new(inner: Arc<dyn Disk>) -> FaultyDisk {
         FaultyDisk { inner, state: Arc::default() }
     }
 
-    /// Lets `bytes` more be appended, in all files together; the append beyond writes what fits and then fails as a
-    /// full disk does. `None` for no limit.
+    /// Sets the free space, or removes the limit. An append that does not fit writes what fits and then fails.
     pub fn set_room(&self, bytes: Option<u64>) {
         lock(&self.state).room = bytes;
     }
 
-    /// How syncs of files and directories fail from here on.
+    /// Sets how syncs of files and directories fail from now on.
     pub fn fail_syncs(&self, fault: SyncFault) {
         lock(&self.state).sync = fault;
     }
 
-    /// How reads fail from here on.
+    /// Sets how reads fail from now on.
     pub fn fail_reads(&self, fault: ReadFault) {
         self.fail_reads_after(0, fault);
     }
 
-    /// How reads fail after `good` more that do not.
+    /// Sets how reads fail after `good` more have succeeded.
     pub fn fail_reads_after(&self, good: u64, fault: ReadFault) {
-        let mut state = lock(&self.state);
-        state.good_reads = good;
-        state.read = fault;
+        lock(&self.state).read = (good, fault);
     }
 
-    /// Ends every fault: there is room, reads and syncs do what they say, also those of files whose sync had failed.
-    /// What was lost stays lost.
+    /// Ends all faults of space, reads and syncs. Data that was lost stays lost.
     pub fn clear_faults(&self) {
         let mut state = lock(&self.state);
-        (state.room, state.sync, state.read, state.good_reads) = (None, SyncFault::None, ReadFault::None, 0);
-        state.files.values().for_each(|synced| lock(synced).lost = false);
+        (state.room, state.sync, state.read) = Default::default();
+        state.files.values().for_each(|synced| lock(synced).is_lying = false);
     }
 
-    /// The machine dies at the step of this number (the first is 0): it has `effect`, and every call from there on
-    /// fails.
+    /// Schedules a crash during the step of this number, counted from 0. Every call after it fails.
     pub fn crash_at(&self, step: u64, effect: CrashEffect) {
         lock(&self.state).crash = Some((step, effect));
     }
 
-    /// Steps taken so far: calls that change something.
+    /// Returns the number of steps so far.
     pub fn steps(&self) -> u64 {
         lock(&self.state).steps
     }
 
-    /// Whether the machine has died.
+    /// Returns `true` if the scheduled crash has happened.
     pub fn crashed(&self) -> bool {
-        lock(&self.state).dead
+        lock(&self.state).has_crashed
     }
 
-    /// Cuts every file below to what was synced, and ends all faults. Returns how many bytes were not.
+    /// Truncates every file to its synced length and ends all faults. Returns the number of unsynced bytes.
     pub fn power_loss(&self) -> io::Result<u64> {
-        self.cut(None)
+        self.lose_unsynced(|_, _, _| Ok(Vec::new()))
     }
 
-    /// As [`FaultyDisk::power_loss`], but of the bytes that were not synced a random number stays, the last of them
-    /// as garbage.
+    /// Like [`FaultyDisk::power_loss`], but a random number of the unsynced bytes stays, the last of them as garbage.
     pub fn power_loss_torn(&self, random: &mut dyn FnMut() -> u64) -> io::Result<u64> {
-        self.cut(Some(random))
-    }
-
-    /// Syncs every file below, and does not count it: what this wrapper stands for has not synced anything. On an
-    /// error it says which file, the rest is not tried.
-    pub fn sync_inner(&self) -> Result<(), (String, io::Error)> {
-        let names: Vec<String> = lock(&self.state).files.keys().cloned().collect();
-        names.into_iter().try_for_each(|name| {
-            let synced = self.inner.open(&name).and_then(|file| file.sync());
-            synced.map_err(|error| (name, error))
+        self.lose_unsynced(|file, synced, unsynced| {
+            let mut tail = file.read(synced, random() % (unsynced + 1))?;
+            let intact = random() % (tail.len() as u64 + 1);
+            tail[intact as usize..].iter_mut().for_each(|byte| *byte ^= random() as u8);
+            Ok(tail)
         })
     }
 
-    /// What a power loss would leave of the files inside `dir` if it came now, on a disk of its own. Nothing changes, and
-    /// no fault is met.
+    /// Syncs every file of the inner disk. The simulated disk does not count that as a sync.
+    ///
+    /// # Errors
+    /// Stops at the first file that fails, and returns its name with the error.
+    pub fn sync_inner(&self) -> Result<(), (String, io::Error)> {
+        let names: Vec<String> = lock(&self.state).files.keys().cloned().collect();
+        let sync = |name: String| self.inner.open(&name).and_then(|file| file.sync()).map_err(|error| (name, error));
+        names.into_iter().try_for_each(sync)
+    }
+
+    /// Returns a copy of the files in `dir` as a power loss would leave them now. It triggers no fault.
     pub fn durable_image(&self, dir: &str) -> io::Result<MemoryDisk> {
         let image = MemoryDisk::new();
         for name in self.inner.list(dir)?.into_iter().filter(|name| !name.ends_with('/')) {
             let name = format!("{dir}/{name}");
             let file = self.inner.open(&name)?;
-            let synced = self.synced(&name)?.min(file.size()?);
-            let mut bytes = vec![0; usize::try_from(synced).map_err(|_| io::ErrorKind::OutOfMemory)?];
-            file.read_at(0, &mut bytes)?;
-            image.plant(&name, &bytes);
+            image.plant(&name, &file.read(0, self.synced(&name)?.min(file.size()?))?);
         }
         Ok(image)
     }
 
-    /// How many bytes of a file a power loss would leave at least.
+    /// Returns the number of a file's bytes that are certain to survive a power loss.
     pub fn synced(&self, name: &str) -> io::Result<u64> {
         let synced = lock(&self.state).files.get(name).map(|synced| lock(synced).bytes);
         synced.map_or_else(|| self.inner.open(name)?.size(), Ok)
     }
 
-    fn cut(&self, mut random: Option<&mut dyn FnMut() -> u64>) -> io::Result<u64> {
-        let mut state = lock(&self.state);
-        let mut all_unsynced = 0;
-        for (name, synced) in std::mem::take(&mut *state).files {
-            let file = self.inner.open(&name)?;
-            let synced = lock(&synced).bytes;
+    /// Replaces the unsynced bytes of each file by `tail(file, synced length, unsynced length)`.
+    fn lose_unsynced(&self, mut tail: impl FnMut(&dyn DiskFile, u64, u64) -> io::Result<Vec<u8>>) -> io::Result<u64> {
+        let mut total = 0;
+        for (name, synced) in std::mem::take(&mut *lock(&self.state)).files {
+            let (file, synced) = (self.inner.open(&name)?, lock(&synced).bytes);
             let unsynced = file.size()?.saturating_sub(synced);
-            if unsynced == 0 {
-                continue;
+            if unsynced > 0 {
+                total += unsynced;
+                let tail = tail(&*file, synced, unsynced)?;
+                file.truncate(synced)?;
+                file.append(&tail)?;
+                file.sync()?;
             }
-            all_unsynced += unsynced;
-            let tail = match &mut random {
-                Some(random) => torn_tail(&*file, synced, unsynced, *random)?,
-                None => Vec::new(),
-            };
-            file.truncate(synced)?;
-            file.append(&tail)?;
-            file.sync()?;
         }
-        Ok(all_unsynced)
+        Ok(total)
     }
 
-    /// Counts a step and does it, unless the machine dies there.
-    fn step<T>(&self, act: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let effect = lock(&self.state).count()?;
-        match effect {
-            None => act(),
-            Some(CrashEffect::Whole) => act().and(Err(crash())),
-            Some(CrashEffect::Nothing | CrashEffect::Half) => Err(crash()),
-        }
-    }
-
-    fn track(&self, name: &str, file: Arc<dyn DiskFile>) -> io::Result<Arc<dyn DiskFile>> {
-        let size = file.size()?;
-        let mut state = lock(&self.state);
-        let synced = state.files.entry(name.to_owned()).or_insert_with(|| SyncState::upto(size));
-        let synced = Arc::clone(synced);
-        Ok(Arc::new(FaultyFile { inner: file, synced, state: Arc::clone(&self.state) }))
+    fn wrap(&self, name: &str, inner: Arc<dyn DiskFile>) -> io::Result<Arc<dyn DiskFile>> {
+        let new = SyncState { bytes: inner.size()?, is_lying: false };
+        let synced =
+            lock(&self.state).files.entry(name.to_owned()).or_insert_with(|| Arc::new(Mutex::new(new))).clone();
+        Ok(Arc::new(FaultyFile { inner, synced, state: Arc::clone(&self.state) }))
     }
 }
 
 impl Disk for FaultyDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.step(|| self.inner.create(name))?;
-        self.track(name, file)
+        self.wrap(name, step(&self.state, || self.inner.create(name))?)
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        lock(&self.state).alive()?;
-        self.track(name, self.inner.open(name)?)
+        lock(&self.state).check_alive()?;
+        self.wrap(name, self.inner.open(name)?)
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        lock(&self.state).alive()?;
+        lock(&self.state).check_alive()?;
         self.inner.list(dir)
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.step(|| self.inner.create_dir(dir))
+        step(&self.state, || self.inner.create_dir(dir))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.step(|| {
+        step(&self.state, || {
             self.inner.rename(from, to)?;
-            let mut state = lock(&self.state);
-            let replaced = state.files.remove(from).map(|synced| state.files.insert(to.to_owned(), synced));
-            if replaced.is_none() {
-                state.files.remove(to);
-            }
+            let files = &mut lock(&self.state).files;
+            let moved = files.remove(from);
+            files.remove(to);
+            files.extend(moved.map(|synced| (to.to_owned(), synced)));
             Ok(())
         })
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.step(|| {
-            self.inner.remove(name)?;
-            lock(&self.state).files.remove(name);
-            Ok(())
-        })
+        step(&self.state, || self.inner.remove(name).map(|()| drop(lock(&self.state).files.remove(name))))
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        self.step(|| {
-            self.inner.remove_dir_all(dir)?;
-            let below = |name: &str| name.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'));
-            lock(&self.state).files.retain(|name, _| !below(name));
-            Ok(())
-        })
+        let forget = |()| lock(&self.state).files.retain(|name, _| !is_inside(name, dir));
+        step(&self.state, || self.inner.remove_dir_all(dir).map(forget))
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.step(|| {
-            lock(&self.state).sync()?;
+        step(&self.state, || {
+            lock(&self.state).next_sync()?;
             self.inner.sync_dir(dir)
         })
     }
@@ -253,63 +222,75 @@ impl Disk for FaultyDisk {
 struct FaultState {
     room: Option<u64>,
     sync: SyncFault,
-    read: ReadFault,
-    /// Reads that succeed before `read` applies.
-    good_reads: u64,
+    /// The number of reads that still succeed, and the fault after them.
+    read: (u64, ReadFault),
     crash: Option<(u64, CrashEffect)>,
     steps: u64,
-    dead: bool,
+    has_crashed: bool,
     files: BTreeMap<String, Arc<Mutex<SyncState>>>,
 }
 
 impl FaultState {
-    fn alive(&self) -> io::Result<()> {
-        if self.dead { Err(crash()) } else { Ok(()) }
+    fn check_alive(&self) -> io::Result<()> {
+        if self.has_crashed { Err(crash()) } else { Ok(()) }
     }
 
-    /// Counts a step; its effect if it is the last.
-    fn count(&mut self) -> io::Result<Option<CrashEffect>> {
-        self.alive()?;
+    /// Counts a step. Returns its effect if the machine crashes during it.
+    fn next_step(&mut self) -> io::Result<Option<CrashEffect>> {
+        self.check_alive()?;
         let effect = self.crash.filter(|(step, _)| *step == self.steps).map(|(_, effect)| effect);
         self.steps += 1;
-        self.dead = effect.is_some();
+        self.has_crashed = effect.is_some();
         Ok(effect)
     }
 
-    /// How the next read fails.
-    fn next_read(&mut self) -> io::Result<ReadFault> {
-        self.alive()?;
-        if self.good_reads == 0 {
-            return Ok(self.read);
+    /// Counts an append of `length` bytes. Returns how many of them reach the disk, and the result to report.
+    fn next_append(&mut self, length: usize) -> io::Result<(usize, io::Result<()>)> {
+        let fits = self.room.map_or(length, |room| room.min(length as u64) as usize);
+        match self.next_step()? {
+            Some(CrashEffect::Nothing) => Err(crash()),
+            Some(CrashEffect::Half) => Ok((length / 2, Err(crash()))),
+            Some(CrashEffect::Whole) => Ok((length, Err(crash()))),
+            None => {
+                self.room = self.room.map(|room| room - fits as u64);
+                Ok((fits, if fits < length { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }))
+            }
         }
-        self.good_reads -= 1;
-        Ok(ReadFault::None)
     }
 
-    fn sync(&mut self) -> io::Result<()> {
+    fn next_read(&mut self) -> io::Result<ReadFault> {
+        self.check_alive()?;
+        let (good, fault) = self.read;
+        self.read.0 = good.saturating_sub(1);
+        Ok(if good == 0 { fault } else { ReadFault::None })
+    }
+
+    fn next_sync(&mut self) -> io::Result<()> {
         match self.sync {
-            SyncFault::None => Ok(()),
-            SyncFault::OnceThenLie => {
-                self.sync = SyncFault::None;
-                Err(io::Error::other("injected sync failure"))
-            }
-            SyncFault::Always => Err(io::Error::other("injected sync failure")),
+            SyncFault::None => return Ok(()),
+            SyncFault::OnceThenLie => self.sync = SyncFault::None,
+            SyncFault::Always => {}
         }
+        Err(io::Error::other("injected sync failure"))
     }
 }
 
-/// How much of a file is durable, as this wrapper accounts for it.
+/// Counts a step and performs it, unless the machine crashes first.
+fn step<T>(state: &Mutex<FaultState>, perform: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let effect = lock(state).next_step()?;
+    match effect {
+        None => perform(),
+        Some(CrashEffect::Whole) => perform().and(Err(crash())),
+        Some(CrashEffect::Nothing | CrashEffect::Half) => Err(crash()),
+    }
+}
+
+/// The durable length of a file, as the wrapper tracks it.
 #[derive(Debug)]
 struct SyncState {
     bytes: u64,
-    /// A sync of this file has failed: its later successes are lies.
-    lost: bool,
-}
-
-impl SyncState {
-    fn upto(bytes: u64) -> Arc<Mutex<SyncState>> {
-        Arc::new(Mutex::new(SyncState { bytes, lost: false }))
-    }
+    /// Set when a sync of the file fails. Later syncs report success and do nothing.
+    is_lying: bool,
 }
 
 #[derive(Debug)]
@@ -319,93 +300,50 @@ struct FaultyFile {
     state: Arc<Mutex<FaultState>>,
 }
 
-impl FaultyFile {
-    /// Appends the first `len` of `bytes`.
-    fn append_part(&self, bytes: &[u8], len: usize) -> io::Result<()> {
-        self.inner.append(bytes.get(..len).unwrap_or(bytes))
-    }
-}
-
 impl DiskFile for FaultyFile {
     fn size(&self) -> io::Result<u64> {
-        lock(&self.state).alive()?;
+        lock(&self.state).check_alive()?;
         self.inner.size()
     }
 
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        let mut state = lock(&self.state);
-        match state.count()? {
-            None => {}
-            Some(CrashEffect::Nothing) => return Err(crash()),
-            Some(CrashEffect::Half) => return self.append_part(bytes, bytes.len() / 2).and(Err(crash())),
-            Some(CrashEffect::Whole) => return self.inner.append(bytes).and(Err(crash())),
-        }
-        if let Some(room) = &mut state.room {
-            let fits = usize::try_from(*room).unwrap_or(usize::MAX).min(bytes.len());
-            *room -= fits as u64;
-            if fits < bytes.len() {
-                return self.append_part(bytes, fits).and(Err(io::ErrorKind::StorageFull.into()));
-            }
-        }
-        drop(state);
-        self.inner.append(bytes)
+        let (length, result) = lock(&self.state).next_append(bytes.len())?;
+        self.inner.append(&bytes[..length]).and(result)
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let fault = lock(&self.state).next_read()?;
+        let (fault, half) = (lock(&self.state).next_read()?, buffer.len() / 2);
         match fault {
             ReadFault::None => self.inner.read_at(offset, buffer),
             ReadFault::Error => Err(io::Error::other("injected read failure")),
             ReadFault::Short => {
-                let half = buffer.len() / 2;
-                self.inner.read_at(offset, buffer.split_at_mut(half).0)?;
-                Err(io::ErrorKind::UnexpectedEof.into())
+                self.inner.read_at(offset, &mut buffer[..half]).and(Err(ErrorKind::UnexpectedEof.into()))
             }
         }
     }
 
     fn sync(&self) -> io::Result<()> {
-        let effect = lock(&self.state).count()?;
-        if matches!(effect, Some(CrashEffect::Nothing | CrashEffect::Half)) {
-            return Err(crash());
-        }
-        let size = self.inner.size()?;
-        let verdict = lock(&self.state).sync();
-        let mut synced = lock(&self.synced);
-        if let Err(failure) = verdict {
-            synced.lost = true;
-            return Err(failure);
-        }
-        if !synced.lost {
-            self.inner.sync()?;
-            synced.bytes = size;
-        }
-        effect.map_or(Ok(()), |_| Err(crash()))
+        step(&self.state, || {
+            let size = self.inner.size()?;
+            let result = lock(&self.state).next_sync();
+            let mut synced = lock(&self.synced);
+            synced.is_lying |= result.is_err();
+            if !synced.is_lying {
+                self.inner.sync()?;
+                synced.bytes = size;
+            }
+            result
+        })
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
-        let effect = lock(&self.state).count()?;
-        if matches!(effect, Some(CrashEffect::Nothing | CrashEffect::Half)) {
-            return Err(crash());
-        }
-        self.inner.truncate(size)?;
-        let mut synced = lock(&self.synced);
-        synced.bytes = synced.bytes.min(size);
-        effect.map_or(Ok(()), |_| Err(crash()))
+        step(&self.state, || {
+            self.inner.truncate(size)?;
+            let mut synced = lock(&self.synced);
+            synced.bytes = synced.bytes.min(size);
+            Ok(())
+        })
     }
-}
-
-/// What a power loss leaves of the `unsynced` bytes behind `synced`: some of them, the last ones scrambled.
-fn torn_tail(file: &dyn DiskFile, synced: u64, unsynced: u64, random: &mut dyn FnMut() -> u64) -> io::Result<Vec<u8>> {
-    let kept = random() % (unsynced + 1);
-    let intact = random() % (kept + 1);
-    let length = usize::try_from(kept).map_err(|_| io::ErrorKind::OutOfMemory)?;
-    let mut tail = vec![0; length];
-    file.read_at(synced, &mut tail)?;
-    for byte in tail.iter_mut().skip(usize::try_from(intact).unwrap_or(length)) {
-        *byte ^= random() as u8;
-    }
-    Ok(tail)
 }
 
 fn crash() -> io::Error {

@@ -1,339 +1,258 @@
 //! Files in memory, with a model of what a crash leaves of them.
 //!
-//! Beside what a reader sees, the disk remembers what is durable: of each file the bytes it had at its last sync, of
-//! each directory the entries it had at its last `sync_dir`, and what was done to the entries since. The `after_*`
-//! methods return what a machine would find on restart, as a new disk that shares nothing with this one. A file is
-//! therefore kept when its entry is durable, whatever its bytes, and its bytes are kept when it was synced, whatever
-//! its entry: both are needed, as on a real disk.
+//! The disk tracks what is durable: the bytes of each file at its last sync, and the entries of each directory at its
+//! last `sync_dir`. As on a real disk, data survives a power loss only if both its bytes and its name were synced. The
+//! `after_*` methods return the disk that a machine would find on restart.
 //!
-//! The model is harsh but not every harshness there is. Torn and garbage tails are the business of
-//! [`FaultyDisk`](super::FaultyDisk).
+//! Torn writes and garbage tails are modelled by [`FaultyDisk`](super::FaultyDisk).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
 
-use super::{Disk, DiskFile, lock, parent};
+use super::{Disk, DiskFile, is_inside};
+use crate::storage::lock;
 use crate::sync::{Arc, Mutex};
 
-/// Files in memory. Cloning the handle shares the files; the `after_*` images do not.
+/// Files in memory. A clone shares the files; an image from an `after_*` method shares nothing.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryDisk {
-    tree: Arc<Mutex<DirTree>>,
-}
+pub struct MemoryDisk(Arc<Mutex<DirTree>>);
 
 impl MemoryDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     pub fn new() -> MemoryDisk {
         MemoryDisk::default()
     }
 
-    /// What is left when the process is killed: everything, but no more of it durable than before.
+    /// Returns the disk after the process is killed: everything is there, but nothing has become more durable.
     #[must_use]
     pub fn after_kill(&self) -> MemoryDisk {
-        MemoryDisk { tree: Arc::new(Mutex::new(lock(&self.tree).copy())) }
+        let original = lock(&self.0);
+        let mut tree = original.clone();
+        let entries = tree.visible.0.values_mut().chain(tree.durable.0.values_mut());
+        let pending = tree.pending.iter_mut().filter_map(|(_, change)| match change {
+            DirChange::Create(inode) => Some(inode),
+            _ => None,
+        });
+        // All references to one file get the same copy. `original` keeps the files alive, so no address is reused.
+        let mut copies = BTreeMap::new();
+        for file in entries.chain(pending).flatten() {
+            let copy = copies.entry(Arc::as_ptr(file)).or_insert_with(|| Arc::new(Mutex::new(lock(file).clone())));
+            *file = Arc::clone(copy);
+        }
+        MemoryDisk(Arc::new(Mutex::new(tree)))
     }
 
-    /// What is left when the power fails: synced bytes of files whose entries were synced too.
+    /// Returns the disk after a power loss: the synced bytes of the files whose names were synced too.
     #[must_use]
     pub fn after_power_loss(&self) -> MemoryDisk {
         self.after_power_loss_choosing(&mut || false)
     }
 
-    /// What is left when the power fails on a file system that had written its directories: every entry, but only
-    /// the synced bytes. A rename that overtakes the sync of its file shows here.
+    /// Returns the disk after a power loss that keeps all names, but only the synced bytes. It exposes a rename that
+    /// comes before the sync of its file.
     #[must_use]
     pub fn after_power_loss_keeping_names(&self) -> MemoryDisk {
         self.after_power_loss_choosing(&mut || true)
     }
 
-    /// What is left when the power fails on a file system that had written some changes of its directories, in
-    /// whatever order: those that `choose` says yes to, and only the synced bytes.
+    /// Returns the disk after a power loss that keeps the synced bytes, and each unsynced change of a directory for
+    /// which `choose` returns `true`.
     #[must_use]
     pub fn after_power_loss_choosing(&self, choose: &mut dyn FnMut() -> bool) -> MemoryDisk {
-        let tree = lock(&self.tree);
-        let mut names = tree.durable.clone();
-        tree.pending.iter().filter(|_| choose()).for_each(|change| names.apply(change));
-        MemoryDisk { tree: Arc::new(Mutex::new(DirTree::settled(&names.reachable()))) }
-    }
-
-    /// All files and their bytes, by name: to compare or to keep an image.
-    pub fn dump(&self) -> BTreeMap<String, Vec<u8>> {
-        let tree = lock(&self.tree);
-        tree.seen.files.iter().map(|(name, file)| (name.clone(), lock(&file.0).bytes.clone())).collect()
-    }
-
-    /// Puts a file there, durable at once, replacing what had the name: an image for a test.
-    pub fn plant(&self, name: &str, bytes: &[u8]) {
-        let mut tree = lock(&self.tree);
-        let file = Arc::new(MemoryFile(Mutex::new(FileContent::stored(bytes.to_vec()))));
-        let DirTree { seen, durable, .. } = &mut *tree;
-        for names in [seen, durable] {
-            names.dirs.insert(parent(name).to_owned());
-            names.files.insert(name.to_owned(), Arc::clone(&file));
+        let tree = lock(&self.0);
+        let mut entries = tree.durable.clone();
+        tree.pending.iter().filter(|_| choose()).for_each(|(name, change)| entries.apply(name, change));
+        let image = MemoryDisk::new();
+        // A directory sorts before its entries, so this drops everything below a directory that was lost.
+        for (name, inode) in &entries.0 {
+            if lock(&image.0).visible.check_dir(parent(name)).is_ok() {
+                image.insert_durable(name, inode.as_ref().map(|file| synced_file(lock(file).durable())));
+            }
         }
+        image
+    }
+
+    /// Returns the bytes of all files, by name.
+    pub fn dump(&self) -> BTreeMap<String, Vec<u8>> {
+        let files = |(name, inode): (&String, &Inode)| Some((name.clone(), lock(inode.as_ref()?).bytes.clone()));
+        lock(&self.0).visible.0.iter().filter_map(files).collect()
+    }
+
+    /// Creates or replaces a file and its directory, durably.
+    pub fn plant(&self, name: &str, bytes: &[u8]) {
+        if let Some((dir, _)) = name.rsplit_once('/') {
+            self.insert_durable(dir, None);
+        }
+        self.insert_durable(name, Some(synced_file(bytes.to_vec())));
+    }
+
+    fn insert_durable(&self, name: &str, inode: Inode) {
+        let mut tree = lock(&self.0);
+        tree.visible.0.insert(name.to_owned(), inode.clone());
+        tree.durable.0.insert(name.to_owned(), inode);
+    }
+
+    /// Changes the entry `name`, if `check` passes.
+    fn change(&self, name: &str, change: DirChange, check: impl Fn(&DirEntries) -> io::Result<()>) -> io::Result<()> {
+        let mut tree = lock(&self.0);
+        check(&tree.visible)?;
+        tree.visible.apply(name, &change);
+        tree.pending.push((name.to_owned(), change));
+        Ok(())
     }
 }
 
 impl Disk for MemoryDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let mut tree = lock(&self.tree);
-        tree.seen.check_dir(parent(name))?;
-        if tree.seen.files.contains_key(name) || tree.seen.dirs.contains(name) {
-            return Err(io::ErrorKind::AlreadyExists.into());
-        }
-        let file = Arc::new(MemoryFile::default());
-        tree.change(DirChange::Create(name.to_owned(), Arc::clone(&file)));
+        let file = synced_file(Vec::new());
+        self.change(name, DirChange::Create(Some(Arc::clone(&file))), |entries| entries.check_free(name))?;
         Ok(file)
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let tree = lock(&self.tree);
-        let file = tree.seen.files.get(name).ok_or(io::ErrorKind::NotFound)?;
-        Ok(Arc::clone(file) as Arc<dyn DiskFile>)
+        Ok(lock(&self.0).visible.file(name)?)
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        let tree = lock(&self.tree);
-        tree.seen.check_dir(dir)?;
-        let base = |name: &str| name.rsplit_once('/').map_or(name, |(_, base)| base).to_owned();
-        let files = tree.seen.files.keys().filter(|name| parent(name) == dir).map(|name| base(name));
-        let inner = tree.seen.dirs.iter().filter(|name| !name.is_empty() && parent(name) == dir);
-        let mut names: Vec<String> = files.chain(inner.map(|name| base(name) + "/")).collect();
+        let tree = lock(&self.0);
+        tree.visible.check_dir(dir)?;
+        let mut names = Vec::new();
+        for (name, inode) in tree.visible.0.iter().filter(|(name, _)| parent(name) == dir) {
+            names.push(name[dir.len()..].trim_start_matches('/').to_owned() + if inode.is_none() { "/" } else { "" });
+        }
         names.sort_unstable();
         Ok(names)
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        let mut tree = lock(&self.tree);
-        tree.seen.check_dir(parent(dir))?;
-        if tree.seen.files.contains_key(dir) {
-            return Err(io::ErrorKind::AlreadyExists.into());
-        }
-        tree.change(DirChange::CreateDir(dir.to_owned()));
-        Ok(())
+        self.change(dir, DirChange::Create(None), |entries| entries.check_dir(dir).or_else(|_| entries.check_free(dir)))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut tree = lock(&self.tree);
-        tree.seen.check_dir(parent(to))?;
-        tree.seen.check_file(from)?;
-        tree.change(DirChange::Rename(from.to_owned(), to.to_owned()));
-        Ok(())
+        let check = |entries: &DirEntries| entries.file(from).and(entries.check_dir(parent(to)));
+        self.change(to, DirChange::RenameFrom(from.to_owned()), check)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let mut tree = lock(&self.tree);
-        tree.seen.check_file(name)?;
-        tree.change(DirChange::Remove(name.to_owned()));
-        Ok(())
+        self.change(name, DirChange::Remove, |entries| entries.file(name).map(drop))
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        lock(&self.tree).change(DirChange::RemoveDir(dir.to_owned()));
-        Ok(())
+        self.change(dir, DirChange::Remove, |_| Ok(()))
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        let mut tree = lock(&self.tree);
-        tree.seen.check_dir(dir)?;
-        let DirTree { durable, pending, .. } = &mut *tree;
-        for change in pending.extract_if(.., |change| change.dir() == dir) {
-            durable.apply(&change);
-        }
+        let DirTree { visible, durable, pending } = &mut *lock(&self.0);
+        visible.check_dir(dir)?;
+        pending
+            .extract_if(.., |(name, _)| parent(name) == dir)
+            .for_each(|(name, change)| durable.apply(&name, &change));
         Ok(())
     }
 }
 
-/// The entries a reader sees, those that are durable, and what made the ones of the others. Both name the same files.
-#[derive(Debug, Default)]
+/// The entries of all directories, as a reader sees them and as a power loss would leave them.
+#[derive(Clone, Debug, Default)]
 struct DirTree {
-    seen: DirEntries,
+    visible: DirEntries,
     durable: DirEntries,
-    pending: Vec<DirChange>,
+    /// The changes that lead from `durable` to `visible`. A sync of the name's directory makes a change durable.
+    pending: Vec<(String, DirChange)>,
 }
 
-impl DirTree {
-    /// A disk whose entries and bytes are all durable.
-    fn settled(names: &DirEntries) -> DirTree {
-        let settle = |file: &MemoryFile| FileContent::stored(lock(&file.0).durable());
-        let seen = names.copy(&mut |file| Arc::new(MemoryFile(Mutex::new(settle(file)))));
-        DirTree { durable: seen.clone(), seen, pending: Vec::new() }
-    }
+/// A file, or `None` for a directory.
+type Inode = Option<Arc<Mutex<FileContent>>>;
 
-    /// The same, sharing nothing: a file that has several names here has them there.
-    fn copy(&self) -> DirTree {
-        let mut copies = BTreeMap::new();
-        let mut copy = |file: &Arc<MemoryFile>| {
-            let fresh = || Arc::new(MemoryFile(Mutex::new(lock(&file.0).clone())));
-            Arc::clone(copies.entry(Arc::as_ptr(file)).or_insert_with(fresh))
-        };
-        DirTree {
-            seen: self.seen.copy(&mut copy),
-            durable: self.durable.copy(&mut copy),
-            pending: self.pending.iter().map(|change| change.copy(&mut copy)).collect(),
-        }
-    }
-
-    fn change(&mut self, change: DirChange) {
-        self.seen.apply(&change);
-        self.pending.push(change);
-    }
-}
-
-/// Something done to a directory's entries.
 #[derive(Clone, Debug)]
 enum DirChange {
-    Create(String, Arc<MemoryFile>),
-    Rename(String, String),
-    Remove(String),
-    CreateDir(String),
-    RemoveDir(String),
+    Create(Inode),
+    RenameFrom(String),
+    /// Removes a file, or a directory with everything in it.
+    Remove,
 }
 
-impl DirChange {
-    /// The directory whose sync makes it durable.
-    fn dir(&self) -> &str {
-        match self {
-            DirChange::Create(name, _)
-            | DirChange::Rename(_, name)
-            | DirChange::Remove(name)
-            | DirChange::CreateDir(name)
-            | DirChange::RemoveDir(name) => parent(name),
-        }
-    }
-
-    fn copy(&self, copy: &mut dyn FnMut(&Arc<MemoryFile>) -> Arc<MemoryFile>) -> DirChange {
-        match self {
-            DirChange::Create(name, file) => DirChange::Create(name.clone(), copy(file)),
-            other => other.clone(),
-        }
-    }
-}
-
-/// The entries of all directories.
-#[derive(Clone, Debug)]
-struct DirEntries {
-    files: BTreeMap<String, Arc<MemoryFile>>,
-    dirs: BTreeSet<String>,
-}
-
-impl Default for DirEntries {
-    fn default() -> DirEntries {
-        DirEntries { files: BTreeMap::new(), dirs: BTreeSet::from([String::new()]) }
-    }
-}
+/// Files and directories by their full names. The root is implied.
+#[derive(Clone, Debug, Default)]
+struct DirEntries(BTreeMap<String, Inode>);
 
 impl DirEntries {
+    fn file(&self, name: &str) -> io::Result<Arc<Mutex<FileContent>>> {
+        self.0.get(name).cloned().flatten().ok_or(ErrorKind::NotFound.into())
+    }
+
     fn check_dir(&self, dir: &str) -> io::Result<()> {
-        if self.dirs.contains(dir) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
+        if dir.is_empty() || matches!(self.0.get(dir), Some(None)) { Ok(()) } else { Err(ErrorKind::NotFound.into()) }
     }
 
-    fn check_file(&self, name: &str) -> io::Result<()> {
-        if self.files.contains_key(name) { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
+    /// Checks that an entry `name` can be created.
+    fn check_free(&self, name: &str) -> io::Result<()> {
+        if self.0.contains_key(name) { Err(ErrorKind::AlreadyExists.into()) } else { self.check_dir(parent(name)) }
     }
 
-    /// Makes a change; one whose ground was lost has no effect.
-    fn apply(&mut self, change: &DirChange) {
-        match change {
-            DirChange::Create(name, file) => {
-                self.files.insert(name.clone(), Arc::clone(file));
-            }
-            DirChange::Rename(from, to) => {
-                if let Some(file) = self.files.remove(from) {
-                    self.files.insert(to.clone(), file);
-                }
-            }
-            DirChange::Remove(name) => {
-                self.files.remove(name);
-            }
-            DirChange::CreateDir(dir) => {
-                self.dirs.insert(dir.clone());
-            }
-            DirChange::RemoveDir(dir) => {
-                let below =
-                    |name: &str| name == dir || name.strip_prefix(&**dir).is_some_and(|rest| rest.starts_with('/'));
-                self.files.retain(|name, _| !below(name));
-                self.dirs.retain(|name| !below(name));
-            }
-        }
-    }
-
-    /// The same entries of copies of the files.
-    fn copy(&self, copy: &mut dyn FnMut(&Arc<MemoryFile>) -> Arc<MemoryFile>) -> DirEntries {
-        let files = self.files.iter().map(|(name, file)| (name.clone(), copy(file))).collect();
-        DirEntries { files, dirs: self.dirs.clone() }
-    }
-
-    /// Without the entries that cannot be reached from the top.
-    fn reachable(mut self) -> DirEntries {
-        let all = self.clone();
-        self.files.retain(|name, _| all.reaches(parent(name)));
-        self.dirs.retain(|dir| all.reaches(dir));
-        self
-    }
-
-    /// Whether `dir` and all above it are there.
-    fn reaches(&self, dir: &str) -> bool {
-        self.dirs.contains(dir) && (dir.is_empty() || self.reaches(parent(dir)))
+    /// Applies a change. A rename has no effect if a power loss has taken its source.
+    fn apply(&mut self, name: &str, change: &DirChange) {
+        let inode = match change {
+            DirChange::Create(inode) => Some(inode.clone()),
+            DirChange::RenameFrom(from) => self.0.remove(from),
+            DirChange::Remove => return self.0.retain(|other, _| other != name && !is_inside(other, name)),
+        };
+        self.0.extend(inode.map(|inode| (name.to_owned(), inode)));
     }
 }
 
-#[derive(Debug, Default)]
-struct MemoryFile(Mutex<FileContent>);
+/// Returns the directory part of `name`, which is `""` at the top.
+fn parent(name: &str) -> &str {
+    name.rsplit_once('/').map_or("", |(dir, _)| dir)
+}
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct FileContent {
     bytes: Vec<u8>,
-    /// How many of `bytes` a power loss leaves.
+    /// The number of `bytes` that survive a power loss.
     synced: usize,
-    /// Durable bytes behind those, cut off but not yet synced: a power loss brings them back.
+    /// Durable bytes that an unsynced truncation has cut off. A power loss brings them back.
     cut: Vec<u8>,
 }
 
 impl FileContent {
-    fn stored(bytes: Vec<u8>) -> FileContent {
-        FileContent { synced: bytes.len(), bytes, cut: Vec::new() }
-    }
-
     fn durable(&self) -> Vec<u8> {
-        let kept = self.bytes.get(..self.synced).unwrap_or_default();
-        [kept, &self.cut].concat()
+        [&self.bytes[..self.synced], &self.cut].concat()
     }
 }
 
-impl DiskFile for MemoryFile {
+fn synced_file(bytes: Vec<u8>) -> Arc<Mutex<FileContent>> {
+    Arc::new(Mutex::new(FileContent { synced: bytes.len(), bytes, cut: Vec::new() }))
+}
+
+impl DiskFile for Mutex<FileContent> {
     fn size(&self) -> io::Result<u64> {
-        Ok(lock(&self.0).bytes.len() as u64)
+        Ok(lock(self).bytes.len() as u64)
     }
 
     fn append(&self, bytes: &[u8]) -> io::Result<()> {
-        lock(&self.0).bytes.extend_from_slice(bytes);
+        lock(self).bytes.extend_from_slice(bytes);
         Ok(())
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        let content = lock(&self.0);
-        let wanted = usize::try_from(offset)
-            .ok()
-            .and_then(|start| content.bytes.get(start..)?.get(..buffer.len()))
-            .ok_or(io::ErrorKind::UnexpectedEof)?;
-        buffer.copy_from_slice(wanted);
+        let content = lock(self);
+        let bytes = usize::try_from(offset).ok().and_then(|start| content.bytes.get(start..)?.get(..buffer.len()));
+        buffer.copy_from_slice(bytes.ok_or(ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut content = lock(&self.0);
+        let mut content = lock(self);
         content.synced = content.bytes.len();
         content.cut.clear();
         Ok(())
     }
 
     fn truncate(&self, size: u64) -> io::Result<()> {
-        let mut content = lock(&self.0);
-        let size = usize::try_from(size).map_err(|_| io::ErrorKind::InvalidInput)?;
+        let mut content = lock(self);
+        let size = usize::try_from(size).map_err(|_| ErrorKind::InvalidInput)?;
         if size < content.synced {
-            let durable = content.durable();
-            content.cut = durable.get(size..).unwrap_or_default().to_vec();
+            content.cut = content.durable().split_off(size);
             content.synced = size;
         }
         content.bytes.resize(size, 0);

@@ -1,12 +1,12 @@
-//! Files as the log needs them: real ones, files in memory, and a wrapper that makes either fail.
+//! The file system as the log needs it: real files, files in memory, and a wrapper that injects faults into either.
 //!
-//! One handle appends, reads and syncs through `&self`, so that a sync never holds up an append. Names are relative
-//! to the disk's root and use `/` on every system. What an operation promises about a crash is stated here once;
-//! [`MemoryDisk`] models exactly that promise, so a test on it sees what a power loss may leave behind.
+//! A handle appends, reads and syncs through `&self`, so a sync never blocks an append. The traits state what each
+//! operation guarantees after a crash. [`MemoryDisk`] models exactly those guarantees, so a test can see everything
+//! that a power loss may leave behind.
 
 use std::io;
 
-use crate::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use crate::sync::Arc;
 
 mod faulty;
 mod memory;
@@ -21,11 +21,11 @@ mod tests;
 
 /// The files below one data directory. Names are relative and use `/`: `node1/00000000000000000001.wal`.
 pub trait Disk: Send + Sync + std::fmt::Debug {
-    /// A new, empty file; an error if the name is taken. Durable only after `sync_dir` of its directory.
+    /// Creates an empty file, or fails if the name is taken. The name is durable after `sync_dir` of its directory.
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
-    /// An existing file, for reading and for appending at its end.
+    /// Opens an existing file for reading and appending.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
-    /// Names directly inside `dir` (`""` is the data directory itself), sorted; directories end in `/`.
+    /// Returns the names directly inside `dir` (`""` is the data directory), sorted. Directories end in `/`.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Creates a directory; succeeds if it exists.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
@@ -37,28 +37,39 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     fn remove_dir_all(&self, dir: &str) -> io::Result<()>;
     /// Makes creations, renames and removals inside `dir` durable (nothing to do on systems that cannot).
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
+
+    /// Returns `true` if the data directory itself has an entry `name`.
+    fn contains(&self, name: &str) -> io::Result<bool> {
+        Ok(self.list("")?.iter().any(|found| found == name))
+    }
 }
 
-/// One open file.
+/// An open file.
 pub trait DiskFile: Send + Sync + std::fmt::Debug {
-    /// Bytes in the file.
+    /// Returns the file's length in bytes.
     fn size(&self) -> io::Result<u64>;
     /// Writes all of `bytes` at the end. On an error any prefix of them may have been written.
     fn append(&self, bytes: &[u8]) -> io::Result<()>;
-    /// Fills `buffer` from `offset`; an error (`UnexpectedEof`) when the file ends before.
+    /// Fills `buffer` from `offset`. Fails with `UnexpectedEof` if the file is too short.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
-    /// Makes everything appended or cut before the call durable.
+    /// Makes all earlier appends and truncations durable.
     fn sync(&self) -> io::Result<()>;
     /// Cuts the file to `size` bytes.
     fn truncate(&self, size: u64) -> io::Result<()>;
+
+    /// Reads `length` bytes from `offset` into a new vector.
+    fn read(&self, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; usize::try_from(length).map_err(|_| io::ErrorKind::OutOfMemory)?];
+        self.read_at(offset, &mut bytes).map(|()| bytes)
+    }
 }
 
-/// The directory part of `name`, `""` at the top.
-fn parent(name: &str) -> &str {
-    name.rsplit_once('/').map_or("", |(dir, _)| dir)
+/// Turns a `NotFound` error into `None`.
+pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    result.map(Some).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(None) } else { Err(error) })
 }
 
-/// Locks `mutex`, also after a panic elsewhere: every holder leaves the state behind it consistent at each step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+/// Returns `true` if `name` lies inside `dir`, at any depth.
+fn is_inside(name: &str, dir: &str) -> bool {
+    name.strip_prefix(dir).is_some_and(|rest| rest.starts_with('/'))
 }

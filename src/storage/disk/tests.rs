@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::types::rng::Rng;
 
 fn append(disk: &dyn Disk, name: &str, bytes: &[u8]) {
     disk.open(name).unwrap().append(bytes).unwrap();
@@ -345,12 +346,8 @@ fn a_torn_power_loss_leaves_some_of_the_rest() {
     for seed in 1..200_u64 {
         let (below, disk, file) = faulty();
         file.append(b"two").unwrap();
-        let mut state = seed;
-        disk.power_loss_torn(&mut || {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            state >> 33
-        })
-        .unwrap();
+        let mut rng = Rng::from_seed(seed);
+        disk.power_loss_torn(&mut || rng.next_u64()).unwrap();
         let bytes = below.dump()["a"].clone();
         assert!(bytes.starts_with(b"one ") && bytes.len() <= 7);
         outcomes.insert((bytes.len(), b"one two".starts_with(&bytes)));

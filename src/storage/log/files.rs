@@ -1,126 +1,147 @@
-//! The files of one node's directory: their names, and how a segment comes to be.
+//! The files in a node's directory: their names, listing them, and removing them.
 
+use std::io;
+
+use super::Log;
 use crate::storage::StorageError;
-use crate::storage::disk::{Disk, DiskFile};
-use crate::storage::record::{self, SegmentHeader};
-use crate::sync::Arc;
+use crate::storage::disk::{Disk, if_found};
 use crate::types::named_enum;
 
-/// A segment of the log, as it is on disk.
-#[derive(Clone, Debug)]
-pub(in crate::storage) struct Segment {
-    /// See [`Location`](super::Location).
-    pub(in crate::storage) ordinal: u32,
-    /// The file's name.
-    pub(in crate::storage) name: Arc<str>,
-    /// The file's header.
-    pub(in crate::storage) header: SegmentHeader,
-    /// Bytes in it, header included.
-    pub(in crate::storage) bytes: u32,
-}
-
-impl Segment {
-    /// Seeds the checksums of its records.
-    pub(in crate::storage) fn seed(&self) -> u64 {
-        record::seed(self.header.uid, self.header.first_sequence)
-    }
-}
-
-/// What a file in a node's directory is, by its name.
+/// The role of a file in a node's directory, judged by its name.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::storage) enum FileName {
+pub enum FileName {
     /// The segment that begins with this sequence number.
     Segment(u64),
-    /// A segment that was not finished: of no value.
+    /// An unfinished segment, which can be removed.
     Temporary,
-    /// A damaged file that `--recover prefix` put aside.
+    /// A damaged file that `--recover prefix` has set aside.
     SetAside,
-    /// Says what was lost, until that is noted in the log.
+    /// Marks a loss of data until a record in the log says so.
     Marker(LossMarker),
-    /// Says that the log here was removed, whatever is left of it.
+    /// Marks a log that is being removed.
     Removed,
 }
 
 named_enum! {
-    /// What a node lost.
+    /// The kind of data that a node has lost.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub(in crate::storage) enum LossMarker {
-        /// Writes that were not synced, with a power failure.
+    pub enum LossMarker {
+        /// Unsynced writes, in a power loss.
         Writes = "RECOVERING",
-        /// The end of its log, with `--recover prefix`: what was synced too, so also what it promised.
+        /// The end of its log, with `--recover prefix`. That includes synced records, and so its votes.
         Promises = "FORGETFUL",
     }
 }
 
 impl FileName {
-    /// `None` for a name that no file of a log has.
-    pub(in crate::storage) fn parse(name: &str) -> Option<FileName> {
-        if let Some(loss) = LossMarker::ALL.into_iter().find(|loss| loss.name() == name) {
-            return Some(FileName::Marker(loss));
-        }
-        if name == REMOVED {
-            return Some(FileName::Removed);
-        }
-        let (digits, rest) = name.split_at_checked(DIGITS)?;
-        if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-            return None;
-        }
+    /// Returns `None` for a name that no file of a log has.
+    pub fn parse(name: &str) -> Option<FileName> {
+        let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        let Some((digits, suffix)) = name.split_at_checked(DIGITS).filter(|(digits, _)| is_number(digits)) else {
+            let marker = LossMarker::ALL.into_iter().find(|loss| loss.name() == name);
+            return marker.map(FileName::Marker).or((name == REMOVED).then_some(FileName::Removed));
+        };
         let first = digits.parse().ok().filter(|first| *first > 0)?;
-        match rest {
+        match suffix {
             ".wal" => Some(FileName::Segment(first)),
             ".tmp" => Some(FileName::Temporary),
-            _ => {
-                let number = rest.strip_prefix(".wal.damaged-")?;
-                (!number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())).then_some(FileName::SetAside)
-            }
+            _ => is_number(suffix.strip_prefix(".wal.damaged-")?).then_some(FileName::SetAside),
         }
     }
 }
 
-/// The name of the segment that begins with the sequence number `first`.
-pub(in crate::storage) fn segment_name(directory: &str, first: u64) -> String {
+/// Returns the name of the segment that begins with the sequence number `first`.
+pub fn segment_name(directory: &str, first: u64) -> String {
     format!("{directory}/{first:0DIGITS$}.wal")
 }
 
-/// The name of that segment while it is being made.
-pub(in crate::storage) fn temporary_name(directory: &str, first: u64) -> String {
+/// Returns the name that this segment has while it is being written.
+pub fn temporary_name(directory: &str, first: u64) -> String {
     format!("{directory}/{first:0DIGITS$}.tmp")
 }
 
-/// The name that marks a directory until its log notes the loss.
-pub(in crate::storage) fn marker_name(directory: &str, loss: LossMarker) -> String {
+/// Returns the name of the marker file for `loss`.
+pub fn marker_name(directory: &str, loss: LossMarker) -> String {
     format!("{directory}/{}", loss.name())
 }
 
-/// The name that marks a directory whose log is being removed.
-pub(in crate::storage) fn removal_name(directory: &str) -> String {
+/// Returns the name of the file that marks a log as removed.
+pub fn removal_name(directory: &str) -> String {
     format!("{directory}/{REMOVED}")
 }
 
-/// Creates an empty segment. It gets its name only once its header is synced, so a segment without a whole header is
-/// damage and never the trace of a crash.
-pub(in crate::storage) fn create_segment(
-    disk: &dyn Disk,
-    directory: &str,
-    header: &SegmentHeader,
-) -> Result<(Arc<str>, Arc<dyn DiskFile>), StorageError> {
-    let temporary = temporary_name(directory, header.first_sequence);
-    let name = segment_name(directory, header.first_sequence);
-    let create = || {
-        let file = disk.create(&temporary)?;
-        file.append(&header.encode())?;
-        file.sync()?;
-        disk.rename(&temporary, &name)?;
-        // Without this a power loss could take the whole segment away after its records were acknowledged.
-        if !planted!(B29) {
-            disk.sync_dir(directory)?;
-        }
-        Ok(file)
-    };
-    let file = create().map_err(|error| StorageError::writing(&name, &error))?;
-    Ok((name.into(), file))
+/// The files in a node's directory, sorted by role. Names include the directory.
+#[derive(Debug, Default)]
+pub struct LogFiles {
+    /// The first sequence numbers of the segments, ascending.
+    pub segments: Vec<u64>,
+    pub temporaries: Vec<String>,
+    pub set_aside: Vec<String>,
+    /// The worst loss that a marker reports.
+    pub loss: Option<LossMarker>,
+    /// Files that no usable log has: foreign ones, and the marker of a removal.
+    pub unexpected: Vec<String>,
 }
 
-/// Digits of a sequence number in a file's name: enough for every `u64`, so names sort as numbers.
+impl LogFiles {
+    /// Lists `directory`. A missing directory has no files.
+    pub fn list(disk: &dyn Disk, directory: &str) -> Result<LogFiles, StorageError> {
+        let names = if_found(disk.list(directory)).map_err(|error| StorageError::reading(directory, 0, &error))?;
+        let mut files = LogFiles::default();
+        for name in names.unwrap_or_default() {
+            match FileName::parse(&name) {
+                Some(FileName::Segment(first)) => files.segments.push(first),
+                Some(FileName::Temporary) => files.temporaries.push(format!("{directory}/{name}")),
+                Some(FileName::SetAside) => files.set_aside.push(format!("{directory}/{name}")),
+                Some(FileName::Marker(loss)) => files.loss = files.loss.max(Some(loss)),
+                Some(FileName::Removed) | None => files.unexpected.push(format!("{directory}/{name}")),
+            }
+        }
+        Ok(files)
+    }
+}
+
+impl Log {
+    /// Returns `true` if `directory` holds a log, or anything else that [`Log::open`] has to judge.
+    ///
+    /// Temporary files, files that were set aside and the remains of a removal are no log: opening begins a new one.
+    pub fn exists(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
+        let LogFiles { segments, loss, unexpected, .. } = LogFiles::list(disk, directory)?;
+        let is_empty = segments.is_empty() && loss.is_none() && unexpected.is_empty();
+        Ok(!is_empty && !unexpected.contains(&removal_name(directory)))
+    }
+
+    /// Returns `true` if `directory` holds the remains of an interrupted removal.
+    pub fn is_removed(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
+        Ok(LogFiles::list(disk, directory)?.unexpected.contains(&removal_name(directory)))
+    }
+
+    /// Removes the log in `directory` and the directory itself, durably. Succeeds if there is none.
+    ///
+    /// The log must be closed. After an error or a crash it is either whole or marked as removed: a log that only lacks
+    /// some segments would be refused as damaged (E102). So a marker file is made durable first, and is removed last.
+    pub fn remove(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
+        remove(disk, directory).map_err(|error| StorageError::writing(directory, &error))
+    }
+}
+
+fn remove(disk: &dyn Disk, directory: &str) -> io::Result<()> {
+    if let Some(names) = if_found(disk.list(directory))? {
+        if !names.iter().any(|name| name == REMOVED) {
+            disk.create(&removal_name(directory))?;
+        }
+        // Also if the marker was there: the last attempt may have been killed before this line.
+        disk.sync_dir(directory)?;
+        names
+            .iter()
+            .filter(|name| *name != REMOVED)
+            .try_for_each(|name| disk.remove(&format!("{directory}/{name}")))?;
+        disk.sync_dir(directory)?;
+        disk.remove_dir_all(directory)?;
+    }
+    disk.sync_dir("")
+}
+
+/// The digits of a sequence number in a file name. Every `u64` fits, so names sort like numbers.
 const DIGITS: usize = 20;
 const REMOVED: &str = "REMOVED";

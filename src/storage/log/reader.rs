@@ -1,117 +1,90 @@
-//! Reading the records of one segment in order, through a window of bounded size.
-
-use std::io;
+//! Reads the records of one segment through a buffer of bounded size. Recovery, merging and the checkers use it.
 
 use super::Location;
-use super::files::Segment;
-use crate::storage::disk::DiskFile;
-use crate::storage::record::{self, HEADER_BYTES, Record, RecordError, RecordHeader};
+use super::segments::Segment;
+use crate::storage::StorageError;
+use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::record::{self, FRAME_BYTES, HEADER_BYTES, Record, RecordError, RecordHeader};
 use crate::sync::Arc;
 
-/// Reads a segment from its header to `bytes`.
+/// A buffered reader of one segment.
 #[derive(Debug)]
-pub(in crate::storage) struct SegmentReader {
+pub struct SegmentReader {
+    pub segment: Segment,
+    /// The offset of the record that [`SegmentReader::next`] reads.
+    pub offset: u32,
     file: Arc<dyn DiskFile>,
-    ordinal: u32,
-    seed: u64,
-    end: u32,
-    /// Where in the file the window begins.
-    base: u32,
-    window: Vec<u8>,
-    /// The record given last, in the window; the next one begins where it ends.
-    given: std::ops::Range<usize>,
+    buffer: Vec<u8>,
+    /// The offset in the file of the buffer's first byte.
+    buffer_offset: u32,
 }
 
-/// What comes next in a segment.
+/// The next item in a segment.
 #[derive(Debug)]
-pub(in crate::storage) enum ScanItem {
-    /// A valid record, and where it is.
+pub enum ScanItem {
     Record(Location, Record),
-    /// Bytes that are no record, from this offset on.
-    RecordError(u32, RecordError),
-    /// The end of the segment, exactly behind its last record.
+    /// Bytes that are not a valid record.
+    Invalid(RecordError),
+    /// The segment ends exactly after its last record.
     End,
 }
 
 impl SegmentReader {
-    pub(in crate::storage) fn new(file: Arc<dyn DiskFile>, segment: &Segment) -> SegmentReader {
-        SegmentReader {
-            file,
-            ordinal: segment.ordinal,
-            seed: segment.seed(),
-            end: segment.bytes,
-            base: HEADER_BYTES as u32,
-            window: Vec::new(),
-            given: 0..0,
-        }
+    /// Opens the segment's file by its name, at the first record.
+    pub fn open(disk: &dyn Disk, segment: Segment) -> Result<SegmentReader, StorageError> {
+        let file = segment.open(disk)?;
+        Ok(SegmentReader { segment, offset: HEADER_BYTES as u32, file, buffer: Vec::new(), buffer_offset: 0 })
     }
 
-    /// Makes a new scanner begin with the record at `offset`.
-    pub(super) fn starting_at(self, offset: u32) -> SegmentReader {
-        SegmentReader { base: offset, ..self }
-    }
-
-    /// The offset in the file of what `next` will look at.
-    pub(in crate::storage) fn offset(&self) -> u32 {
-        self.base + self.given.end as u32
-    }
-
-    /// The next record. After a flaw or the end, gives the same again.
-    pub(in crate::storage) fn next(&mut self) -> io::Result<ScanItem> {
-        let offset = self.offset();
-        if offset >= self.end {
+    /// Reads the next item. The reader does not move past invalid bytes.
+    pub fn next(&mut self) -> Result<ScanItem, StorageError> {
+        let (segment, seed, offset) = (self.segment.ordinal, self.segment.seed, self.offset);
+        if offset >= self.segment.bytes {
             return Ok(ScanItem::End);
         }
-        self.fill(record::FRAME_BYTES)?;
-        let Some(frame) = RecordHeader::read(self.ahead()) else {
-            return Ok(ScanItem::RecordError(offset, RecordError::CutOff));
+        let header = RecordHeader::read(self.bytes(offset, FRAME_BYTES, SCAN_BYTES)?);
+        let length = header.and_then(|header| header.checked_length()).unwrap_or(FRAME_BYTES);
+        let (record, length) = match record::decode(self.bytes(offset, length, SCAN_BYTES)?, seed) {
+            Ok((record, length)) => (record, length as u32),
+            Err(error) => return Ok(ScanItem::Invalid(error)),
         };
-        let Some(length) = frame.checked_length() else {
-            return Ok(ScanItem::RecordError(offset, RecordError::Length));
-        };
-        if length > (self.end - offset) as usize {
-            return Ok(ScanItem::RecordError(offset, RecordError::CutOff));
-        }
-        self.fill(length)?;
-        match record::decode(self.ahead(), self.seed) {
-            Ok((record, length)) => {
-                self.given = self.given.end..self.given.end + length;
-                let at = Location { segment: self.ordinal, offset, length: length as u32 };
-                Ok(ScanItem::Record(at, record))
-            }
-            Err(flaw) => Ok(ScanItem::RecordError(offset, flaw)),
-        }
+        self.offset += length;
+        Ok(ScanItem::Record(Location { segment, offset, length }, record))
     }
 
-    /// Everything from `offset` to the end of the segment.
-    pub(in crate::storage) fn rest(&self, offset: u32) -> io::Result<Vec<u8>> {
-        let mut rest = vec![0; self.end.saturating_sub(offset) as usize];
-        self.file.read_at(offset.into(), &mut rest)?;
-        Ok(rest)
+    /// Reads everything from the reader's offset to the end of the segment.
+    pub fn rest(&self) -> Result<Vec<u8>, StorageError> {
+        let rest = self.file.read(self.offset.into(), (self.segment.bytes - self.offset).into());
+        rest.map_err(|error| StorageError::reading(&self.segment.name, self.offset, &error))
     }
 
-    /// What is in the window behind the record given last.
-    fn ahead(&self) -> &[u8] {
-        self.window.get(self.given.end..).unwrap_or_default()
+    /// Appends the bytes of the record at `at` to `output`, and verifies their checksum.
+    pub fn copy(&mut self, at: Location, output: &mut Vec<u8>) -> Result<(), StorageError> {
+        let seed = self.segment.seed;
+        let bytes = self.bytes(at.offset, at.length as usize, COPY_BYTES)?;
+        let verified = record::verify(bytes, seed).map(|()| output.extend_from_slice(bytes));
+        verified.map_err(|error| StorageError::damaged(&self.segment.name, at.offset, error))
     }
 
-    /// Has at least `count` bytes ahead, or all there are.
-    fn fill(&mut self, count: usize) -> io::Result<()> {
-        let there = self.window.len() - self.given.end;
-        if there >= count {
-            return Ok(());
+    /// Returns `length` bytes from `offset`, or fewer at the end of the segment. A refill reads `read_ahead` or more.
+    fn bytes(&mut self, offset: u32, length: usize, read_ahead: usize) -> Result<&[u8], StorageError> {
+        let remaining = self.segment.bytes.saturating_sub(offset) as usize;
+        let length = length.min(remaining);
+        // For an offset before the buffer this wraps, so nothing of the buffer is kept.
+        let mut start = (offset.wrapping_sub(self.buffer_offset) as usize).min(self.buffer.len());
+        let buffered = self.buffer.len() - start;
+        if buffered < length {
+            self.buffer.copy_within(start.., 0);
+            self.buffer.resize(length.max(read_ahead).min(remaining), 0);
+            (self.buffer_offset, start) = (offset, 0);
+            let read = self.file.read_at(u64::from(offset) + buffered as u64, &mut self.buffer[buffered..]);
+            read.map_err(|error| StorageError::reading(&self.segment.name, offset, &error))?;
         }
-        self.base = self.offset();
-        self.window.drain(..self.given.end);
-        self.given = 0..0;
-        let left = (self.end - self.base) as usize;
-        let wanted = count.max(WINDOW_BYTES).min(left);
-        self.window.resize(wanted.max(there), 0);
-        let (_, missing) = self.window.split_at_mut(there);
-        self.file.read_at(u64::from(self.base) + there as u64, missing)
+        Ok(&self.buffer[start..start + length])
     }
 }
 
-/// Bytes read at once: large enough that the cost of a read does not show, small beside a segment. A longer record
-/// widens the window for itself.
-const WINDOW_BYTES: usize = 1 << 20;
+/// The read-ahead of a scan: large enough to hide the cost of a read, and small compared to a segment.
+const SCAN_BYTES: usize = 1 << 20;
+/// The read-ahead of a merge: some dozens of small records if it copies most, and little waste if it copies few.
+const COPY_BYTES: usize = 4 << 10;

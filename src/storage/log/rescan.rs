@@ -1,98 +1,95 @@
-//! Reading a log again while it is open, as the next start would read it: for checkers.
-//!
-//! The handles that are open tell nothing of the names: a file that was removed, renamed or replaced behind our back
-//! is still whole through them. So the directory is listed, and every segment opened by its name, its header and
-//! length compared with what was written. What is staged and not yet written is no part of it.
-//!
-//! Differences that the next start would not refuse, a `RECOVERING`, a `FORGETFUL` or a `.tmp` that appeared, are none.
+//! Reads a log's files by their names, as the next start would. Checkers and the recorder use this.
 
-use std::collections::BTreeSet;
-use std::io;
-
-use super::files::{self, FileName, Segment};
+use super::files::{self, LogFiles};
 use super::reader::{ScanItem, SegmentReader};
-use super::{Location, Log, SegmentInfo};
+use super::segments::Segment;
+use super::{Location, Log, LogIdentity};
 use crate::storage::StorageError;
+use crate::storage::disk::Disk;
 use crate::storage::record::Record;
-use crate::storage::recovery::read_header;
 
 impl Log {
-    /// Feeds every written record in order to `visit`, as [`Log::open`] does. The caller sees to it that nothing is
-    /// committed or merged meanwhile. Reads every segment through a bounded window; an error is a file that is missing,
-    /// not the log's, or not as it was written, or a record that is damaged or cannot be read. It names the file.
+    /// Passes every written record to `visit`, in order. Nothing may be committed or merged meanwhile.
+    ///
+    /// An open handle still reads a file that was removed or replaced. So this lists the directory, opens each segment
+    /// by its name, and compares its header and length with what was written.
+    ///
+    /// # Errors
+    /// Names the first file that is missing, foreign, unreadable or not as it was written. Temporary files and loss
+    /// markers are no error, because the next start accepts them.
     pub fn scan(&self, visit: &mut dyn FnMut(Location, Record)) -> Result<(), StorageError> {
-        let names = self.segment_names()?;
-        let mut known = BTreeSet::new();
-        for info in self.segments() {
-            let Some(segment) = self.segments.get(info.segment) else {
-                let directory = self.identity.directory.clone();
-                return Err(StorageError::SegmentReplaced { directory, segment: info.segment });
-            };
-            let first = segment.header.first_sequence;
-            if !names.contains(&first) {
-                return Err(damaged(&segment.name, 0, "it is not there"));
-            }
-            known.insert(first);
-            self.scan_segment(&Segment { bytes: info.bytes, ..segment }, info, visit)?;
-        }
-        let stranger = names.difference(&known).next();
-        stranger.map_or(Ok(()), |first| {
-            let name = files::segment_name(&self.identity.directory, *first);
-            Err(damaged(&name, 0, "the log has no such segment"))
-        })
-    }
-
-    /// The first sequence numbers of the segments in the directory, by their names.
-    fn segment_names(&self) -> Result<BTreeSet<u64>, StorageError> {
         let directory = &self.identity.directory;
-        let names = match self.disk.list(directory) {
-            // Each of its files will be missing, and is named then.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            names => names.map_err(|error| StorageError::reading(directory, 0, &error))?,
-        };
-        let mut segments = BTreeSet::new();
-        for name in names {
-            match FileName::parse(&name) {
-                Some(FileName::Segment(first)) => drop(segments.insert(first)),
-                Some(FileName::Temporary | FileName::SetAside | FileName::Marker(_)) => {}
-                Some(FileName::Removed) => {
-                    return Err(damaged(&files::removal_name(directory), 0, "it says that the log was removed"));
+        let LogFiles { segments: mut unread, unexpected, .. } = LogFiles::list(&*self.disk, directory)?;
+        match unexpected.into_iter().next() {
+            Some(file) if file == files::removal_name(directory) => {
+                return Err(StorageError::damaged(&file, 0, "it says that the log was removed"));
+            }
+            Some(file) => return Err(StorageError::Foreign { file }),
+            None => {}
+        }
+        for info in self.segments() {
+            let Segment { name, header, .. } = self.segment(info.segment)?;
+            let damaged = |offset, why: &str| StorageError::damaged(&name, offset, why);
+            unread.remove(unread.binary_search(&header.first_sequence).map_err(|_| damaged(0, "it is not there"))?);
+            let found = Segment::load(&*self.disk, &self.identity, info.segment, header.first_sequence)??;
+            if found.header != header {
+                return Err(damaged(0, "the header is not what was written"));
+            }
+            if found.bytes != info.bytes {
+                let why = format!("it has {} bytes, of {} that were written", found.bytes, info.bytes);
+                return Err(damaged(found.bytes.min(info.bytes), &why));
+            }
+            let mut reader = SegmentReader::open(&*self.disk, found)?;
+            loop {
+                match reader.next()? {
+                    ScanItem::Record(at, record) => visit(at, record),
+                    ScanItem::Invalid(error) => return Err(damaged(reader.offset, &error.to_string())),
+                    ScanItem::End => break,
                 }
-                None => return Err(StorageError::Foreign { file: format!("{directory}/{name}") }),
             }
         }
-        Ok(segments)
-    }
-
-    /// Opens `segment` by its name, compares it with what was written, and reads its records.
-    fn scan_segment(
-        &self,
-        segment: &Segment,
-        info: SegmentInfo,
-        visit: &mut dyn FnMut(Location, Record),
-    ) -> Result<(), StorageError> {
-        let name = &segment.name;
-        let found = read_header(&*self.disk, &self.identity, segment.ordinal, segment.header.first_sequence)??;
-        if found.header != segment.header {
-            return Err(damaged(name, 0, "the header is not what was written"));
-        }
-        if found.bytes != info.bytes {
-            let why = format!("it has {} bytes, of {} that were written", found.bytes, info.bytes);
-            return Err(damaged(name, found.bytes.min(info.bytes), &why));
-        }
-        let opened = self.disk.open(name).map_err(|error| StorageError::reading(name, 0, &error))?;
-        let mut scanner = SegmentReader::new(opened, segment);
-        loop {
-            let offset = scanner.offset();
-            match scanner.next().map_err(|error| StorageError::reading(name, u64::from(offset), &error))? {
-                ScanItem::Record(at, record) => visit(at, record),
-                ScanItem::RecordError(_, flaw) => return Err(damaged(name, offset, &flaw.to_string())),
-                ScanItem::End => return Ok(()),
-            }
-        }
+        let unknown = unread.first().map(|first| files::segment_name(directory, *first));
+        unknown.map_or(Ok(()), |name| Err(StorageError::damaged(&name, 0, "the log has no such segment")))
     }
 }
 
-fn damaged(file: &str, offset: u32, why: &str) -> StorageError {
-    StorageError::Damaged { file: file.to_owned(), offset: u64::from(offset), why: why.to_owned() }
+/// Follows the files of a log from outside, like `tail -f`. It writes nothing, and the log need not be open.
+///
+/// It sees no staged records, and stops at the first invalid bytes. It does not notice a change to bytes that it has
+/// read already, so use a new follower after a crash.
+#[derive(Debug, Default)]
+pub struct LogFollower {
+    /// The segments, each with the length that was read.
+    read: Vec<Segment>,
+}
+
+impl LogFollower {
+    /// Passes the records since the last call to `visit`, and returns `true`.
+    ///
+    /// In the first call and after a merge it starts at the first record instead, and returns `false`.
+    pub fn read(&mut self, disk: &dyn Disk, identity: &LogIdentity, visit: &mut dyn FnMut(Record)) -> bool {
+        let mut segments: Vec<Segment> = Vec::new();
+        for first in LogFiles::list(disk, &identity.directory).unwrap_or_default().segments {
+            // A crash can leave the inputs of a merge beside its output.
+            if segments.last().and_then(|last| last.header.merged_upto) < Some(first) {
+                let Ok(Ok(segment)) = Segment::load(disk, identity, 0, first) else { break };
+                segments.push(segment);
+            }
+        }
+        let known = std::mem::take(&mut self.read);
+        let continues = (1..=segments.len()).contains(&known.len())
+            && known.iter().zip(&segments).all(|(old, new)| old.header == new.header && old.bytes <= new.bytes);
+        for (index, segment) in segments.into_iter().enumerate() {
+            let Ok(mut reader) = SegmentReader::open(disk, segment) else { break };
+            reader.offset = known.get(index).filter(|_| continues).map_or(reader.offset, |old| old.bytes);
+            while let Ok(ScanItem::Record(_, record)) = reader.next() {
+                visit(record);
+            }
+            self.read.push(Segment { bytes: reader.offset, ..reader.segment });
+            if reader.offset < reader.segment.bytes {
+                break;
+            }
+        }
+        continues
+    }
 }

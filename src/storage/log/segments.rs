@@ -1,170 +1,139 @@
-//! Which segments there are, and a bounded number of open files to read them.
+//! A segment file, and the set of a log's segments with a bounded number of open files.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
-use super::files::Segment;
-use super::{LogPosition, SegmentInfo, lock};
+use super::{Location, LogIdentity, LogPosition, files};
 use crate::storage::StorageError;
 use crate::storage::disk::{Disk, DiskFile};
-use crate::sync::{Arc, Mutex};
+use crate::storage::record::{self, FORMAT_VERSION, HEADER_BYTES, HeaderError, SegmentHeader};
+use crate::sync::Arc;
 
-/// The segments of one log, by ordinal.
-#[derive(Debug, Default)]
-pub(super) struct Segments {
-    table: Mutex<SegmentMap>,
+/// One file of the log.
+#[derive(Clone, Debug)]
+pub struct Segment {
+    /// The segment's number in this process: see [`Location`].
+    pub ordinal: u32,
+    pub name: Arc<str>,
+    pub header: SegmentHeader,
+    /// The seed of its records' checksums.
+    pub seed: u64,
+    /// Its length, including the header.
+    pub bytes: u32,
 }
 
-/// A segment opened for reading.
-#[derive(Debug)]
-pub(super) struct OpenSegment {
-    pub(super) name: Arc<str>,
-    pub(super) seed: u64,
-    pub(super) file: Arc<dyn DiskFile>,
-}
-
-impl Segments {
-    pub(super) fn new(segments: impl IntoIterator<Item = Segment>) -> Segments {
-        let opened = Segments::default();
-        segments.into_iter().for_each(|segment| opened.insert(segment, None));
-        opened
+impl Segment {
+    /// Describes a segment without records. No file is created.
+    pub fn new(directory: &str, ordinal: u32, header: SegmentHeader) -> Segment {
+        let name = files::segment_name(directory, header.first_sequence).into();
+        let seed = record::seed(header.uid, header.first_sequence);
+        Segment { ordinal, name, header, seed, bytes: HEADER_BYTES as u32 }
     }
 
-    /// Adds a segment, with its file if it is open already.
-    pub(super) fn insert(&self, segment: Segment, file: Option<Arc<dyn DiskFile>>) {
-        let mut table = lock(&self.table);
-        let seed = segment.seed();
-        let ordinal = segment.ordinal;
-        table.entries.insert(ordinal, SegmentEntry { segment, seed, file: None, used: 0 });
-        if let Some(file) = file {
-            table.keep_open(ordinal, file);
-        }
-    }
-
-    /// Notes how long a segment has become.
-    pub(super) fn set_bytes(&self, ordinal: u32, bytes: u32) {
-        if let Some(entry) = lock(&self.table).entries.get_mut(&ordinal) {
-            entry.segment.bytes = bytes;
-        }
-    }
-
-    /// Notes that a segment's file has a new name.
-    pub(super) fn set_name(&self, ordinal: u32, name: &str) {
-        if let Some(entry) = lock(&self.table).entries.get_mut(&ordinal) {
-            entry.segment.name = name.into();
-        }
-    }
-
-    pub(super) fn remove(&self, ordinal: u32) {
-        let mut table = lock(&self.table);
-        if table.entries.remove(&ordinal).is_some_and(|entry| entry.file.is_some()) {
-            table.open -= 1;
-        }
-    }
-
-    /// How many files are open.
-    #[cfg(test)]
-    pub(super) fn open_files(&self) -> usize {
-        lock(&self.table).open
-    }
-
-    pub(super) fn get(&self, ordinal: u32) -> Option<Segment> {
-        lock(&self.table).entries.get(&ordinal).map(|entry| entry.segment.clone())
-    }
-
-    /// The last sequence number before the segment that follows `ordinal`; `None` when none follows.
-    pub(super) fn last_sequence(&self, ordinal: u32) -> Option<u64> {
-        let table = lock(&self.table);
-        let follower = table.entries.range((Bound::Excluded(ordinal), Bound::Unbounded)).next();
-        follower.map(|(_, entry)| entry.segment.header.previous_last)
-    }
-
-    /// The segments in order. The last one takes appends; `written` is how far they have come.
-    pub(super) fn infos(&self, written: LogPosition) -> Vec<SegmentInfo> {
-        let table = lock(&self.table);
-        let active = table.entries.keys().next_back().copied();
-        let info = |(ordinal, entry): (&u32, &SegmentEntry)| {
-            let growing = written.segment() == *ordinal;
-            let bytes = if growing { written.offset() } else { entry.segment.bytes };
-            SegmentInfo { segment: *ordinal, bytes, closed: Some(*ordinal) != active }
-        };
-        table.entries.iter().map(info).collect()
-    }
-
-    /// Opens a segment, or uses the file that is open; `None` when there is no such segment (any more).
-    pub(super) fn open(&self, disk: &dyn Disk, ordinal: u32) -> Result<Option<OpenSegment>, StorageError> {
-        let mut refused = None;
-        for _ in 0..OPEN_ATTEMPTS {
-            let (name, seed) = {
-                let mut table = lock(&self.table);
-                if let Some(file) = table.opened(ordinal) {
-                    return Ok(Some(file));
-                }
-                match table.entries.get(&ordinal) {
-                    Some(entry) => (Arc::clone(&entry.segment.name), entry.seed),
-                    None => return Ok(None),
-                }
-            };
-            // Not under the lock: opening a file must not hold up readers of the others.
-            match disk.open(&name) {
-                Ok(file) => {
-                    lock(&self.table).keep_open(ordinal, Arc::clone(&file));
-                    return Ok(Some(OpenSegment { name, seed, file }));
-                }
-                Err(error) => refused = Some(StorageError::reading(&name, 0, &error)),
+    /// Reads the header and the length of the segment that begins with the sequence number `first`.
+    ///
+    /// # Errors
+    /// The inner error is damage, which `--recover prefix` may set aside. After the outer one nobody may touch the file.
+    pub fn load(
+        disk: &dyn Disk,
+        identity: &LogIdentity,
+        ordinal: u32,
+        first: u64,
+    ) -> Result<Result<Segment, StorageError>, StorageError> {
+        let file = files::segment_name(&identity.directory, first);
+        let start = disk.open(&file).and_then(|opened| {
+            let size = opened.size()?;
+            Ok((size, opened.read(0, size.min(HEADER_BYTES as u64))?))
+        });
+        let (size, bytes) = start.map_err(|error| StorageError::reading(&file, 0, &error))?;
+        let why = match (SegmentHeader::decode(&bytes), u32::try_from(size)) {
+            (Err(HeaderError::Foreign), _) => return Err(StorageError::Foreign { file }),
+            (Err(HeaderError::Newer(found)), _) => {
+                return Err(StorageError::Newer { file, found, known: FORMAT_VERSION });
             }
-        }
-        refused.map_or(Ok(None), Err)
+            (Ok(SegmentHeader { uid: found, .. }), _) if found != identity.uid => {
+                return Err(StorageError::OtherNode { file, found, expected: identity.uid });
+            }
+            (Err(HeaderError::Damaged), _) => "the header is not what was written",
+            (Ok(header), _) if header.first_sequence != first => "the header is that of another segment",
+            (Ok(_), Err(_)) => "the file is too long",
+            (Ok(header), Ok(bytes)) => {
+                return Ok(Ok(Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) }));
+            }
+        };
+        Ok(Err(StorageError::damaged(&file, 0, why)))
+    }
+
+    /// Creates the file. It gets its name only after its header is synced, so a bad header is damage, never a crash.
+    pub fn create(&self, disk: &dyn Disk, directory: &str) -> Result<Arc<dyn DiskFile>, StorageError> {
+        let temporary = files::temporary_name(directory, self.header.first_sequence);
+        let created = disk.create(&temporary).and_then(|file| {
+            file.append(&self.header.encode())?;
+            file.sync()?;
+            disk.rename(&temporary, &self.name)?;
+            // Without this a power loss could take the whole segment away after its records were acknowledged.
+            if !planted!(B29) {
+                disk.sync_dir(directory)?;
+            }
+            Ok(file)
+        });
+        created.map_err(|error| StorageError::writing(&self.name, &error))
+    }
+
+    /// Opens the file for reading.
+    pub fn open(&self, disk: &dyn Disk) -> Result<Arc<dyn DiskFile>, StorageError> {
+        disk.open(&self.name).map_err(|error| StorageError::reading(&self.name, 0, &error))
+    }
+
+    /// Extends the segment by a record of `length` bytes, and returns the record's location.
+    pub fn allocate(&mut self, length: u32) -> Location {
+        let at = Location { segment: self.ordinal, offset: self.bytes, length };
+        self.bytes += length;
+        at
+    }
+
+    /// Returns the position after its last record.
+    pub fn end(&self) -> LogPosition {
+        LogPosition::new(self.ordinal, self.bytes)
     }
 }
 
-#[derive(Debug, Default)]
-struct SegmentMap {
-    entries: BTreeMap<u32, SegmentEntry>,
-    /// Entries with a file.
-    open: usize,
-    /// Counts uses, to know the least recent one.
-    clock: u64,
-}
-
+/// The segments of one log.
 #[derive(Debug)]
-struct SegmentEntry {
-    segment: Segment,
-    seed: u64,
-    file: Option<Arc<dyn DiskFile>>,
-    used: u64,
+pub struct SegmentMap {
+    /// All segments by ordinal. The last one takes appends, so its length here is out of date.
+    pub all: BTreeMap<u32, Segment>,
+    /// The open files by ordinal, the most recently used last.
+    pub files: Vec<(u32, Arc<dyn DiskFile>)>,
 }
 
 impl SegmentMap {
-    fn opened(&mut self, ordinal: u32) -> Option<OpenSegment> {
-        self.clock += 1;
-        let entry = self.entries.get_mut(&ordinal)?;
-        let file = entry.file.clone()?;
-        entry.used = self.clock;
-        Some(OpenSegment { name: Arc::clone(&entry.segment.name), seed: entry.seed, file })
+    /// Adds a segment with its open file.
+    pub fn insert(&mut self, segment: &Segment, file: &Arc<dyn DiskFile>) {
+        self.all.insert(segment.ordinal, segment.clone());
+        self.keep_open(segment.ordinal, file);
     }
 
-    /// Keeps `file` open, closing the one that was used least recently if there are too many.
-    fn keep_open(&mut self, ordinal: u32, file: Arc<dyn DiskFile>) {
-        self.clock += 1;
-        let Some(entry) = self.entries.get_mut(&ordinal) else { return };
-        entry.used = self.clock;
-        if entry.file.replace(file).is_none() {
-            self.open += 1;
-        }
-        if self.open > MAX_OPEN_FILES {
-            let idle = self.entries.values_mut().filter(|entry| entry.file.is_some()).min_by_key(|entry| entry.used);
-            if let Some(entry) = idle {
-                entry.file = None;
-                self.open -= 1;
-            }
+    /// Forgets a segment and closes its file.
+    pub fn remove(&mut self, ordinal: u32) {
+        self.all.remove(&ordinal);
+        self.files.retain(|(open, _)| *open != ordinal);
+    }
+
+    /// Returns a segment's file if it is open, and marks it as the most recently used.
+    pub fn file(&mut self, ordinal: u32) -> Option<Arc<dyn DiskFile>> {
+        let index = self.files.iter().rposition(|(open, _)| *open == ordinal)?;
+        self.files[index..].rotate_left(1);
+        self.files.last().map(|(_, file)| Arc::clone(file))
+    }
+
+    /// Keeps `file` open, unless its segment is gone. Closes the least recently used file if there are too many.
+    pub fn keep_open(&mut self, ordinal: u32, file: &Arc<dyn DiskFile>) {
+        if self.all.contains_key(&ordinal) && self.file(ordinal).is_none() {
+            self.files.push((ordinal, Arc::clone(file)));
+            self.files.drain(..self.files.len().saturating_sub(MAX_OPEN_FILES));
         }
     }
 }
 
-/// Files open for reading, per log: 4 GiB of full segments without reopening, and far below the usual limit of 1,024
-/// open files even with a dozen nodes in one process.
+/// The open files of one log: 4 GiB of full segments. A dozen nodes in one process stay below the usual limit of 1,024.
 const MAX_OPEN_FILES: usize = 64;
-
-/// A merge may rename a file between looking up its name and opening it: the second attempt finds the new name.
-const OPEN_ATTEMPTS: usize = 2;

@@ -7,6 +7,7 @@ use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy};
 use crate::storage::StorageError;
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
 use crate::storage::record::{Body, Record};
+use crate::types::rng::Rng;
 use crate::types::{Entry, Key, NodeId, Time, Token, TokenRange, Version};
 
 pub(in crate::storage) const UID: u64 = 0x0123_4567_89ab_cdef;
@@ -14,7 +15,7 @@ pub(in crate::storage) const EFFECTS: [CrashEffect; 3] = [CrashEffect::Nothing, 
 pub(in crate::storage) const POLICIES: [SyncPolicy; 3] = [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never];
 
 /// A log that was opened, and what it replayed.
-pub(in crate::storage) type Opened = (Log, LogRecovery, Vec<(Location, Record)>);
+pub(in crate::storage) type OpenedLog = (Log, LogRecovery, Vec<(Location, Record)>);
 
 pub(in crate::storage) fn identity() -> LogIdentity {
     LogIdentity { directory: "node1".to_owned(), uid: UID }
@@ -51,11 +52,11 @@ pub(in crate::storage) fn all_bodies(count: u64) -> Vec<Body> {
 }
 
 /// Opens the log on `disk`.
-pub(in crate::storage) fn open(disk: &MemoryDisk, options: LogOptions) -> Result<Opened, StorageError> {
+pub(in crate::storage) fn open(disk: &MemoryDisk, options: LogOptions) -> Result<OpenedLog, StorageError> {
     open_on(Arc::new(disk.clone()), options)
 }
 
-pub(in crate::storage) fn open_on(disk: Arc<dyn Disk>, options: LogOptions) -> Result<Opened, StorageError> {
+pub(in crate::storage) fn open_on(disk: Arc<dyn Disk>, options: LogOptions) -> Result<OpenedLog, StorageError> {
     let mut replayed = Vec::new();
     let (log, recovered) = Log::open(disk, identity(), options, &mut |at, record| replayed.push((at, record)))?;
     Ok((log, recovered, replayed))
@@ -165,13 +166,8 @@ pub(in crate::storage) fn crash_states<T, U>(
     states
 }
 
-/// A stream of random numbers from a seed: SplitMix64 (Steele, Lea and Flood, 2014).
-pub(in crate::storage) fn split_mix(mut state: u64) -> impl FnMut() -> u64 {
-    move || {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = state;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
+/// Returns a stream of random numbers.
+pub(in crate::storage) fn random_stream(seed: u64) -> impl FnMut() -> u64 {
+    let mut rng = Rng::from_seed(seed);
+    move || rng.next_u64()
 }

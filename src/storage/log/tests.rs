@@ -1,11 +1,14 @@
 //! The log on disks in memory: order, rolls, group commit, policies, failures.
 
+use super::files::FileName;
 use super::testing::{
     POLICIES, all_bodies, bodies, body, crash_everywhere, crash_states, durable, images, open, open_on, options,
-    split_mix, written,
+    random_stream, written,
 };
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
+use crate::storage::record::{Body, HEADER_BYTES};
+use crate::types::Epoch;
 
 mod crash;
 mod merging;
@@ -195,7 +198,7 @@ fn many_segments_are_read_with_few_open_files() {
             assert_eq!(log.read(*at).unwrap(), *record);
         }
     }
-    assert_eq!(log.segments.open_files(), 64);
+    assert_eq!(lock(&log.segments).files.len(), 64);
 }
 
 #[test]

@@ -1,125 +1,215 @@
-//! Writing what is staged, and syncing it.
+//! The write path: staging records in a buffer, writing the buffer, and syncing.
 
-use super::files::{self, Segment};
-use super::staging::Roll;
-use super::{HEADER_BYTES, Log, LogPosition, lock};
-use crate::storage::StorageError;
+use std::mem;
+
+use super::segments::Segment;
+use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPolicy};
 use crate::storage::disk::DiskFile;
+use crate::storage::record::{self, Body, HEADER_BYTES, MAX_RECORD_BYTES, SegmentHeader};
+use crate::storage::{StorageError, lock, try_lock};
 use crate::sync::Arc;
 use crate::sync::atomic::Ordering;
+use crate::types::{Epoch, Time};
 
-/// The end of the log on disk. Whoever has it may write.
+/// Records that have a sequence number and a location, but are not written yet.
 #[derive(Debug)]
-pub(super) struct LogWriter {
-    written: WrittenEnd,
-    /// The buffer that is not being staged into.
-    spare: Vec<u8>,
+pub struct Staging {
+    pub batch: StagedBatch,
+    /// The segment that takes the next record. Its length includes the staged records.
+    pub segment: Segment,
+    pub last_sequence: u64,
+    /// If `true`, the next record begins a new segment.
+    pub is_full: bool,
 }
 
-/// How far the log is written, and the file it is being written to.
+/// The bytes of the next write.
+#[derive(Debug, Default)]
+pub struct StagedBatch {
+    bytes: Vec<u8>,
+    /// New segments, each with the index in `bytes` at which it begins.
+    rolls: Vec<(usize, Segment)>,
+}
+
+/// The right to write to the log.
+#[derive(Debug)]
+pub struct LogWriter {
+    pub end: WrittenEnd,
+    /// An empty buffer, to swap with the one that is being staged into.
+    pub spare: Vec<u8>,
+}
+
+/// The end of the written log: its last segment and its last record.
 #[derive(Clone, Debug)]
-pub(super) struct WrittenEnd {
-    name: Arc<str>,
-    file: Arc<dyn DiskFile>,
-    position: LogPosition,
-    last_sequence: u64,
-}
-
-impl LogWriter {
-    pub(super) fn new(active: &Segment, file: Arc<dyn DiskFile>, last_sequence: u64) -> LogWriter {
-        let position = LogPosition::new(active.ordinal, active.bytes);
-        LogWriter {
-            written: WrittenEnd { name: Arc::clone(&active.name), file, position, last_sequence },
-            spare: Vec::new(),
-        }
-    }
-
-    pub(super) fn written(&self) -> WrittenEnd {
-        self.written.clone()
-    }
+pub struct WrittenEnd {
+    pub segment: Segment,
+    pub file: Arc<dyn DiskFile>,
+    pub last_sequence: u64,
 }
 
 impl Log {
-    /// Hands everything staged to the operating system.
-    pub(super) fn write_staged(&self, writer: &mut LogWriter) -> Result<(), StorageError> {
+    /// Stages a record: assigns its sequence number and location, and buffers its bytes. Does no I/O.
+    ///
+    /// # Errors
+    /// E120 or E121 if the log has failed, E131 if the record is too large.
+    pub fn append(&self, epoch: Epoch, body: &Body) -> Result<Location, StorageError> {
         self.check()?;
-        let batch = lock(&self.staging).take(std::mem::take(&mut writer.spare));
-        let Some((end, last_sequence)) = batch.end else {
-            writer.spare = batch.bytes;
-            return Ok(());
-        };
-        let mut start = 0;
-        for roll in batch.rolls {
-            let position = self.append_bytes(writer, batch.bytes.get(start..roll.start).unwrap_or_default())?;
-            self.reached(writer, position, roll.header.previous_last);
-            start = roll.start;
-            self.roll(writer, roll)?;
+        let len = record::encoded_len(body);
+        if len > MAX_RECORD_BYTES {
+            return Err(StorageError::RecordTooLarge { len, max: MAX_RECORD_BYTES });
         }
-        self.append_bytes(writer, batch.bytes.get(start..).unwrap_or_default())?;
-        self.reached(writer, end, last_sequence);
-        writer.spare = batch.bytes;
-        writer.spare.clear();
-        writer.spare.shrink_to(MAX_SPARE_BYTES);
+        let Staging { batch, segment, last_sequence, is_full } = &mut *lock(&self.staging);
+        let fits = segment.bytes.saturating_add(len as u32) <= self.options.segment_bytes.min(MAX_SEGMENT_BYTES);
+        if segment.bytes > HEADER_BYTES as u32 && (*is_full || !fits) {
+            let header = SegmentHeader::after(self.identity.uid, *last_sequence, epoch);
+            *segment = Segment::new(&self.identity.directory, segment.ordinal + (1 << GENERATION_BITS), header);
+            *is_full = false;
+            batch.rolls.push((batch.bytes.len(), segment.clone()));
+        }
+        *last_sequence += 1;
+        record::encode(&mut batch.bytes, segment.seed, *last_sequence, self.synced_sequence(), epoch, body);
+        Ok(segment.allocate(len as u32))
+    }
+
+    /// Makes the next record begin a new segment, however small the current one is.
+    pub fn close_segment(&self) {
+        lock(&self.staging).is_full = true;
+    }
+
+    /// Writes the staged records, unless `position` is committed already. Under the policy `always` it syncs them too.
+    ///
+    /// Concurrent callers share one write (group commit).
+    ///
+    /// # Errors
+    /// The first failure stops the log. Every later call returns it too, even for a position that was committed before.
+    pub fn commit(&self, position: LogPosition) -> Result<(), StorageError> {
+        if self.committed() < position {
+            self.commit_as(&mut lock(&self.writer), position)?;
+        }
+        // Checked last: nothing may be acknowledged after another thread has met a failure.
+        self.check()
+    }
+
+    /// Like [`Log::commit`], but returns `None` instead of waiting for another writer.
+    pub fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
+        let is_staged = self.committed() < position;
+        let committed = if is_staged { self.commit_as(&mut *try_lock(&self.writer)?, position) } else { Ok(()) };
+        Some(committed.and_then(|()| self.check()))
+    }
+
+    pub(super) fn commit_as(&self, writer: &mut LogWriter, position: LogPosition) -> Result<(), StorageError> {
+        if self.committed() >= position {
+            return Ok(());
+        }
+        self.write_staged(writer)?;
+        if self.syncs_on_commit() { self.sync_upto(&writer.end) } else { Ok(()) }
+    }
+
+    /// Returns `true` if the record at `at` is not committed yet. An answer that depends on it must wait for its commit.
+    pub fn is_staged(&self, at: Location) -> bool {
+        self.committed() < LogPosition::from(at)
+    }
+
+    /// Writes all staged records, without a sync.
+    pub fn write(&self) -> Result<(), StorageError> {
+        self.write_staged(&mut lock(&self.writer))
+    }
+
+    /// Writes and syncs all staged records, under every policy.
+    pub fn sync(&self) -> Result<(), StorageError> {
+        let mut writer = lock(&self.writer);
+        self.write_staged(&mut writer)?;
+        self.sync_upto(&writer.end)
+    }
+
+    /// Runs the sync of the policy `interval` if it is due at `now`. It is due at once if the clock went backwards.
+    pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
+        let last = self.last_sync.load(Ordering::Acquire);
+        let is_due = self.options.sync == SyncPolicy::Interval
+            && !(last..last.saturating_add(SYNC_INTERVAL.0)).contains(&now.0)
+            && self.last_sync.compare_exchange(last, now.0, Ordering::AcqRel, Ordering::Acquire).is_ok();
+        if is_due { self.end_interval() } else { self.check() }
+    }
+
+    /// Syncs the written records if the policy is `interval`. Appends and commits go on meanwhile.
+    pub fn end_interval(&self) -> Result<(), StorageError> {
+        if self.options.sync != SyncPolicy::Interval {
+            return self.check();
+        }
+        let end = lock(&self.writer).end.clone();
+        self.sync_upto(&end)
+    }
+
+    fn syncs_on_commit(&self) -> bool {
+        self.options.sync == SyncPolicy::Always && !planted!(L10)
+    }
+
+    fn committed(&self) -> LogPosition {
+        LogPosition(if self.syncs_on_commit() { &self.synced } else { &self.written }.load(Ordering::Acquire))
+    }
+
+    fn write_staged(&self, LogWriter { end, spare }: &mut LogWriter) -> Result<(), StorageError> {
+        self.check()?;
+        let mut staging = lock(&self.staging);
+        let batch = mem::replace(&mut staging.batch, StagedBatch { bytes: mem::take(spare), rolls: Vec::new() });
+        let (last_sequence, mut start) = (staging.last_sequence, 0);
+        drop(staging);
+        for (roll_at, next) in batch.rolls {
+            self.write_bytes(end, &batch.bytes[start..roll_at], next.header.previous_last)?;
+            self.roll(end, next)?;
+            start = roll_at;
+        }
+        self.write_bytes(end, &batch.bytes[start..], last_sequence)?;
+        *spare = batch.bytes;
+        spare.clear();
+        spare.shrink_to(MAX_SPARE_BYTES);
         Ok(())
     }
 
-    /// Syncs everything written.
-    pub(super) fn sync_written(&self, writer: &LogWriter) -> Result<(), StorageError> {
-        self.sync_upto(&writer.written)
-    }
-
-    /// Syncs what was written when `target` was taken. Needs no hold on the writer: what is behind `target`'s segment
-    /// was synced before the next was opened.
-    pub(super) fn sync_upto(&self, target: &WrittenEnd) -> Result<(), StorageError> {
-        let _alone = lock(&self.syncing);
-        self.check()?;
-        if self.synced.load(Ordering::Acquire) >= target.position.0 {
+    /// Appends whole records to the last segment. The last of them has the number `last_sequence`.
+    fn write_bytes(&self, end: &mut WrittenEnd, bytes: &[u8], last_sequence: u64) -> Result<(), StorageError> {
+        if bytes.is_empty() {
             return Ok(());
         }
-        let synced = target.file.sync().or_else(|error| if planted!(B27) { target.file.sync() } else { Err(error) });
-        synced.map_err(|error| self.fail(StorageError::writing(&target.name, &error)))?;
-        self.synced.fetch_max(target.position.0, Ordering::AcqRel);
-        self.synced_sequence.fetch_max(target.last_sequence, Ordering::AcqRel);
+        if let Err(error) = end.file.append(bytes) {
+            let failure = StorageError::writing(&end.segment.name, &error);
+            if matches!(failure, StorageError::DiskFull { .. }) {
+                // The next start would report the part that did fit as a torn write. If this fails, that start cuts it.
+                let _ = end.file.truncate(end.segment.bytes.into());
+            }
+            return Err(self.fail(failure));
+        }
+        end.segment.bytes += bytes.len() as u32;
+        end.last_sequence = last_sequence;
+        self.written.store(end.segment.end().0, Ordering::Release);
         Ok(())
     }
 
-    fn append_bytes(&self, writer: &LogWriter, bytes: &[u8]) -> Result<LogPosition, StorageError> {
-        let WrittenEnd { name, file, position, .. } = &writer.written;
-        if !bytes.is_empty() {
-            file.append(bytes).map_err(|error| {
-                let failure = StorageError::writing(name, &error);
-                if matches!(failure, StorageError::DiskFull { .. }) {
-                    // What did fit is of no use, and the next start would tell of it as a loss. If it stays, that start cuts it.
-                    let _ = file.truncate(u64::from(position.offset()));
-                }
-                self.fail(failure)
-            })?;
+    /// Closes the last segment and creates the next one.
+    fn roll(&self, end: &mut WrittenEnd, next: Segment) -> Result<(), StorageError> {
+        // Under every policy, because recovery takes a bad record in a closed segment for damage.
+        self.sync_upto(end)?;
+        lock(&self.segments).all.insert(end.segment.ordinal, end.segment.clone());
+        end.file = next.create(&*self.disk, &self.identity.directory).map_err(|error| self.fail(error))?;
+        end.segment = next;
+        lock(&self.segments).insert(&end.segment, &end.file);
+        Ok(())
+    }
+
+    /// Syncs the log up to `end`. It needs no lock on the writer: earlier segments were synced when they were closed.
+    fn sync_upto(&self, end: &WrittenEnd) -> Result<(), StorageError> {
+        let _exclusive = lock(&self.syncing);
+        self.check()?;
+        if self.synced.load(Ordering::Acquire) < end.segment.end().0 {
+            let synced = end.file.sync().or_else(|error| if planted!(B27) { end.file.sync() } else { Err(error) });
+            synced.map_err(|error| self.stop(&end.segment.name, &error))?;
+            self.synced.store(end.segment.end().0, Ordering::Release);
+            self.synced_sequence.store(end.last_sequence, Ordering::Release);
         }
-        Ok(LogPosition::new(position.segment(), position.offset() + bytes.len() as u32))
-    }
-
-    fn reached(&self, writer: &mut LogWriter, position: LogPosition, last_sequence: u64) {
-        writer.written.position = position;
-        writer.written.last_sequence = last_sequence;
-        self.written.store(position.0, Ordering::Release);
-    }
-
-    /// Closes the segment and opens the next. The sync comes first under every policy: recovery takes a bad record in
-    /// a closed segment for damage.
-    fn roll(&self, writer: &mut LogWriter, roll: Roll) -> Result<(), StorageError> {
-        self.sync_written(writer)?;
-        let closed = writer.written.position;
-        self.segments.set_bytes(closed.segment(), closed.offset());
-        let created = files::create_segment(&*self.disk, &self.identity.directory, &roll.header);
-        let (name, file) = created.map_err(|error| self.fail(error))?;
-        let Roll { ordinal, header, .. } = roll;
-        let segment = Segment { ordinal, name: Arc::clone(&name), header, bytes: HEADER_BYTES as u32 };
-        self.segments.insert(segment, Some(Arc::clone(&file)));
-        let position = LogPosition::new(ordinal, HEADER_BYTES as u32);
-        writer.written = WrittenEnd { name, file, position, last_sequence: header.previous_last };
         Ok(())
     }
 }
 
-/// What a buffer keeps of its memory between commits: a burst's worth, but not the largest value ever seen.
+/// No segment grows beyond this, whatever the options say, so that offsets fit into a `u32`.
+const MAX_SEGMENT_BYTES: u32 = 1 << 31;
+/// The capacity that a buffer keeps between commits: enough for a burst, but not for the largest value ever seen.
 const MAX_SPARE_BYTES: usize = 1 << 20;

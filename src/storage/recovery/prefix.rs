@@ -1,102 +1,92 @@
-//! `--recover prefix`: keeping what precedes the damage, and remembering that the rest was lost.
+//! `--recover prefix`: keeps the log up to the damage, and records that the rest was lost.
 //!
-//! A marker file spans the work. While it is there, every recovery that succeeds notes the loss in the log, so a crash
-//! between cutting the log and noting it cannot make a node look sound that is not. Nothing is deleted: the damaged
-//! file is copied aside, later segments are renamed aside.
+//! A marker file exists during the work. Every recovery that finds it logs the loss, so a crash between truncating and
+//! logging cannot make the node look healthy. Nothing is deleted: the damaged file is copied, later segments are renamed.
 
 use std::io;
 
-use super::super::StorageError;
-use super::super::disk::Disk;
-use super::super::log::Location;
-use super::super::log::files::{self, LossMarker};
-use super::super::record::{Body, Record};
 use super::scan::LogDamage;
-use super::{LogFiles, RecoveredLog};
+use crate::storage::StorageError;
+use crate::storage::disk::{Disk, if_found};
+use crate::storage::log::Location;
+use crate::storage::log::files::{self, LogFiles, LossMarker};
+use crate::storage::log::writer::WrittenEnd;
+use crate::storage::record::{self, Body, Record};
+use crate::types::Epoch;
 
-/// Sets everything from `damage` on aside. Returns the name of the damaged file's copy. What follows in every recovery
-/// makes the new names durable, and then cuts the damaged file to its good part.
-pub(super) fn set_aside(
-    disk: &dyn Disk,
-    directory: &str,
-    listing: &LogFiles,
-    damage: &LogDamage,
-) -> Result<String, StorageError> {
-    let mut bad = listing.segments.iter().skip(damage.file).copied();
-    let Some(first) = bad.next() else { return Err(damage.error.clone()) };
+/// Sets everything from `damage` on aside, and returns the name of the damaged file's copy.
+///
+/// The caller then syncs the directory, and truncates the damaged file to its good part.
+pub fn set_aside(disk: &dyn Disk, directory: &str, log: &LogFiles, damage: &LogDamage) -> Result<String, StorageError> {
+    let first = log.segments[damage.index];
     let damaged = files::segment_name(directory, first);
-    let later: Vec<String> = bad.map(|first| files::segment_name(directory, first)).collect();
+    let copy = unused_name(log, &damaged);
     let set_aside = || {
-        if listing.marked != Some(LossMarker::Promises) {
+        if log.loss != Some(LossMarker::Promises) {
             disk.create(&files::marker_name(directory, LossMarker::Promises))?;
         }
-        // Before anything else changes, since what proves the damage may be about to go; also when the marker was there
-        // already, since an earlier attempt may have been killed before this line.
+        // The marker must be durable before the evidence goes. An earlier attempt may have been killed before this line.
         disk.sync_dir(directory)?;
-        let copy = free_name(listing, &damaged);
-        if damage.good_bytes > 0 {
+        if damage.has_good_part {
             let temporary = files::temporary_name(directory, first);
             copy_file(disk, &damaged, &temporary)?;
             disk.rename(&temporary, &copy)?;
-            // Before later segments go: without them the damage may pass for a torn tail, and be cut by any recovery.
+            // Without the later segments the damage may look like a torn end, which any recovery would truncate.
             disk.sync_dir(directory)?;
         }
-        for name in &later {
-            disk.rename(name, &free_name(listing, name))?;
+        for later in log.segments[damage.index + 1..].iter().map(|first| files::segment_name(directory, *first)) {
+            disk.rename(&later, &unused_name(log, &later))?;
         }
-        if damage.good_bytes == 0 {
-            disk.rename(&damaged, &copy)?;
-        }
-        Ok(copy)
+        if damage.has_good_part { Ok(()) } else { disk.rename(&damaged, &copy) }
     };
-    set_aside().map_err(|error| StorageError::writing(&damaged, &error))
+    set_aside().map_err(|error| StorageError::writing(&damaged, &error))?;
+    Ok(copy)
 }
 
-/// Notes in the log that the node has lost data, and what it promised if it is that too. Only then it takes the marker
-/// away, and one of a lesser loss.
-pub(super) fn note_loss(
-    disk: &dyn Disk,
-    directory: &str,
+/// Appends and syncs the records that say that the node has lost data, and perhaps its votes.
+pub fn log_loss(
+    end: &mut WrittenEnd,
     loss: LossMarker,
-    recovery: &mut RecoveredLog,
+    epoch: Epoch,
     replay: &mut dyn FnMut(Location, Record),
 ) -> Result<(), StorageError> {
-    recovery.append(Body::Recovering { recovering: true }, replay)?;
-    if loss == LossMarker::Promises {
-        recovery.append(Body::Ballot { encoded: Vec::new() }, replay)?;
+    let lost_ballot = (loss == LossMarker::Promises).then_some(Body::Ballot { encoded: Vec::new() });
+    for body in [Body::Recovering { recovering: true }].into_iter().chain(lost_ballot) {
+        let (sequence, synced, mut bytes) = (end.last_sequence + 1, end.last_sequence, Vec::new());
+        record::encode(&mut bytes, end.segment.seed, sequence, synced, epoch, &body);
+        let written = end.file.append(&bytes).and_then(|()| end.file.sync());
+        written.map_err(|error| StorageError::writing(&end.segment.name, &error))?;
+        replay(end.segment.allocate(bytes.len() as u32), Record { sequence, synced, epoch, body });
+        end.last_sequence = sequence;
     }
-    for loss in LossMarker::ALL {
-        let marker = files::marker_name(directory, loss);
-        let removed = match disk.remove(&marker) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.and_then(|()| disk.sync_dir(directory)),
-        };
+    Ok(())
+}
+
+/// Removes the loss markers, durably. The loss must be in the log by now.
+pub fn remove_markers(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
+    for marker in LossMarker::ALL.map(|loss| files::marker_name(directory, loss)) {
+        let removed =
+            if_found(disk.remove(&marker)).and_then(|found| found.map_or(Ok(()), |()| disk.sync_dir(directory)));
         removed.map_err(|error| StorageError::writing(&marker, &error))?;
     }
     Ok(())
 }
 
-/// The name of the next copy of `file`.
-fn free_name(listing: &LogFiles, file: &str) -> String {
-    let names = (1_u64..).map(|number| format!("{file}.damaged-{number}"));
-    let mut free = names.filter(|name| !listing.set_aside.contains(name));
-    free.next().unwrap_or_else(|| format!("{file}.damaged-0"))
+/// Returns the name for the next copy of `file`.
+fn unused_name(log: &LogFiles, file: &str) -> String {
+    let mut names = (1_u64..).map(|number| format!("{file}.damaged-{number}"));
+    names.find(|name| !log.set_aside.contains(name)).unwrap_or_default()
 }
 
-/// Copies a file, durably but for its name.
+/// Copies a file and syncs the copy, but not its directory.
 fn copy_file(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
     let (source, target) = (disk.open(from)?, disk.create(to)?);
     let size = source.size()?;
-    let mut offset = 0;
-    while offset < size {
-        let count = (size - offset).min(COPY_BYTES);
-        let mut bytes = vec![0; count as usize];
-        source.read_at(offset, &mut bytes)?;
-        target.append(&bytes)?;
-        offset += count;
+    for offset in (0..size).step_by(COPY_BYTES) {
+        target.append(&source.read(offset, (size - offset).min(COPY_BYTES as u64))?)?;
     }
     target.sync()
 }
 
-/// Bytes copied at once.
-const COPY_BYTES: u64 = 1 << 20;
+/// The bytes that are copied at once.
+const COPY_BYTES: usize = 1 << 20;

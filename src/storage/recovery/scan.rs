@@ -1,273 +1,148 @@
-//! Reading all segments and judging them, without changing anything.
+//! The first half of recovery: reads all segments and judges them, without changing anything.
 
-use super::super::StorageError;
-use super::super::disk::Disk;
-use super::super::log::files::{self, Segment};
-use super::super::log::reader::{ScanItem, SegmentReader};
-use super::super::log::{self, Location, LogIdentity, TornTail};
-use super::super::record::{
-    FORMAT_VERSION, FRAME_BYTES, HEADER_BYTES, HeaderError, Record, RecordError, RecordHeader, SegmentHeader,
-};
-use super::LogFiles;
+use crate::storage::StorageError;
+use crate::storage::disk::Disk;
+use crate::storage::log::reader::{ScanItem, SegmentReader};
+use crate::storage::log::segments::Segment;
+use crate::storage::log::{self, Location, LogIdentity, LogRecovery, TornTail};
+use crate::storage::record::{FRAME_BYTES, Record, RecordError, RecordHeader};
 use crate::types::Epoch;
 
-/// What the segments of one log hold, read in order.
-pub(super) struct LogScan<'a> {
-    disk: &'a dyn Disk,
-    identity: &'a LogIdentity,
-    listing: &'a LogFiles,
-    /// The good segments, each with the bytes of its good part.
-    pub(super) segments: Vec<Segment>,
-    /// Files whose records a merged segment holds.
-    pub(super) superseded: Vec<String>,
-    /// Records replayed.
-    pub(super) records: u64,
-    /// The last sequence number read or covered.
-    pub(super) last_sequence: u64,
+/// The result of reading a log up to its end or its first damage.
+#[derive(Default)]
+pub struct LogScan {
+    /// The good segments, each with the length of its good part.
+    pub segments: Vec<Segment>,
+    /// The names of merge inputs that lie inside a merged segment.
+    pub superseded: Vec<String>,
     /// The epoch of the last record.
-    pub(super) epoch: Epoch,
+    pub epoch: Epoch,
+    pub report: LogRecovery,
+    pub damage: Option<LogDamage>,
 }
 
-/// What a survey found.
-pub(super) enum ScanResult {
-    /// All is well.
-    Sound,
-    /// The last segment ends in bytes that may be cut.
-    Torn(TornTail),
-    /// What was durable is not there.
-    Damaged(LogDamage),
+/// The first damage in a log.
+pub struct LogDamage {
+    pub error: StorageError,
+    /// The index of the damaged file among the segments.
+    pub index: usize,
+    /// `false` if not even the file's header is usable.
+    pub has_good_part: bool,
 }
 
-/// Where a log is damaged.
-pub(super) struct LogDamage {
-    /// What to tell.
-    pub(super) error: StorageError,
-    /// The first file that is bad: its place in the listing.
-    pub(super) file: usize,
-    /// How much of that file is good; 0 when not even its header is.
-    pub(super) good_bytes: u32,
-}
-
-impl<'a> LogScan<'a> {
-    pub(super) fn new(disk: &'a dyn Disk, identity: &'a LogIdentity, listing: &'a LogFiles) -> LogScan<'a> {
-        LogScan {
-            disk,
-            identity,
-            listing,
-            segments: Vec::new(),
-            superseded: Vec::new(),
-            records: 0,
-            last_sequence: 0,
-            epoch: Epoch::default(),
-        }
-    }
-
-    pub(super) fn uid(&self) -> u64 {
-        self.identity.uid
-    }
-
-    /// The ordinal behind those of all segments.
-    pub(super) fn next_ordinal(&self) -> u32 {
-        log::ordinal(self.listing.segments.len() as u32)
-    }
-
-    /// Reads everything up to the end or to the first damage, feeding the good records to `replay`.
-    pub(super) fn read(&mut self, replay: &mut dyn FnMut(Location, Record)) -> Result<ScanResult, StorageError> {
-        // All headers come first: a foreign or newer file is refused before anything is made of the others.
-        let headers = self.read_headers()?;
-        for (file, header) in headers.iter().enumerate() {
-            let verdict = match header {
-                Ok(segment) if self.is_superseded(segment) => {
-                    self.superseded.push(segment.name.to_string());
-                    ScanResult::Sound
-                }
-                Ok(segment) => match self.misfit(segment) {
-                    None => self.read_segment(file, segment.clone(), replay)?,
-                    Some(error) => ScanResult::Damaged(LogDamage { error, file, good_bytes: 0 }),
-                },
-                Err(error) => ScanResult::Damaged(LogDamage { error: error.clone(), file, good_bytes: 0 }),
+impl LogScan {
+    /// Reads the segments that begin with the sequence numbers `firsts`, and passes the good records to `replay`.
+    pub fn run(
+        disk: &dyn Disk,
+        identity: &LogIdentity,
+        firsts: &[u64],
+        replay: &mut dyn FnMut(Location, Record),
+    ) -> Result<LogScan, StorageError> {
+        // All headers come first, so that a foreign or newer file is refused before any record is judged.
+        let load = |(index, first): (usize, &u64)| Segment::load(disk, identity, log::ordinal(index), *first);
+        let segments = firsts.iter().enumerate().map(load).collect::<Result<Vec<_>, _>>()?;
+        let mut scan = LogScan::default();
+        for (index, segment) in segments.into_iter().enumerate() {
+            let merged_upto = scan.segments.last().and_then(|last| last.header.merged_upto);
+            if let Some(input) = segment.as_ref().ok().filter(|input| Some(input.header.first_sequence) <= merged_upto)
+            {
+                scan.superseded.push(input.name.to_string());
+                continue;
+            }
+            let segment = segment.and_then(|segment| scan.check_sequence(segment, &identity.directory));
+            let has_good_part = segment.is_ok();
+            let damage = match segment {
+                Ok(segment) => scan.read(SegmentReader::open(disk, segment)?, index + 1 == firsts.len(), replay)?,
+                Err(error) => Some(error),
             };
-            if !matches!(verdict, ScanResult::Sound) {
-                return Ok(verdict);
+            if let Some(error) = damage {
+                return Ok(LogScan { damage: Some(LogDamage { error, index, has_good_part }), ..scan });
             }
         }
-        Ok(ScanResult::Sound)
+        Ok(scan)
     }
 
-    /// The header of each file, or what is wrong with it.
-    fn read_headers(&self) -> Result<Vec<Result<Segment, StorageError>>, StorageError> {
-        let firsts = self.listing.segments.iter().enumerate();
-        let read =
-            |(place, first): (usize, &u64)| read_header(self.disk, self.identity, log::ordinal(place as u32), *first);
-        firsts.map(read).collect()
-    }
-
-    /// Whether a merged segment holds what is in `segment`.
-    fn is_superseded(&self, segment: &Segment) -> bool {
-        let merged = self.segments.last().and_then(|last| last.header.merged_upto);
-        merged.is_some_and(|upto| segment.header.first_sequence <= upto)
-    }
-
-    /// Why `segment` cannot come next.
-    fn misfit(&self, segment: &Segment) -> Option<StorageError> {
-        let (after, next) = (self.last_sequence, segment.header.first_sequence);
+    /// Checks that `segment` begins right after the last record.
+    fn check_sequence(&self, segment: Segment, directory: &str) -> Result<Segment, StorageError> {
+        let (after, next) = (self.report.last_sequence, segment.header.first_sequence);
         if next == after + 1 || planted!(B28) {
-            return None;
-        }
-        Some(if next > after {
-            StorageError::MissingSegment { directory: self.identity.directory.clone(), after, next }
+            Ok(segment)
+        } else if next > after {
+            Err(StorageError::MissingSegment { directory: directory.to_owned(), after, next })
         } else {
             let why = format!("it begins at sequence number {next}, but the segment before ends at {after}");
-            StorageError::Damaged { file: segment.name.to_string(), offset: 0, why }
-        })
+            Err(StorageError::damaged(&segment.name, 0, why))
+        }
     }
 
-    /// Reads the records of `segment`, which becomes one of the good ones with what is good of it.
-    fn read_segment(
+    /// Replays the good part of a segment, and adds it to the good segments. Returns the damage after it, if any.
+    fn read(
         &mut self,
-        file: usize,
-        mut segment: Segment,
+        mut reader: SegmentReader,
+        is_last: bool,
         replay: &mut dyn FnMut(Location, Record),
-    ) -> Result<ScanResult, StorageError> {
-        self.epoch = self.epoch.max(segment.header.epoch);
+    ) -> Result<Option<StorageError>, StorageError> {
+        let header = reader.segment.header;
+        self.epoch = self.epoch.max(header.epoch);
         if planted!(B28) {
-            self.last_sequence = segment.header.previous_last;
+            self.report.last_sequence = header.previous_last;
         }
-        let opened = self.disk.open(&segment.name).map_err(|error| StorageError::reading(&segment.name, 0, &error))?;
-        let mut scanner = SegmentReader::new(opened, &segment);
-        let flaw = loop {
-            let offset = scanner.offset();
-            let next = scanner.next();
-            match next.map_err(|error| StorageError::reading(&segment.name, u64::from(offset), &error))? {
-                ScanItem::Record(at, record) if self.follows(&segment.header, &record) => {
-                    self.last_sequence = record.sequence;
-                    self.epoch = record.epoch;
-                    self.records += 1;
+        let (good_bytes, error) = loop {
+            // A merged segment may skip sequence numbers.
+            let next = self.report.last_sequence + 1;
+            let expected = next..=header.merged_upto.unwrap_or(next);
+            match reader.next()? {
+                ScanItem::Record(at, record) if expected.contains(&record.sequence) => {
+                    (self.report.last_sequence, self.epoch) = (record.sequence, record.epoch);
+                    self.report.records += 1;
                     replay(at, record);
                 }
-                ScanItem::Record(at, _) => break Some((at.offset, RecordError::Sequence)),
-                ScanItem::RecordError(..) if planted!(L05) => break None,
-                ScanItem::RecordError(offset, flaw) => break Some((offset, flaw)),
-                ScanItem::End => break None,
+                ScanItem::Record(at, _) => break (at.offset, Some(RecordError::Sequence)),
+                ScanItem::Invalid(error) if !planted!(L05) => break (reader.offset, Some(error)),
+                ScanItem::Invalid(_) | ScanItem::End => break (reader.segment.bytes, None),
             }
         };
-        let verdict = match flaw {
-            None => ScanResult::Sound,
-            Some((offset, flaw)) => self.judge(file, &segment, &scanner, offset, flaw)?,
+        let why = match error.filter(|_| is_last || !planted!(B28)) {
+            None => None,
+            // No crash produces a whole record that is out of sequence or makes no sense.
+            Some(error @ (RecordError::Sequence | RecordError::Body)) => Some(error.to_string()),
+            Some(error) if !is_last || header.merged_upto.is_some() => Some(error.to_string()),
+            Some(error) => self.judge_hole(&reader.rest()?, reader.segment.seed, error),
         };
-        if let Some((offset, _)) = flaw {
-            segment.bytes = offset;
-        }
-        self.last_sequence = segment.header.merged_upto.unwrap_or(self.last_sequence);
-        self.segments.push(segment);
-        Ok(verdict)
+        let (file, offset) = (reader.segment.name.to_string(), good_bytes.into());
+        self.report.last_sequence = header.merged_upto.unwrap_or(self.report.last_sequence);
+        self.segments.push(Segment { bytes: good_bytes, ..reader.segment });
+        Ok(why.map(|why| match header.merged_upto {
+            Some(_) => StorageError::BadMerge { file, offset, why },
+            None => StorageError::Damaged { file, offset, why },
+        }))
     }
 
-    /// Whether `record` may come after the last one: the next number, or in a merged segment any later one covered.
-    fn follows(&self, header: &SegmentHeader, record: &Record) -> bool {
-        match header.merged_upto {
-            None => record.sequence == self.last_sequence + 1,
-            Some(upto) => record.sequence > self.last_sequence && record.sequence <= upto,
+    /// Judges `rest`, the end of the log from a bad record on. Returns why it is damage, or else reports it as torn.
+    fn judge_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
+        let after = self.report.last_sequence;
+        if let Some(distance) = find_witness(rest, seed, after + 1) {
+            return Some(format!("{error}; a record {distance} bytes behind says that it was synced"));
         }
-    }
-
-    /// What to make of bytes that are no record.
-    fn judge(
-        &self,
-        file: usize,
-        segment: &Segment,
-        scanner: &SegmentReader,
-        offset: u32,
-        flaw: RecordError,
-    ) -> Result<ScanResult, StorageError> {
-        let damaged = |why: String| {
-            let (name, offset) = (segment.name.to_string(), u64::from(offset));
-            let error = match segment.header.merged_upto {
-                Some(_) => StorageError::BadMerge { file: name, offset, why },
-                None => StorageError::Damaged { file: name, offset, why },
-            };
-            Ok(ScanResult::Damaged(LogDamage { error, file, good_bytes: offset as u32 }))
-        };
-        let is_last = file + 1 == self.listing.segments.len();
-        // A whole record in the wrong place, or one that makes no sense, was written so: no crash tears like that.
-        if planted!(B28) && !is_last {
-            return Ok(ScanResult::Sound);
-        }
-        let is_whole = matches!(flaw, RecordError::Sequence | RecordError::Body);
-        if !is_last || is_whole || segment.header.merged_upto.is_some() {
-            return damaged(flaw.to_string());
-        }
-        let rest = scanner.rest(offset);
-        let rest = rest.map_err(|error| StorageError::reading(&segment.name, u64::from(offset), &error))?;
-        let hole = self.last_sequence + 1;
-        match witness(&rest, segment.seed(), hole) {
-            Some(behind) => damaged(format!("{flaw}; a record {behind} bytes behind says that it was synced")),
-            None => Ok(ScanResult::Torn(torn_tail(&rest, self.last_sequence))),
-        }
+        // Fewer bytes than a header are the beginning of one record.
+        let length = RecordHeader::read(rest).map_or(Ok(FRAME_BYTES), |header| header.checked_length());
+        let is_one_record = length.is_ok_and(|length| rest.len() <= length);
+        self.report.torn = Some(TornTail { bytes: rest.len() as u64, after, is_one_record });
+        None
     }
 }
 
-/// The header of the segment that begins with `first`, which gets `ordinal`: read from its file as it is now. The inner
-/// error is damage, which `--recover prefix` may set aside; the outer one is a file that nobody may touch.
-pub(in crate::storage) fn read_header(
-    disk: &dyn Disk,
-    identity: &LogIdentity,
-    ordinal: u32,
-    first: u64,
-) -> Result<Result<Segment, StorageError>, StorageError> {
-    let name = files::segment_name(&identity.directory, first);
-    let mut bytes = [0; HEADER_BYTES];
-    let mut read = || {
-        let file = disk.open(&name)?;
-        let size = file.size()?;
-        let there = usize::try_from(size).unwrap_or(HEADER_BYTES).min(HEADER_BYTES);
-        file.read_at(0, bytes.split_at_mut(there).0)?;
-        Ok((size, there))
-    };
-    let (size, there) = read().map_err(|error| StorageError::reading(&name, 0, &error))?;
-    let damaged = |why: &str| StorageError::Damaged { file: name.clone(), offset: 0, why: why.to_owned() };
-    let header = match SegmentHeader::decode(bytes.get(..there).unwrap_or_default()) {
-        Ok(header) => header,
-        Err(HeaderError::Damaged) => return Ok(Err(damaged("the header is not what was written"))),
-        Err(HeaderError::Foreign) => return Err(StorageError::Foreign { file: name }),
-        Err(HeaderError::Newer(found)) => {
-            return Err(StorageError::Newer { file: name, found, known: FORMAT_VERSION });
-        }
-    };
-    if header.uid != identity.uid {
-        let (found, expected) = (header.uid, identity.uid);
-        return Err(StorageError::OtherNode { file: name, found, expected });
-    }
-    if header.first_sequence != first {
-        return Ok(Err(damaged("the header is that of another segment")));
-    }
-    let Ok(bytes) = u32::try_from(size) else { return Ok(Err(damaged("the file is too long"))) };
-    Ok(Ok(Segment { ordinal, name: name.into(), header, bytes }))
-}
-
-/// What `rest`, which is behind the record `after`, was.
-fn torn_tail(rest: &[u8], after: u64) -> TornTail {
-    // Fewer bytes than a frame has are the beginning of one.
-    let is_one_record =
-        RecordHeader::read(rest).is_none_or(|frame| frame.checked_length().is_some_and(|length| rest.len() <= length));
-    TornTail { bytes: rest.len() as u64, after, is_one_record }
-}
-
-/// Where in `rest`, which starts with the bad record of number `hole`, a valid record says that the hole was synced.
+/// Returns the offset in `rest` of a valid record which says that the record number `hole` was synced.
 ///
-/// Every offset is tried. A record that follows has at least the hole's number plus one, and at most one more for
-/// every [`FRAME_BYTES`] between; few other bytes look like that, so the checksum is rarely computed in vain and the
-/// search is linear in the length of `rest`, unless someone stored values made to slow it down.
-fn witness(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
-    (1..rest.len()).find(|at| {
-        let behind = rest.get(*at..).unwrap_or_default();
+/// `rest` begins with the bad record, and every offset is tried. A later record's number exceeds `hole` by at most one
+/// for every [`FRAME_BYTES`] in between. Few other bytes pass that test, so the checksum is rarely computed in vain. The
+/// search is linear, unless somebody stored values that were made to slow it down.
+fn find_witness(rest: &[u8], seed: u64, hole: u64) -> Option<usize> {
+    (1..rest.len()).find(|&at| {
         let highest = hole.saturating_add((at / FRAME_BYTES) as u64 + 1);
-        let witness = RecordHeader::read(behind).filter(|frame| {
-            frame.is_plausible() && frame.synced >= hole && frame.sequence > hole && frame.sequence <= highest
-        });
-        witness.is_some_and(|frame| {
-            let whole = frame.checked_length().and_then(|length| behind.get(..length));
-            whole.is_some_and(|whole| frame.matches(whole, seed))
+        RecordHeader::read(&rest[at..]).is_ok_and(|header| {
+            let says_synced = header.is_plausible() && header.synced >= hole && header.sequence <= highest;
+            says_synced && header.verify(&rest[at..], seed).is_ok()
         })
     })
 }

@@ -1,361 +1,273 @@
-//! What is known of the log's control records, and what the store notes for the next start.
+//! Control records: all records but the writes of keys.
 //!
-//! They come one at a time, behind the lock of [`ControlRecords`], which also remembers where they are: a merge keeps those that
-//! still count.
+//! They are appended one at a time, under the lock of [`ControlRecords`]. It also tracks where they are, so that a merge
+//! can keep those that still matter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::super::table::Usage;
 use super::*;
-use crate::sync::{MutexGuard, PoisonError};
+use crate::storage::record::{KIND_BALLOT, KIND_INCARNATION};
+use crate::storage::table::{Usage, UsageBySegment};
 
-/// What is known of the log's control records: all but versions.
-#[derive(Debug)]
-pub(super) struct ControlRecords {
-    /// The newest topology.
-    pub(super) topology: Option<Location>,
-    /// The newest clock record, and what it says: only a later time is noted.
-    pub(super) clock: Option<(Location, Time)>,
-    /// The newest record of whether the node is recovering, and what it says.
-    pub(super) recovering: Option<(Location, bool)>,
-    /// The newest record of the boot, and what it says.
-    pub(super) boot: Option<(Location, Option<u128>)>,
-    /// The newest ballot.
-    pub(super) ballot: Option<Location>,
-    /// Whether it is one without content.
-    is_ballot_forgotten: bool,
-    /// The newest incarnation record, and what it says: only a higher one is noted.
-    pub(super) incarnation: Option<(Location, u64)>,
-    /// Bytes of control records that count, by segment. Those of discards, floors and promises all do until a merge drops
-    /// them; discards of everything are the droppable ones.
-    usage: BTreeMap<u32, Usage>,
-    /// Bytes of control records that no longer count, by segment.
-    stale: BTreeMap<u32, u64>,
-    /// Where those that count are.
-    places: BTreeSet<Location>,
-    /// The newest time of a version that was discarded, by the segment that its record is in. It may be nowhere else.
+/// The state in the control records of which only the newest of each kind matters.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct LatestRecords {
+    /// The location of the newest record, by [`Body::kind`].
+    pub locations: BTreeMap<u8, Location>,
+    pub time: Time,
+    pub recovering: bool,
+    pub boot: Option<u128>,
+    pub incarnation: u64,
+    pub is_ballot_lost: bool,
+}
+
+/// The control records of one log. A record is *live* until a newer one supersedes it or a merge drops it.
+#[derive(Debug, Default)]
+pub struct ControlRecords {
+    pub latest: LatestRecords,
+    /// The locations of the live records.
+    live: BTreeSet<Location>,
+    /// The bytes of the live records. Discards of whole ranges are the droppable ones.
+    usage: UsageBySegment,
+    /// The bytes of superseded records, by segment.
+    superseded: BTreeMap<u32, u64>,
+    /// The newest time of a discarded entry, by the segment of its record. The log may have that time nowhere else.
     discarded: BTreeMap<u32, Time>,
-    /// Records of floors and promises in the log.
+    /// The number of live floors and promises.
     floors: u64,
-    /// Those of them that were still in force at the last look.
+    /// The floors and promises that were still in force at the last check.
     floors_in_force: BTreeMap<Location, Body>,
-    /// Bytes of the others, by segment. They are part of `usage`, but a merge will leave them out.
-    outdated: BTreeMap<u32, u64>,
-    /// The end of the newest control record. Whoever asks for a change that is made already has to wait for its record
-    /// nevertheless.
-    pub(super) position: LogPosition,
-    /// Discards, floors and promises so far: each may have made garbage of records.
-    pub(super) changes: u64,
+    /// The bytes of the others, by segment. They are part of `usage`, but a merge will drop them.
+    pub outdated: BTreeMap<u32, u64>,
+    /// The end of the newest record. A request for a change that is already made must still wait for its commit.
+    pub position: LogPosition,
+    /// The number of discards, floors and promises so far. Each may have turned records into garbage.
+    pub changes: u64,
 }
 
 impl ControlRecords {
-    pub(super) fn new() -> ControlRecords {
-        let start = Location { segment: 0, offset: 0, length: 0 };
-        ControlRecords {
-            topology: None,
-            clock: None,
-            recovering: None,
-            boot: None,
-            ballot: None,
-            is_ballot_forgotten: false,
-            incarnation: None,
-            usage: BTreeMap::new(),
-            stale: BTreeMap::new(),
-            places: BTreeSet::new(),
-            discarded: BTreeMap::new(),
-            floors: 0,
-            floors_in_force: BTreeMap::new(),
-            outdated: BTreeMap::new(),
-            position: start.into(),
-            changes: 0,
-        }
-    }
-
-    /// Takes note of a control record at `at`.
-    pub(super) fn note(&mut self, at: Location, body: &Body) {
+    /// Registers a control record that was appended or replayed.
+    pub fn add(&mut self, at: Location, body: &Body) {
         self.position = at.into();
         self.count(at, body);
-        let superseded = match body {
-            Body::Topology { .. } => self.topology.replace(at),
-            Body::Clock { time } => self.clock.replace((at, *time)).map(|(old, _)| old),
-            Body::Recovering { recovering } => self.recovering.replace((at, *recovering)).map(|(old, _)| old),
-            Body::Boot { boot } => self.boot.replace((at, *boot)).map(|(old, _)| old),
-            Body::Ballot { encoded } => {
-                self.is_ballot_forgotten = encoded.is_empty();
-                self.ballot.replace(at)
-            }
-            Body::Incarnation { incarnation } => self.incarnation.replace((at, *incarnation)).map(|(old, _)| old),
-            Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. } => {
-                self.changes += 1;
-                None
-            }
-            Body::Version { .. } => Some(at),
-        };
-        if let Some(old) = superseded {
+        match body {
+            Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. } => return self.changes += 1,
+            Body::Clock { time } => self.latest.time = *time,
+            Body::Recovering { recovering } => self.latest.recovering = *recovering,
+            Body::Boot { boot } => self.latest.boot = *boot,
+            Body::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
+            Body::Incarnation { incarnation } => self.latest.incarnation = *incarnation,
+            Body::Topology { .. } | Body::Version { .. } => {}
+        }
+        if let Some(old) = self.latest.locations.insert(body.kind(), at) {
             self.uncount(old, body);
-            *self.stale.entry(old.segment).or_default() += u64::from(old.length);
+            add_bytes(&mut self.superseded, old);
         }
     }
 
-    /// Takes note that a merge moved the record of `body`.
-    pub(super) fn relocate(&mut self, from: Location, to: Location, body: &Body) {
-        let place = match body {
-            Body::Topology { .. } => self.topology.as_mut(),
-            Body::Clock { .. } => self.clock.as_mut().map(|(at, _)| at),
-            Body::Recovering { .. } => self.recovering.as_mut().map(|(at, _)| at),
-            Body::Boot { .. } => self.boot.as_mut().map(|(at, _)| at),
-            Body::Ballot { .. } => self.ballot.as_mut(),
-            Body::Incarnation { .. } => self.incarnation.as_mut().map(|(at, _)| at),
-            Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. } | Body::Version { .. } => None,
-        };
-        match place {
-            Some(place) if *place == from => *place = to,
-            // No longer the newest of its kind: not counted any more either.
-            Some(_) => {
-                *self.stale.entry(to.segment).or_default() += u64::from(to.length);
-                return;
-            }
+    /// Registers that a merge has moved a record.
+    pub fn relocate(&mut self, from: Location, to: Location, body: &Body) {
+        match self.latest.locations.get_mut(&body.kind()) {
+            // A newer record has superseded it during the merge.
+            Some(latest) if *latest != from => return add_bytes(&mut self.superseded, to),
+            Some(latest) => *latest = to,
             None => {}
         }
         self.uncount(from, body);
         self.count(to, body);
     }
 
-    /// Takes note that a merge left out the record of `body`, a discard, a floor or a promise.
-    pub(super) fn left_out(&mut self, at: Location, body: &Body) {
-        self.uncount(at, body);
+    /// Returns the bytes of live records by segment, split into those that a merge keeps and those that it can drop.
+    pub fn usage(&self) -> BTreeMap<u32, Usage> {
+        // A merge that keeps a floor keeps the discards after it too.
+        let adjust = |usage: Usage| if self.floors == 0 { usage } else { Usage { kept: usage.bytes(), droppable: 0 } };
+        self.usage.0.iter().map(|(segment, usage)| (*segment, adjust(*usage))).collect()
     }
 
-    /// Bytes of control records by segment, as a merge will keep or drop them.
-    pub(super) fn usage(&self) -> impl Iterator<Item = (u32, Usage)> {
-        // A floor that is kept has the discards behind it kept.
-        let certain = |Usage { kept, droppable }| match self.floors {
-            0 => Usage { kept, droppable },
-            _ => Usage { kept: kept + droppable, droppable: 0 },
-        };
-        self.usage.iter().map(move |(segment, usage)| (*segment, certain(*usage)))
-    }
-
-    /// Finds the floors and promises that are in force no longer.
-    pub(super) fn find_outdated(&mut self, is_in_force: impl Fn(&Body) -> bool) {
+    /// Finds the floors and promises that are no longer in force.
+    pub fn find_outdated(&mut self, is_in_force: impl Fn(&Body) -> bool) {
         for (at, _) in self.floors_in_force.extract_if(.., |_, body| !is_in_force(body)) {
-            *self.outdated.entry(at.segment).or_default() += u64::from(at.length);
+            add_bytes(&mut self.outdated, at);
         }
     }
 
-    /// Returns the bytes of such records in a segment.
-    pub(super) fn outdated_in(&self, segment: u32) -> u64 {
-        self.outdated.get(&segment).copied().unwrap_or_default()
+    /// Returns the bytes of hidden entries in a segment: all but control records and the table's `entries`.
+    pub fn hidden_bytes(&self, info: &SegmentInfo, entries: &BTreeMap<u32, Usage>) -> u64 {
+        let live = self.usage.0.binary_search_by_key(&info.segment, |(segment, _)| *segment);
+        let controls = live.map_or(0, |index| self.usage.0[index].1.bytes()) + of_segment(&self.superseded, info);
+        u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64 + of_segment(entries, info).bytes() + controls)
     }
 
-    /// Bytes of all control records in a segment.
-    pub(super) fn bytes_in(&self, segment: u32) -> u64 {
-        let counted = self.usage.get(&segment).map_or(0, |usage| usage.kept + usage.droppable);
-        counted + self.stale.get(&segment).copied().unwrap_or_default()
+    /// Returns the locations of the live records in these segments, in log order.
+    pub fn live_in(&self, segments: &RangeInclusive<u32>) -> impl Iterator<Item = Location> {
+        let start = Location { segment: *segments.start(), offset: 0, length: 0 };
+        self.live.range(start..).take_while(|at| at.segment <= *segments.end()).copied()
     }
 
-    /// Where records that count are in these segments, in the log's order.
-    pub(super) fn places_in(&self, segments: &RangeInclusive<u32>) -> impl Iterator<Item = Location> {
-        let start = |segment| Location { segment, offset: 0, length: 0 };
-        let behind = self.places.range(start(*segments.start())..);
-        behind.take_while(|at| at.segment <= *segments.end()).copied()
+    /// Registers that an entry of this `time` was discarded, whose record is in `segment`.
+    pub fn add_discarded(&mut self, segment: u32, time: Time) {
+        self.discarded.entry(segment).and_modify(|newest| *newest = time.max(*newest)).or_insert(time);
     }
 
-    /// Takes note of versions that are discarded.
-    pub(super) fn note_discarded(&mut self, dropped: &[(Key, Slot)]) {
-        for (_, Slot { at, version, .. }) in dropped {
-            let newest = self.discarded.entry(at.segment).or_default();
-            *newest = version.time.max(*newest);
-        }
-    }
-
-    /// No version that was discarded has a later time, of those whose records are in these segments.
-    pub(super) fn discarded_in(&self, segments: &RangeInclusive<u32>) -> Time {
+    /// Returns the newest time of a discarded entry whose record is in these segments.
+    pub fn discarded_in(&self, segments: &RangeInclusive<u32>) -> Time {
         self.discarded.range(segments.clone()).map(|(_, newest)| *newest).max().unwrap_or_default()
     }
 
-    /// Takes note that these segments are merged into `output`, if anything of them was kept. Versions that were discarded
-    /// before the merge ended are gone, and the log has `noted`, their newest time. A version that was discarded since has
-    /// a copy in the output.
-    pub(super) fn note_merged(&mut self, segments: &RangeInclusive<u32>, output: Option<u32>, noted: Time) {
+    /// Registers that these segments were merged into `output`, which is `None` if no record was kept.
+    ///
+    /// The log has a clock record for `logged`, the newest time of the entries that the merge dropped. An entry that was
+    /// discarded after that has a copy in the output.
+    pub fn finish_merge(&mut self, segments: &RangeInclusive<u32>, output: Option<u32>, logged: Time) {
         let newest = self.discarded_in(segments);
         self.discarded.retain(|segment, _| !segments.contains(segment));
         self.outdated.retain(|segment, _| !segments.contains(segment));
-        self.stale.retain(|segment, _| Some(*segment) == output || !segments.contains(segment));
-        if let Some(output) = output.filter(|_| newest > noted) {
-            let held = self.discarded.entry(output).or_default();
-            *held = newest.max(*held);
+        self.superseded.retain(|segment, _| Some(*segment) == output || !segments.contains(segment));
+        if let Some(output) = output.filter(|_| newest > logged) {
+            self.add_discarded(output, newest);
         }
     }
 
     fn count(&mut self, at: Location, body: &Body) {
-        self.places.insert(at);
+        self.live.insert(at);
         if is_floor(body) {
             self.floors += 1;
             self.floors_in_force.insert(at, body.clone());
         }
-        self.usage.entry(at.segment).or_default().add(weight(at, body));
+        self.usage.count(at, is_full_discard(body), u64::wrapping_add);
     }
 
-    fn uncount(&mut self, at: Location, body: &Body) {
-        self.places.remove(&at);
+    /// Registers that a record is no longer live.
+    pub fn uncount(&mut self, at: Location, body: &Body) {
+        self.live.remove(&at);
         self.floors_in_force.remove(&at);
         self.floors -= u64::from(is_floor(body));
-        if let Some(usage) = self.usage.get_mut(&at.segment) {
-            usage.subtract(weight(at, body));
-            if *usage == Usage::default() {
-                self.usage.remove(&at.segment);
-            }
-        }
-    }
-
-    /// Whether the node is recovering, as far as noted.
-    pub(super) fn recovering(&self) -> bool {
-        self.recovering.is_some_and(|(_, noted)| noted)
-    }
-
-    /// The highest incarnation noted; 0 before the first.
-    pub(super) fn incarnation(&self) -> u64 {
-        self.incarnation.map_or(0, |(_, noted)| noted)
-    }
-
-    /// The highest time noted.
-    pub(super) fn time(&self) -> Time {
-        self.clock.map_or(Time(0), |(_, time)| time)
+        self.usage.count(at, is_full_discard(body), u64::wrapping_sub);
     }
 }
 
-/// Whether a discard behind the record, if that is kept, has to be kept too.
-pub(super) fn is_floor(body: &Body) -> bool {
+/// Returns `true` for a floor or a promise.
+pub fn is_floor(body: &Body) -> bool {
     matches!(body, Body::Floor { .. } | Body::Promise { .. })
 }
 
-/// The bytes of a control record.
-fn weight(at: Location, body: &Body) -> Usage {
-    let bytes = u64::from(at.length);
-    match body {
-        Body::Discard { upto: Version::MAX, .. } => Usage { kept: 0, droppable: bytes },
-        _ => Usage { kept: bytes, droppable: 0 },
-    }
+/// Returns `true` for a discard of whole ranges, as opposed to a clearing up to some version.
+pub fn is_full_discard(body: &Body) -> bool {
+    matches!(body, Body::Discard { upto: Version::MAX, .. })
+}
+
+/// Adds the length of the record at `at` to the sum of its segment.
+pub fn add_bytes(sums: &mut BTreeMap<u32, u64>, at: Location) {
+    *sums.entry(at.segment).or_default() += u64::from(at.length);
+}
+
+/// Returns the sum of a segment, which is zero if it has none.
+pub fn of_segment<T: Copy + Default>(sums: &BTreeMap<u32, T>, info: &SegmentInfo) -> T {
+    sums.get(&info.segment).copied().unwrap_or_default()
 }
 
 impl Store {
-    /// Notes in the log whether the node is recovering. To be synced before answering.
-    pub fn set_recovering(&self, recovering: bool) -> Result<LogPosition, StoreRefusal> {
-        let mut control = self.control();
-        if control.recovering() == recovering {
-            return Ok(control.position);
-        }
-        Ok(self.note(&mut control, self.epoch(), Body::Recovering { recovering })?)
+    /// Logs whether the node is recovering, if that is a change. Sync before answering.
+    pub fn set_recovering(&self, recovering: bool) -> StoreResult<LogPosition> {
+        Ok(self.log_if(Body::Recovering { recovering }, |latest| latest.recovering != recovering)?)
     }
 
-    /// The boot of the machine in which writes were last acknowledged before they were synced, unless it is known that
-    /// none of them was lost.
+    /// Returns the boot of the machine in which unsynced writes were last acknowledged, unless none of them can be lost.
     pub fn boot(&self) -> Option<u128> {
-        self.control().boot.and_then(|(_, boot)| boot)
+        self.control().latest.boot
     }
 
-    /// Notes in the log that writes are acknowledged before they are synced, in this `boot` (not 0); with `None` that
-    /// all that were are in the log before this note. To be synced before the next acknowledgement.
-    pub fn log_boot(&self, boot: Option<u128>) -> Result<LogPosition, StoreRefusal> {
-        let mut control = self.control();
-        if control.boot.and_then(|(_, noted)| noted) == boot {
-            return Ok(control.position);
-        }
-        Ok(self.note(&mut control, self.epoch(), Body::Boot { boot })?)
+    /// Logs that unsynced writes are acknowledged during `boot` (not 0), or with `None` that the log has all of them.
+    ///
+    /// Sync before the next acknowledgement.
+    pub fn log_boot(&self, boot: Option<u128>) -> StoreResult<LogPosition> {
+        Ok(self.log_if(Body::Boot { boot }, |latest| latest.boot != boot)?)
     }
 
-    /// The last ballot noted, read from the log; `None` before the first.
+    /// Reads the last ballot from the log. Returns `None` before the first.
     pub fn ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
-        // Under the lock a merge cannot move the record while it is read.
+        // The lock keeps a merge from moving the record.
         let control = self.control();
-        let Some(at) = control.ballot else {
-            return Ok(None);
-        };
-        match self.log.read(at)? {
-            Record { body: Body::Ballot { encoded }, .. } => Ok(Some(encoded)),
-            // The record's checksum is right, so not the disk is at fault but this program.
+        let Some(&at) = control.latest.locations.get(&KIND_BALLOT) else { return Ok(None) };
+        match self.log.read(at)?.body {
+            Body::Ballot { encoded } => Ok(Some(encoded)),
+            // The checksum was right, so this is a bug and not a fault of the disk.
             _ => panic!("the ballot should be at {at}, but the log has another record there"),
         }
     }
 
-    /// The last ballot noted, if it is the operating system's already; else `None`. For checkers: nothing is written.
+    /// Like [`Store::ballot`], but returns `None` while the ballot is only staged. It writes nothing. For checkers.
     pub fn written_ballot(&self) -> Result<Option<Vec<u8>>, StorageError> {
-        let is_staged = self.control().ballot.is_some_and(|at| self.log.is_staged(at));
-        if is_staged { Ok(None) } else { self.ballot() }
+        if self.latest(KIND_BALLOT).is_some_and(|at| self.log.is_staged(at)) { Ok(None) } else { self.ballot() }
     }
 
-    /// Where the last ballot noted ends: the file, and the offset behind it there. For checkers.
+    /// Returns the file of the last ballot, and the offset at which the record ends. For checkers.
     pub fn ballot_end(&self) -> Option<(Arc<str>, u64)> {
-        let at = self.control().ballot?;
-        self.end_of(at)
+        self.end_of(KIND_BALLOT)
     }
 
-    /// Where the last incarnation noted ends. For checkers.
+    /// Like [`Store::ballot_end`], for the last incarnation.
     pub fn incarnation_end(&self) -> Option<(Arc<str>, u64)> {
-        let (at, _) = self.control().incarnation?;
-        self.end_of(at)
+        self.end_of(KIND_INCARNATION)
     }
 
-    fn end_of(&self, at: Location) -> Option<(Arc<str>, u64)> {
-        Some((self.log.file_of(at)?, u64::from(at.offset) + u64::from(at.length)))
-    }
-
-    /// Whether the last ballot noted is one without content: what the node promised is lost.
+    /// Returns `true` if the last ballot is empty: the node has lost its votes.
     pub fn is_ballot_lost(&self) -> bool {
-        self.control().is_ballot_forgotten
+        self.control().latest.is_ballot_lost
     }
 
-    /// Notes in the log what the node promised in elections, in place of what it noted before. To be synced, under
-    /// every policy, before any answer that rests on the promise. Without content it says that the promise is lost.
-    pub fn log_ballot(&self, ballot: &[u8]) -> Result<LogPosition, StoreRefusal> {
-        let mut control = self.control();
-        Ok(self.note(&mut control, self.epoch(), Body::Ballot { encoded: ballot.to_vec() })?)
+    /// Logs the node's election state, or with an empty `ballot` that it was lost.
+    ///
+    /// Sync, under every policy, before any answer that depends on it.
+    pub fn log_ballot(&self, ballot: &[u8]) -> StoreResult<LogPosition> {
+        Ok(self.log_if(Body::Ballot { encoded: ballot.to_vec() }, |_| true)?)
     }
 
-    /// The highest incarnation noted; 0 before the first.
+    /// Returns the highest logged incarnation, or 0 before the first.
     pub fn incarnation(&self) -> u64 {
-        self.control().incarnation()
+        self.control().latest.incarnation
     }
 
-    /// Notes in the log which life of the node this is. One that is noted already, or a lower one, is not noted again.
-    /// To be synced, under every policy, before it is told to anyone.
-    pub fn log_incarnation(&self, incarnation: u64) -> Result<LogPosition, StoreRefusal> {
-        let mut control = self.control();
-        if incarnation <= control.incarnation() {
-            return Ok(control.position);
-        }
-        Ok(self.note(&mut control, self.epoch(), Body::Incarnation { incarnation })?)
+    /// Logs the node's incarnation, if it is higher than the last. Sync, under every policy, before announcing it.
+    pub fn log_incarnation(&self, incarnation: u64) -> StoreResult<LogPosition> {
+        Ok(self.log_if(Body::Incarnation { incarnation }, |latest| latest.incarnation < incarnation)?)
     }
 
-    /// Notes in the log how far time has come. A time that is noted already is not noted again.
-    pub fn log_clock(&self, time: Time) -> Result<LogPosition, StoreRefusal> {
-        Ok(self.note_time(time)?)
+    /// Logs the time, if it is later than the last.
+    pub fn log_clock(&self, time: Time) -> StoreResult<LogPosition> {
+        Ok(self.log_time(time)?)
     }
 
-    pub(super) fn note_time(&self, time: Time) -> Result<LogPosition, StorageError> {
-        let mut control = self.control();
-        if time <= control.time() {
-            return Ok(control.position);
-        }
-        self.note(&mut control, self.epoch(), Body::Clock { time })
+    pub(super) fn log_time(&self, time: Time) -> Result<LogPosition, StorageError> {
+        self.log_if(Body::Clock { time }, |latest| latest.time < time)
     }
 
     pub(super) fn control(&self) -> MutexGuard<'_, ControlRecords> {
-        // Its one invariant, that bytes are counted where records are, a panic can only have left out of date.
-        self.control.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.control)
     }
 
-    /// Logs a control record.
-    pub(super) fn note(
-        &self,
-        control: &mut ControlRecords,
-        epoch: Epoch,
-        body: Body,
-    ) -> Result<LogPosition, StorageError> {
-        let at = self.log.append(epoch, &body)?;
-        control.note(at, &body);
-        Ok(at.into())
+    /// Appends a control record.
+    pub(super) fn append(&self, control: &mut ControlRecords, epoch: Epoch, body: Body) -> Result<(), StorageError> {
+        self.log.append(epoch, &body).map(|at| control.add(at, &body))
+    }
+
+    /// Appends `body` if it `is_new`. Either way, returns the position to commit.
+    fn log_if(&self, body: Body, is_new: impl Fn(&LatestRecords) -> bool) -> Result<LogPosition, StorageError> {
+        let mut control = self.control();
+        if is_new(&control.latest) {
+            self.append(&mut control, self.epoch(), body)?;
+        }
+        Ok(control.position)
+    }
+
+    /// Returns the location of the newest record of a kind.
+    pub(super) fn latest(&self, kind: u8) -> Option<Location> {
+        self.control().latest.locations.get(&kind).copied()
+    }
+
+    fn end_of(&self, kind: u8) -> Option<(Arc<str>, u64)> {
+        let at = self.latest(kind)?;
+        Some((self.log.file_of(at)?, u64::from(at.offset) + u64::from(at.length)))
     }
 }

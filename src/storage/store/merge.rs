@@ -1,107 +1,85 @@
-//! Merging: rewriting adjacent closed segments without what no longer counts (Bitcask, Sheehy and Smith 2010).
+//! Log compaction: rewrites adjacent closed segments without their garbage (Bitcask's "merge").
 //!
-//! A merge takes the run of segments that gives back the most, if at least half of it is garbage and the rest fits
-//! one segment; [`runs`] chooses it. The youngest closed segment is mostly left alone: what lives there
-//! was written last, in many loads is overwritten soonest, and would be copied only to die (Rosenblum and Ousterhout,
-//! "The Design and Implementation of a Log-Structured File System", 1992). Of a run it asks the table what lives
-//! there, and copies that, a bounded number of records a step; the rest is not read. Then the log puts the copy in the
-//! place of the run. The run's records keep their order and their place among the segments, so a replay meets them as
-//! before, without those left out. What may be left out is what a replay does not miss:
+//! [`runs`] chooses a *run* of segments. The merge asks the table which records in the run are live, and copies those,
+//! a bounded number in each step. It reads nothing else. Then the log puts the copy in the run's place. The records keep
+//! their order, so a replay gives the same state. A record is dropped only if a replay does not need it:
 //!
-//! - **A version** that the table does not mean. A later record replaced or discarded it, and that one is in the log:
-//!   it is synced before the run is removed (else a power loss could take both the old version and the new).
-//! - **A droppable version**, that is a tombstone, or a value that has expired, at or below its floor; but only when no
-//!   older segment has a version that the table does not mean. An older value of its key would be one: it is then in the
-//!   run, and left out too. Otherwise the next replay could bring it back.
-//! - **A discard**, but only from the oldest segment on: all it can act upon is in the run, before it. The versions
-//!   among that are left out, as the table does not mean them. A floor before it may have to be kept (when another
-//!   part of its range still has it), and would then reach too far: so after a floor that is kept, discards are too.
-//!   The same goes for a promise.
-//! - **A floor, a promise, or a clearing**, that at no token of its range is the highest still in force. Where it was
-//!   raised over, a replay takes the higher one, whatever the order; where it was discarded, the discard is later. A floor
-//!   is as good as a promise.
-//! - **A topology, clock, recovering, boot, ballot or incarnation record** but the newest of its kind.
+//! - **A hidden entry**, which a later record has replaced or discarded. That record is synced before the run is removed.
+//!   Otherwise a power loss could take both the old entry and the new one.
+//! - **A droppable entry** (a tombstone or an expired value at or below its floor), but only if no older segment has a
+//!   hidden entry. That could be an older value of the same key, which the next replay would bring back.
+//! - **A discard of whole ranges**, but only if the run begins with the oldest segment: then all that it applies to is in
+//!   the run and is dropped too. After a floor or a promise that is kept, discards are kept too, because they may limit it.
+//! - **A floor, promise or clearing** that is no longer the highest at any token of its range. A floor covers a promise.
+//! - **Any other control record** that is not the newest of its kind.
 //!
-//! The table is asked shard by shard, and whatever changes afterwards only makes more garbage: nothing is ever written into
-//! a run. A record that was kept moves in the table when the copy can be read, if the table still means it; until
-//! then, and if the merge fails, everything is where it was.
+//! The table is asked shard by shard. Later changes only make more garbage, because nothing is ever written into a run.
+//! The table points to the copies only when they can be read, so a failed merge leaves everything as it was.
 //!
-//! Caveats: the keys of a run's live records are held in memory while it is merged, some 40 bytes each. Each merge walks the
-//! whole table, a bounded number of keys a step, with a shard locked meanwhile. What is droppable stays in the table until
-//! its merge.
+//! A merge holds the keys of the run's live records in memory, about 40 bytes each. It walks the whole table, a bounded
+//! number of keys in each step.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::super::log::{MergeWriter, SegmentInfo};
-use super::super::table::{Shard, Usage};
-use super::control::is_floor;
-use super::runs::{HEADER, MergeChoice, SegmentUsage, choose};
+use super::control::{is_floor, is_full_discard, of_segment};
+use super::runs::{MergeChoice, SegmentUsage, choose};
 use super::*;
-use crate::sync::TryLockError;
+use crate::storage::log::MergeWriter;
 
-/// The merge under way, and when to look for the next.
+/// The running merge, and the trigger for the next one.
 #[derive(Debug)]
-pub(super) struct MergeState {
-    pub(super) running: Option<Merge>,
-    /// What a segment has room for.
+pub struct MergeState {
+    pub running: Option<Merge>,
+    /// The bytes of records that fit into a segment.
     room: u64,
-    /// How the log was when no run was worth merging, or when merging one failed.
-    looked: Option<LogState>,
+    /// The state at the last search for a run: the segments, [`ControlRecords::changes`], and the open segment's size in
+    /// coarse steps. While it stays the same, another search would find nearly the same.
+    last_search: Option<(Vec<u32>, u64, u64)>,
 }
 
 impl MergeState {
-    pub(super) fn new(segment_bytes: u32) -> MergeState {
-        MergeState { running: None, room: u64::from(segment_bytes).saturating_sub(HEADER), looked: None }
+    pub fn new(segment_bytes: u32) -> MergeState {
+        let room = u64::from(segment_bytes).saturating_sub(HEADER_BYTES as u64);
+        MergeState { running: None, room, last_search: None }
     }
 }
 
-/// As long as this stays, so does what is worth merging, nearly: the segments, changes that made garbage, and how many
-/// small steps the open segment has grown.
-type LogState = (Vec<u32>, u64, u64);
-
-/// A run of segments being rewritten.
+/// A merge in progress.
 #[derive(Debug)]
-pub(super) struct Merge {
+pub struct Merge {
     writer: MergeWriter,
-    /// The first of them, and the last.
+    /// The ordinals of the input segments.
     run: RangeInclusive<u32>,
-    /// Whether nothing in the log is older than the run.
-    oldest: bool,
-    /// Whether what is droppable goes.
-    drops: bool,
-    /// How many of the table's shards were asked.
-    asked: usize,
-    /// The records that may count and are not copied yet, once all were asked in the log's order from the end on.
-    left: Vec<(Location, Left)>,
-    /// Whether a floor or a promise was kept.
-    floor_kept: bool,
-    /// Where the kept records were, in log order.
-    kept: Vec<(Location, MovedRecord)>,
-    /// Droppable versions left out: the table forgets them when the run is gone.
-    dropped: Vec<(Location, Key)>,
-    /// Discards, floors and promises left out.
-    controls: Vec<(Location, Body)>,
-    /// The newest time of these versions.
-    newest: Time,
+    /// `true` if droppable entries are dropped.
+    drops_entries: bool,
+    /// `true` while discards can be dropped: the run begins the log, and no floor or promise was kept so far.
+    drops_discards: bool,
+    records: MergeRecords,
 }
 
-/// What a record is that is not copied yet.
-#[derive(Debug)]
-enum Left {
-    /// The version of this key.
-    Version(Key),
-    /// A control record.
-    Control,
+/// The live records of a run, by what the merge has done with them.
+#[derive(Debug, Default)]
+struct MergeRecords {
+    /// The number of shards that were asked for their records.
+    shards_asked: usize,
+    /// The records that are not copied yet, with the key of an entry or `None` for a control record. When all shards
+    /// were asked, they are in reverse log order.
+    pending: Vec<(Location, Option<Key>)>,
+    /// The copied records, in log order.
+    copied: Vec<(Location, MovedRecord)>,
+    /// The dropped entries. The table forgets them when the run is gone.
+    dropped_entries: Vec<(Location, Key)>,
+    /// The newest time of a dropped entry.
+    newest_dropped: Time,
+    /// The dropped discards, floors and promises.
+    dropped_controls: Vec<(Location, Body)>,
 }
 
-/// What has to be told when a record moves.
+/// A copied record, with all that is needed to update its location.
 #[derive(Debug)]
 enum MovedRecord {
-    /// The table, where the version of this key is.
-    Version(Key),
-    /// The control records.
+    Entry(Key),
     Control(Box<Body>),
 }
 
@@ -111,28 +89,27 @@ impl Store {
         self.merge_records = records;
     }
 
-    /// Has the next record begin a new segment, however small the open one is.
+    /// Makes the next record begin a new segment, however small the open one is.
     pub fn close_segment(&self) {
         self.log.close_segment();
     }
 
-    /// A bounded part of a merge: looks for one, asks the table, copies, or finishes. Nothing if another thread is at it.
+    /// Returns `true` if a merge is running, which more calls of [`Store::maintain`] will finish.
+    pub fn is_merging(&self) -> bool {
+        self.merging.try_lock().is_ok_and(|merging| merging.running.is_some())
+    }
+
+    /// Does one bounded step of a merge, unless another thread is doing one.
     pub(super) fn merge_step(&self, now: Time) -> Result<(), StorageError> {
-        let mut merging = match self.merging.try_lock() {
-            Ok(merging) => merging,
-            Err(TryLockError::WouldBlock) => return Ok(()),
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-        };
+        let Some(mut merging) = try_lock(&self.merging) else { return Ok(()) };
         if merging.running.is_none() && !planted!(L21) {
             merging.running = self.start_merge(&mut merging, now)?;
         }
-        // Taken out, so that an error leaves no merge behind; the log forgets its copy.
-        let Some(mut merge) = merging.running.take() else {
-            return Ok(());
-        };
-        if merge.asked < self.table.shards() {
-            self.ask(&mut merge);
-        } else if self.copy(&mut merge)? {
+        // Taken out, so that an error abandons the merge.
+        let Some(mut merge) = merging.running.take() else { return Ok(()) };
+        if merge.records.shards_asked < self.table.shards() {
+            self.find_live_records(&mut merge);
+        } else if self.copy_records(&mut merge)? {
             return self.finish_merge(merge);
         }
         merging.running = Some(merge);
@@ -140,178 +117,138 @@ impl Store {
     }
 
     fn start_merge(&self, merging: &mut MergeState, now: Time) -> Result<Option<Merge>, StorageError> {
-        let Some(contents) = self.contents(merging) else { return Ok(None) };
-        let (run, is_clean_before) = match choose(&contents, merging.room, self.is_cluttered(merging.room)) {
-            MergeChoice::Merge { run, is_clean_before } => (run, is_clean_before),
+        let Some(segments) = self.segment_usage(merging) else { return Ok(None) };
+        let (entries, droppable) = self.table.len_and(|shard| shard.droppable);
+        let is_cluttered = droppable > (entries - droppable) / CLUTTER_PARTS + merging.room / CLUTTER_ROOM;
+        match choose(&segments, merging.room, is_cluttered) {
+            MergeChoice::Merge { run, is_clean_before } => Ok(Some(Merge {
+                writer: self.log.start_merge(&run)?,
+                run: run[0]..=run[run.len() - 1],
+                drops_entries: is_clean_before,
+                drops_discards: run[0] == segments[0].segment,
+                records: MergeRecords::default(),
+            })),
             MergeChoice::Close => {
-                // The next record begins another segment: this one, unless somebody is faster.
+                // The next record begins a new segment. This clock record is one, in case no other comes.
                 self.log.close_segment();
-                self.note_time(now)?;
-                self.log.write()?;
-                return Ok(None);
+                self.log_time(now)?;
+                self.log.write().map(|()| None)
             }
-            MergeChoice::Wait => return Ok(None),
-        };
-        let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(None) };
-        Ok(Some(Merge {
-            writer: self.log.start_merge(&run)?,
-            run: *first..=*last,
-            oldest: Some(*first) == contents.first().map(|oldest| oldest.segment),
-            drops: is_clean_before,
-            asked: 0,
-            left: Vec::new(),
-            floor_kept: false,
-            kept: Vec::new(),
-            dropped: Vec::new(),
-            controls: Vec::new(),
-            newest: Time(0),
-        }))
+            MergeChoice::Wait => Ok(None),
+        }
     }
 
-    /// What each segment holds, oldest first; nothing when that was looked at before.
-    fn contents(&self, merging: &mut MergeState) -> Option<Vec<SegmentUsage>> {
-        let segments = self.log.segments();
-        let grown = segments.last().map_or(0, |open| u64::from(open.bytes) / (merging.room / LOOKS).max(1));
-        let state = (segments.iter().map(|segment| segment.segment).collect(), self.control().changes, grown);
-        if merging.looked.as_ref() == Some(&state) {
+    /// Returns the usage of each segment, oldest first, or `None` if little has changed since the last call.
+    fn segment_usage(&self, merging: &mut MergeState) -> Option<Vec<SegmentUsage>> {
+        let (segments, changes) = (self.log.segments(), self.control().changes);
+        let grown = segments.last().map_or(0, |open| u64::from(open.bytes) / (merging.room / SEARCHES).max(1));
+        let last = merging.last_search.replace((segments.iter().map(|info| info.segment).collect(), changes, grown));
+        if last == merging.last_search {
             return None;
         }
-        let has_changed = merging.looked.as_ref().is_none_or(|(_, changes, _)| *changes != state.1);
-        merging.looked = Some(state);
-        let versions = self.table.usage();
-        let mut control = self.control();
-        if has_changed {
+        let (entries, mut control) = (self.table.usage(), self.control());
+        if last.is_none_or(|(_, last_changes, _)| last_changes != changes) {
             control.find_outdated(|body| self.is_in_force(body));
         }
-        let controls: BTreeMap<u32, Usage> = control.usage().collect();
-        let content = |info: &SegmentInfo| {
-            let versions = versions.get(&info.segment).copied().unwrap_or_default();
-            let controls = controls.get(&info.segment).copied().unwrap_or_default();
-            SegmentUsage {
-                segment: info.segment,
-                closed: info.closed,
-                payload: payload(info),
-                kept: versions.kept + controls.kept.saturating_sub(control.outdated_in(info.segment)),
-                droppable: versions.droppable,
-                discards: controls.droppable,
-                hidden: hidden_in(info, versions, &control),
-            }
+        let controls = control.usage();
+        let usage = |info: &SegmentInfo| SegmentUsage {
+            segment: info.segment,
+            closed: info.closed,
+            payload: u64::from(info.bytes).saturating_sub(HEADER_BYTES as u64),
+            kept: of_segment(&entries, info).kept
+                + of_segment(&controls, info).kept.saturating_sub(of_segment(&control.outdated, info)),
+            droppable: of_segment(&entries, info).droppable,
+            discards: of_segment(&controls, info).droppable,
+            hidden: control.hidden_bytes(info, &entries),
         };
-        Some(segments.iter().map(content).collect())
+        Some(segments.iter().map(usage).collect())
     }
 
-    /// Whether the table holds too much that is droppable, beside what lives and what a segment has room for.
-    fn is_cluttered(&self, room: u64) -> bool {
-        let (droppable, lasting) = self.table.droppable();
-        droppable > lasting / CLUTTER_PARTS + room / CLUTTER_ROOM
-    }
-
-    /// Asks the next shards what lives in the run; at the end of them the records that may count are in order.
-    fn ask(&self, merge: &mut Merge) {
-        let Merge { run, drops, asked, left, dropped, newest, .. } = merge;
+    /// Asks the next shards for their records in the run. After the last shard it adds the control records, and sorts.
+    fn find_live_records(&self, Merge { run, drops_entries, records, .. }: &mut Merge) {
         let mut keys = 0;
-        while keys < KEYS_PER_RECORD * self.merge_records && *asked < self.table.shards() {
-            let shard = self.table.lock_shard(*asked);
-            for (key, slot) in shard.recorded_in(run) {
-                if shard.is_droppable(key, &slot) && (*drops || planted!(B10)) {
-                    *newest = slot.version.time.max(*newest);
-                    dropped.push((slot.at, key.clone()));
+        while keys < KEYS_PER_RECORD * self.merge_records && records.shards_asked < self.table.shards() {
+            let shard = self.table.lock_shard(records.shards_asked);
+            for (key, slot) in shard.within(TokenRange::ALL).filter(|(_, slot)| run.contains(&slot.at.segment)) {
+                if shard.is_droppable(key, &slot) && (*drops_entries || planted!(B10)) {
+                    records.newest_dropped = records.newest_dropped.max(slot.version.time);
+                    records.dropped_entries.push((slot.at, key.clone()));
                 } else {
-                    left.push((slot.at, Left::Version(key.clone())));
+                    records.pending.push((slot.at, Some(key.clone())));
                 }
             }
             keys += shard.len();
-            *asked += 1;
+            records.shards_asked += 1;
         }
-        if *asked == self.table.shards() {
-            left.extend(self.control().places_in(run).map(|at| (at, Left::Control)));
-            left.sort_unstable_by_key(|(at, _)| Reverse(*at));
+        if records.shards_asked == self.table.shards() {
+            records.pending.extend(self.control().live_in(run).map(|at| (at, None)));
+            records.pending.sort_unstable_by_key(|(at, _)| Reverse(*at));
         }
     }
 
-    /// Copies the next records that count. True at the end of the run.
-    fn copy(&self, merge: &mut Merge) -> Result<bool, StorageError> {
-        let (mut records, mut bytes) = (0, 0);
-        while records < self.merge_records && bytes < STEP_BYTES {
-            let Some((at, record)) = merge.left.pop() else { return Ok(true) };
-            (records, bytes) = (records + 1, bytes + at.length);
-            match record {
-                Left::Version(key) => merge.kept.push((at, MovedRecord::Version(key))),
-                Left::Control => {
-                    let body = self.log.read(at)?.body;
-                    if !self.counts(merge, at, &body) {
-                        // Any other was uncounted when a newer one came.
-                        if matches!(body, Body::Discard { .. }) || is_floor(&body) {
-                            merge.controls.push((at, body));
+    /// Copies the next records that a replay needs. Returns `true` at the end of the run.
+    fn copy_records(&self, Merge { writer, drops_discards, records, .. }: &mut Merge) -> Result<bool, StorageError> {
+        let (mut count, mut bytes) = (0, 0);
+        while count < self.merge_records && bytes < STEP_BYTES {
+            let Some((at, key)) = records.pending.pop() else { return Ok(true) };
+            (count, bytes) = (count + 1, bytes + at.length);
+            let record = match key {
+                Some(key) => MovedRecord::Entry(key),
+                None => match self.log.read(at)?.body {
+                    body @ (Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. }) => {
+                        let is_needed = if is_full_discard(&body) { !*drops_discards } else { self.is_in_force(&body) };
+                        if !is_needed {
+                            records.dropped_controls.push((at, body));
+                            continue;
                         }
-                        continue;
+                        *drops_discards &= !is_floor(&body);
+                        MovedRecord::Control(Box::new(body))
                     }
-                    merge.floor_kept |= is_floor(&body);
-                    merge.kept.push((at, MovedRecord::Control(Box::new(body))));
-                }
-            }
-            merge.writer.keep(at)?;
+                    body if self.latest(body.kind()) == Some(at) => MovedRecord::Control(Box::new(body)),
+                    // A newer record has superseded it during the merge.
+                    _ => continue,
+                },
+            };
+            records.copied.push((at, record));
+            writer.keep(at)?;
         }
         Ok(false)
     }
 
-    /// Whether a replay would miss the control record. See the module's page.
-    fn counts(&self, merge: &Merge, at: Location, body: &Body) -> bool {
-        match body {
-            Body::Discard { upto: Version::MAX, .. } => !merge.oldest || merge.floor_kept,
-            Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. } => self.is_in_force(body),
-            Body::Topology { .. } => self.control().topology == Some(at),
-            Body::Clock { .. } => self.control().clock.is_some_and(|(newest, _)| newest == at),
-            Body::Recovering { .. } => self.control().recovering.is_some_and(|(newest, _)| newest == at),
-            Body::Boot { .. } => self.control().boot.is_some_and(|(newest, _)| newest == at),
-            Body::Ballot { .. } => self.control().ballot == Some(at),
-            Body::Incarnation { .. } => self.control().incarnation.is_some_and(|(newest, _)| newest == at),
-            Body::Version { .. } => false,
-        }
-    }
-
-    /// Returns whether a floor, a promise or a clearing is still the highest anywhere in its range.
+    /// Returns `true` if a floor, a promise or a clearing is still the highest anywhere in its range.
     fn is_in_force(&self, body: &Body) -> bool {
-        match body {
-            Body::Discard { ranges, upto } => self.any_piece(ranges, |shard, part| shard.cleared(part), *upto),
-            Body::Floor { range, version } => self.any_piece(&[*range], |shard, part| shard.floors(part), *version),
-            Body::Promise { range, version } => self.any_piece(&[*range], |shard, part| shard.promises(part), *version),
+        match *body {
+            Body::Discard { ref ranges, upto } => {
+                let mut parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
+                parts.any(|(shard, part)| shard.cleared.pieces(part).any(|(_, cleared)| cleared == upto))
+            }
+            Body::Floor { range, version } => self.any_piece(range, |_, piece| piece.floor == version),
+            Body::Promise { range, version } => {
+                self.any_piece(range, |_, piece| piece.promised == version && piece.floor < version)
+            }
             _ => true,
         }
     }
 
-    /// Whether the floors that `of` gives are exactly `floor` anywhere in `ranges`.
-    fn any_piece(
-        &self,
-        ranges: &[TokenRange],
-        of: impl Fn(&Shard, TokenRange) -> Vec<(TokenRange, Version)>,
-        floor: Version,
-    ) -> bool {
-        let mut parts = ranges.iter().flat_map(|range| self.table.parts(*range));
-        parts.any(|(index, part)| of(&self.table.lock_shard(index), part).iter().any(|(_, held)| *held == floor))
-    }
-
-    fn finish_merge(&self, merge: Merge) -> Result<(), StorageError> {
-        let Merge { writer, run, kept, dropped, controls, newest, .. } = merge;
-        // A new session resumes after the newest version in the log. It must not give one again that was left out.
-        let discarded = self.control().discarded_in(&run);
-        let noted = newest.max(discarded);
-        self.note_time(noted)?;
-        // What made garbage of the rest may be staged only.
+    fn finish_merge(&self, Merge { writer, run, records, .. }: Merge) -> Result<(), StorageError> {
+        // The next session resumes after the newest time in the log. It must not assign a dropped version again.
+        let newest = records.newest_dropped.max(self.control().discarded_in(&run));
+        self.log_time(newest)?;
+        // The records that turned the rest into garbage may be only staged.
         self.log.sync()?;
-        let (mut kept, mut output) = (kept.into_iter(), None);
+        let (mut copied, mut output) = (records.copied.into_iter(), None);
         self.log.finish_merge(writer, &mut |from, to| {
             output = Some(to.segment);
-            if let Some((_, MovedRecord::Version(later))) = kept.as_slice().get(LOOKAHEAD) {
+            if let Some((_, MovedRecord::Entry(later))) = copied.as_slice().get(PREFETCH_DISTANCE) {
                 self.table.prefetch(later.token());
             }
-            match kept.find(|(at, _)| *at == from) {
-                Some((_, MovedRecord::Version(key))) => self.table.lock(key.token()).relocate(&key, from, to),
+            match copied.find(|(at, _)| *at == from) {
+                Some((_, MovedRecord::Entry(key))) => self.table.lock(key.token()).relocate(&key, from, to),
                 Some((_, MovedRecord::Control(body))) => self.control().relocate(from, to, &body),
                 None => debug_assert!(false, "the log moved a record at {from} that was not kept"),
             }
         })?;
-        for (at, key) in dropped {
+        for (at, key) in records.dropped_entries {
             let mut shard = self.table.lock(key.token());
             if let Some(slot) = shard.get(&key).filter(|slot| slot.at == at) {
                 shard.remove(&key);
@@ -319,30 +256,21 @@ impl Store {
             }
         }
         let mut control = self.control();
-        control.note_merged(&run, output, noted);
-        controls.iter().for_each(|(at, body)| control.left_out(*at, body));
+        control.finish_merge(&run, output, newest);
+        records.dropped_controls.iter().for_each(|(at, body)| control.uncount(*at, body));
         Ok(())
     }
 }
 
-fn payload(segment: &SegmentInfo) -> u64 {
-    u64::from(segment.bytes).saturating_sub(HEADER)
-}
-
-/// Bytes of versions that the table, which uses so much of the segment, does not mean.
-pub(super) fn hidden_in(segment: &SegmentInfo, used: Usage, control: &ControlRecords) -> u64 {
-    payload(segment).saturating_sub(used.kept + used.droppable + control.bytes_in(segment.segment))
-}
-
-/// Looking at so many keys of the table takes as long as copying one record.
+/// Looking at this many keys of the table takes as long as copying one record.
 const KEYS_PER_RECORD: usize = 10;
-/// A step ends after this many bytes, too: about what a disk reads and writes in ten milliseconds.
+/// A step also ends after this many bytes: about what a disk reads and writes in ten milliseconds.
 const STEP_BYTES: u32 = 1 << 20;
-/// So far ahead of a record that moves its key is looked up: what that waits for is fetched meanwhile.
-const LOOKAHEAD: usize = 32;
-/// The log is looked at again when the open segment has grown by this part of a segment.
-const LOOKS: u64 = 16;
-/// Too much is droppable when it is more than this part of the versions that live,
+/// While the table is updated, the bucket of the key this many records ahead is prefetched.
+const PREFETCH_DISTANCE: usize = 32;
+/// The number of searches for a run while the open segment fills up.
+const SEARCHES: u64 = 16;
+/// The table is *cluttered* if it has more than one droppable entry for every so many others,
 const CLUTTER_PARTS: u64 = 8;
-/// and one more for each so many bytes of a segment: a thousand where it has 64 MiB.
+/// plus one for every so many bytes of a segment: a thousand for segments of 64 MiB.
 const CLUTTER_ROOM: u64 = 64 << 10;

@@ -1,40 +1,38 @@
-//! A node's storage put together: log, table, cache. What [`Replica`](crate::node::Replica) stands on.
+//! A node's storage as a whole: log, table and cache. [`Replica`](crate::node::Replica) is built on it.
 //!
-//! **One lock decides.** A put holds the lock of its key's shard from the epoch check to the table's change, and its
-//! record is appended in between. So the records of a key lie in the log in the order in which they were applied,
-//! each superseding the one before, and replaying the log gives the table again (WAL-3). Discards and floors are
-//! logged under the locks of the shards they change, for the same reason. Raising the epoch holds every lock at once:
-//! no put checked against the old epoch can land behind it. The cache changes under the shard's lock too, so it never
-//! holds a value that the table has moved past (CACHE-1).
+//! **Order.** A put holds the lock of its key's shard while it checks the epoch, appends its record and changes the
+//! table. So the records of a key are in the log in the order in which they were applied, and a replay gives the same
+//! table (invariant WAL-3). Discards are logged under the locks of their shards for the same reason. Raising the epoch
+//! takes all locks, so no put that was checked against the old epoch can land after it. The cache changes under the
+//! shard's lock too, so it never serves an outdated value (CACHE-1).
 //!
-//! **Nothing here waits for the disk but a read.** Puts only stage their records; `commit` is the caller's, and an
-//! answer that depends on a staged record says so by its `staged` position.
+//! **Durability.** A put only stages its record, and the caller commits it. An answer that depends on a staged record
+//! carries the position that must be committed first.
 //!
-//! **Floors.** A floor says: at or below this, a key that is not held here was deleted. It is raised when every
-//! replica has the range's tombstones, forgotten when the range is discarded (the next owner's floor comes with its
-//! copy), and kept for good where data was cleared. A tombstone at or below it is as good as gone, and so is a value
-//! that had expired by the floor's time: they are in no answer and no page, and merging drops them. Before the
-//! replicas compare what they have, each *promises* to take nothing old any more from those who may bring what no
-//! replica has: else the tombstone could go, and what it deleted come after it.
+//! **Floors.** A floor is a version: a key that the store lacks was deleted up to there. Repair raises it once every
+//! replica has the range's tombstones. Then tombstones and expired values at or below it appear in no answer, and merges
+//! drop them. Before the replicas compare their data, each *promises* to refuse older puts and hints. Otherwise a
+//! tombstone could be dropped, and the value that it deleted could arrive afterwards. A floor is forgotten when its range
+//! is discarded, and stays for good where data was cleared.
 //!
-//! Locks are taken in this order: the running merge, the control records, shards ascending, then the cache's or the
-//! log's own.
+//! The lock order is: the merge, the control records, shards ascending, then the cache's or the log's own locks.
 //!
-//! Caveats: a read that misses the cache keeps its shard locked while it reads, so that a merge cannot move the record
-//! meanwhile. A page (`versions`, `entries`) takes shard after shard and is no snapshot. After a failed commit the table
-//! is ahead of the disk; the log then acknowledges nothing more, and a restart goes back to what the disk has.
+//! A read that misses the cache keeps its shard locked during the I/O, so that a merge cannot move the record. After a
+//! failed commit the table is ahead of the disk. The log then acknowledges nothing more, and a restart goes back to what
+//! the disk has.
 
-use super::StorageError;
 use super::cache::{Cache, CacheIndex};
 use super::disk::Disk;
-use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery};
-use super::record::{Body, Record};
+use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo};
+use super::record::{Body, HEADER_BYTES};
 use super::table::{Shard, ShardGuard, Slot, Table};
+use super::{StorageError, lock, try_lock};
 use crate::sync::atomic::{AtomicU64, Ordering};
-use crate::sync::{Arc, Mutex};
+use crate::sync::{Arc, Mutex, MutexGuard};
 use crate::types::{Entry, Epoch, Key, KeyCounts, Limits, RangeDigest, RangeFloor, Time, TokenRange, Value, Version};
-use control::ControlRecords;
+use control::{ControlRecords, LatestRecords};
 use merge::MergeState;
+pub use recover::RecoveredState;
 
 mod control;
 mod merge;
@@ -42,30 +40,29 @@ mod ranges;
 mod recover;
 mod runs;
 mod verify;
-mod walk;
 
 #[cfg(test)]
 mod tests;
 
-/// How a store is kept.
+/// The settings of a store.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
-    /// The log.
+    /// The settings of its log.
     pub log: LogOptions,
-    /// Values in the cache.
+    /// The capacity of the cache, in values.
     pub cache_entries: usize,
-    /// Shards of the table, a power of two: 256 where many threads write, 16 where one does.
+    /// The number of the table's shards, a power of two: 256 if many threads write, 16 if one does.
     pub shards: usize,
 }
 
-/// Why the store did not take a request. Nothing was applied, but for `Log`.
+/// The reason why the store refused a request. Except after `Log`, nothing was applied.
 #[derive(Debug)]
 pub enum StoreRefusal {
-    /// The request's epoch is not the store's; this is the store's.
+    /// The request has another epoch than the store, which has this one.
     Epoch(Epoch),
-    /// At or below the floor, and the key is not held; or a put at or below what is promised, which is this then.
+    /// The entry is at or below this floor or promise.
     BelowFloor(Version),
-    /// The log failed.
+    /// The log has failed.
     Log(StorageError),
 }
 
@@ -75,293 +72,218 @@ impl From<StorageError> for StoreRefusal {
     }
 }
 
-/// A version found, and the log position the answer depends on while its record is only staged.
+type StoreResult<T> = Result<T, StoreRefusal>;
+
+/// The result of looking a key up.
 #[derive(Clone, Debug)]
 pub struct Lookup<T> {
-    /// What was found.
+    /// The answer.
     pub found: T,
-    /// To be committed before answering.
+    /// The position to commit before answering, if the key's record is only staged.
     pub staged: Option<LogPosition>,
-    /// Where nothing was found: what any replica has at or below this was deleted.
+    /// The floor, if the key is missing: any replica's entry at or below it was deleted. Otherwise zero.
     pub floor: Version,
 }
 
-/// What a put did.
+/// The result of a put.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "each variant explains its fields")]
 pub enum PutResult {
-    /// Applied and staged. `known` is whether the key was held before, as a value or as a tombstone above the floor.
-    Applied {
-        /// Commit this before answering.
-        position: LogPosition,
-        /// Whether the table held the key.
-        known: bool,
-    },
-    /// This version or a newer one is held already.
-    Superseded {
-        /// The version held.
-        held: Version,
-        /// To be committed before answering, while that version's record is only staged.
-        staged: Option<LogPosition>,
-    },
+    /// The entry is applied and staged: commit `position` before answering. `known` is `true` if the key had a value or
+    /// a tombstone above the floor.
+    Applied { position: LogPosition, known: bool },
+    /// The store has the version `held`, which is the same or newer. Commit `staged` before answering.
+    Superseded { held: Version, staged: Option<LogPosition> },
 }
 
-/// Counted since the store was opened, and sizes now.
+/// The counters of a store since it was opened, and its current sizes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct StoreStats {
-    /// Reads of values.
+    /// The reads of values: `hits + misses`.
     pub reads: u64,
-    /// Answered by the cache.
+    /// The reads that the cache answered.
     pub hits: u64,
-    /// Answered by the log, or not at all: reads = hits + misses.
+    /// The reads that went to the log or found no value.
     pub misses: u64,
-    /// Keys with a value (an expired one included until its floor is raised).
+    /// The keys with a value. An expired value counts until its floor is raised.
     pub keys: u64,
-    /// The same keys by database.
+    /// The same keys, by database.
     pub databases: KeyCounts,
-    /// Keys with a tombstone.
+    /// The keys with a tombstone.
     pub tombstones: u64,
-    /// Bytes of the log.
+    /// The size of the log, in bytes.
     pub log_bytes: u64,
 }
 
-/// A key as the table knows it.
+/// A key in a page of [`Store::list`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KeyListing {
     /// The key.
     pub key: Key,
-    /// The newest version's version.
+    /// Its newest version.
     pub version: Version,
-    /// Whether that version is a value which has not expired.
+    /// `true` if it has a value that has not expired.
     pub visible: bool,
-    /// Whether it will expire.
+    /// `true` if it has an expiry time.
     pub expires: bool,
 }
 
-/// What recovery brought back, beside the table.
-#[derive(Debug, Default)]
-pub struct RecoveredState {
-    /// What the log says of its recovery.
-    pub log: LogRecovery,
-    /// The last topology adopted, encoded.
-    pub topology: Option<Vec<u8>>,
-    /// The newest version in the log.
-    pub newest: Option<Version>,
-    /// The newest clock record.
-    pub clock: Time,
-    /// Whether the node has lost data it has not merged back.
-    pub recovering: bool,
-    /// The last ballot noted.
-    pub ballot: Option<Vec<u8>>,
-    /// The highest incarnation noted; 0 before the first.
-    pub incarnation: u64,
-}
-
-/// The store. Thread-safe; every method takes at most one shard's lock at a time but for those that say so.
+/// The storage of one node. It is thread-safe. A method locks one shard at a time, unless it says otherwise.
 #[derive(Debug)]
 pub struct Store {
     log: Log,
     table: Table,
     cache: Cache,
-    /// Written only while every shard is locked, so under any shard's lock it stands still.
+    /// It changes only while all shards are locked, so it is stable under the lock of any one.
     epoch: AtomicU64,
     control: Mutex<ControlRecords>,
     merging: Mutex<MergeState>,
-    /// Records that one step of a merge copies.
+    /// The number of records that one step of a merge copies.
     merge_records: usize,
 }
 
 impl Store {
-    /// Opens or creates it: replays the log, O(records).
-    pub fn open(
-        disk: Arc<dyn Disk>,
-        identity: LogIdentity,
-        options: StoreOptions,
-    ) -> Result<(Store, RecoveredState), StorageError> {
-        let table = Table::new(options.shards);
-        let segment_bytes = options.log.segment_bytes;
-        let mut fold = recover::LogReplay::new(&table);
-        let (log, recovered) = Log::open(disk, identity, options.log, &mut |at, record| fold.apply(at, record))?;
-        let (control, epoch, restored) = fold.finish(recovered);
-        let store = Store {
-            log,
-            table,
-            cache: Cache::new(options.cache_entries),
-            epoch: AtomicU64::new(epoch.0),
-            control: Mutex::new(control),
-            merging: Mutex::new(MergeState::new(segment_bytes)),
-            merge_records: Limits::DEFAULT.merge_records,
-        };
-        Ok((store, restored))
-    }
-
-    /// The epoch requests must carry.
+    /// Returns the epoch that requests must carry.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// Merges in one version that nobody else may have, a client's or a hint: epoch check, comparison, append and table
-    /// under one shard lock. No I/O, unless another value of the same version is held: then its bytes decide, and may have
-    /// to be read. At or below the floor, or what is promised, nothing new is taken.
-    pub fn put(&self, epoch: Epoch, key: &Key, entry: &Entry) -> Result<PutResult, StoreRefusal> {
-        self.merge_in(
-            epoch,
-            key,
-            entry,
-            |shard, _| if planted!(B15) { Version::ZERO } else { shard.bound(key.token()) },
-        )
+    /// Applies a client's write or a hint, unless the store has that entry or a newer one.
+    ///
+    /// It does no I/O, except to read the old value when both versions are equal and the bytes decide.
+    ///
+    /// # Errors
+    /// The epoch is wrong, the entry is at or below the floor or the promise, or the log has failed.
+    pub fn put(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
+        let bound = |shard: &Shard, _| if planted!(B15) { Version::ZERO } else { shard.bound(key.token()) };
+        self.apply(epoch, key, entry, bound)
     }
 
-    /// The same of a version that some replica holds or held: only a floor refuses it, and only for a key that is not
-    /// held.
-    pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> Result<PutResult, StoreRefusal> {
-        self.merge_in(epoch, key, entry, |shard, is_held| {
-            if is_held || planted!(B14) { Version::ZERO } else { shard.floor(key.token()) }
-        })
+    /// Like [`Store::put`], for an entry from another replica. Only the floor refuses it, and only if the key is missing.
+    pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
+        let bound =
+            |shard: &Shard, known| if known || planted!(B14) { Version::ZERO } else { shard.floor(key.token()) };
+        self.apply(epoch, key, entry, bound)
     }
 
-    /// `bound` gives, for a key that is held or not, the version at or below which nothing new is taken.
+    /// `bound` is told whether the key is known, and returns the version at or below which the entry is refused.
     #[inline]
-    fn merge_in(
+    fn apply(
         &self,
         epoch: Epoch,
         key: &Key,
         entry: &Entry,
         bound: impl Fn(&Shard, bool) -> Version,
-    ) -> Result<PutResult, StoreRefusal> {
-        let mut shard = self.admit(epoch, key)?;
+    ) -> StoreResult<PutResult> {
+        let mut shard = self.shard_in(epoch, key)?;
         let old = shard.get(key);
-        let held = old.filter(|slot| !shard.is_droppable(key, slot));
-        if let Some(slot) = held
+        let current = old.filter(|slot| !shard.is_droppable(key, slot));
+        if let Some(slot) = current
             && !self.supersedes(key, entry, slot)?
         {
             return Ok(PutResult::Superseded { held: slot.version, staged: self.staged(slot.at) });
         }
-        let bound = bound(&shard, held.is_some());
+        let bound = bound(&shard, current.is_some());
         if entry.version <= bound {
             return Err(StoreRefusal::BelowFloor(bound));
         }
         let at = self.log.append(epoch, &Body::Version { key: key.clone(), entry: entry.clone() })?;
-        let cached = old.map_or(CacheIndex::NONE, |slot| self.recache(key, entry, slot));
+        let cached = old.map_or(CacheIndex::NONE, |slot| self.update_cache(key, entry, slot));
         shard.insert(key, Slot::new(entry, at, cached));
-        Ok(PutResult::Applied { position: at.into(), known: held.is_some() })
+        Ok(PutResult::Applied { position: at.into(), known: current.is_some() })
     }
 
-    /// The newest version with its value, from the cache or by one positioned read. Counts a hit or a miss; a key that
-    /// is not held, or deleted, is a miss that touches neither cache nor log.
-    pub fn get(&self, epoch: Epoch, key: &Key) -> Result<Lookup<Option<Entry>>, StoreRefusal> {
-        let mut shard = self.admit(epoch, key)?;
+    /// Returns the newest entry of `key`. Its value comes from the cache, or from one read of the log.
+    ///
+    /// It counts a hit or a miss. A missing or deleted key is a miss.
+    pub fn get(&self, epoch: Epoch, key: &Key) -> StoreResult<Lookup<Option<Entry>>> {
+        let mut shard = self.shard_in(epoch, key)?;
         shard.reads += 1;
-        let Some(slot) = shard.current(key) else {
+        let Lookup { found: slot, staged, floor } = self.lookup(&shard, key, |slot| slot);
+        let value = slot.filter(|slot| !slot.tombstone).map(|slot| self.value(&mut shard, key, slot)).transpose()?;
+        if value.is_none() {
             self.cache.count_miss(key);
-            return Ok(Lookup { found: None, staged: None, floor: shard.floor(key.token()) });
-        };
-        let staged = self.staged(slot.at);
-        let value = if slot.tombstone {
-            self.cache.count_miss(key);
-            None
-        } else {
-            Some(self.value(&mut shard, key, slot)?)
-        };
-        Ok(Lookup { found: Some(slot.entry(value)), staged, floor: Version::ZERO })
+        }
+        Ok(Lookup { found: slot.map(|slot| slot.entry(value)), staged, floor })
     }
 
-    /// Has the processor fetch what a read of `key` will need first, while it does something else.
+    /// Returns the newest version of `key`, without I/O.
+    pub fn version(&self, epoch: Epoch, key: &Key) -> StoreResult<Lookup<Option<Version>>> {
+        Ok(self.lookup(&*self.shard_in(epoch, key)?, key, |slot| slot.map(|slot| slot.version)))
+    }
+
+    /// Returns `true` if [`Store::absorb`] would take this version of `key`.
+    pub fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Lookup<bool>> {
+        let shard = self.shard_in(epoch, key)?;
+        let is_above_floor = shard.floor(key.token()) < version || planted!(B14);
+        Ok(self.lookup(&shard, key, |slot| slot.map_or(is_above_floor, |slot| slot.version < version)))
+    }
+
+    /// Returns the newest entry of `key`, bypassing the cache and the counters.
+    pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
+        let shard = self.table.lock(key.token());
+        let Some(slot) = shard.current(key) else { return Ok(None) };
+        Ok(Some(slot.entry(if slot.tombstone { None } else { Some(self.read_value(key, slot.at)?) })))
+    }
+
+    /// Returns the cached value of `key`, without marking it as used or counting a read. For checkers.
+    pub fn cached(&self, key: &Key) -> Option<Value> {
+        let slot = self.table.lock(key.token()).get(key)?;
+        self.cache.peek(key, slot.version, slot.cached)
+    }
+
+    /// Prefetches the locks and the bucket that an operation on `key` will need. This is the first of three steps.
     #[inline]
     pub fn prefetch(&self, key: &Key) {
         self.table.prefetch(key.token());
         self.cache.prefetch(key);
     }
 
-    /// The same of what a read or a write of the value will need next, if it is in the cache. Waits for what
-    /// [`Store::prefetch`] fetches. Where it is.
+    /// Prefetches the cache entry of `key`, and returns its index. It waits for the lines of the first step.
     #[inline]
     pub fn prefetch_cached(&self, key: &Key) -> CacheIndex {
-        if self.cache.capacity() == 0 {
-            return CacheIndex::NONE;
-        }
-        let place = self.table.lock(key.token()).get(key).map_or(CacheIndex::NONE, |slot| slot.cached);
-        if place != CacheIndex::NONE {
-            self.cache.prefetch_entry(key, place);
-        }
-        place
+        let slot = if self.cache.capacity() == 0 { None } else { self.table.lock(key.token()).get(key) };
+        let index = slot.map(|slot| slot.cached).filter(|index| *index != CacheIndex::NONE);
+        index.inspect(|index| self.cache.prefetch_entry(key, *index)).unwrap_or(CacheIndex::NONE)
     }
 
-    /// And of what it will need last. Waits for what [`Store::prefetch_cached`] fetches, which gave this place.
+    /// Prefetches the value at the `index` that [`Store::prefetch_cached`] returned. It waits for the second step.
     #[inline]
-    pub fn prefetch_value(&self, key: &Key, place: CacheIndex) {
-        if place != CacheIndex::NONE {
-            self.cache.prefetch_value(key, place);
+    pub fn prefetch_value(&self, key: &Key, index: CacheIndex) {
+        if index != CacheIndex::NONE {
+            self.cache.prefetch_value(key, index);
         }
     }
 
-    /// The newest version's version, from the table.
-    pub fn version(&self, epoch: Epoch, key: &Key) -> Result<Lookup<Option<Version>>, StoreRefusal> {
-        let shard = self.admit(epoch, key)?;
-        let slot = shard.current(key);
-        Ok(self.found(&shard, key, slot, slot.map(|slot| slot.version)))
-    }
-
-    /// Whether `version` of `key` would be news, from a replica that holds it.
-    pub fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> Result<Lookup<bool>, StoreRefusal> {
-        let shard = self.admit(epoch, key)?;
-        let slot = shard.current(key);
-        let lacks = slot.map_or(shard.floor(key.token()) < version || planted!(B14), |slot| slot.version < version);
-        Ok(self.found(&shard, key, slot, lacks))
-    }
-
-    fn found<T>(&self, shard: &Shard, key: &Key, slot: Option<Slot>, found: T) -> Lookup<T> {
-        let floor = if slot.is_some() { Version::ZERO } else { shard.floor(key.token()) };
-        Lookup { found, staged: slot.and_then(|slot| self.staged(slot.at)), floor }
-    }
-
-    /// The version of one key, past cache and counters.
-    pub fn peek(&self, key: &Key) -> Result<Option<Entry>, StorageError> {
-        let shard = self.table.lock(key.token());
-        let Some(slot) = shard.current(key) else {
-            return Ok(None);
-        };
-        let value = if slot.tombstone { None } else { Some(self.read_value(key, slot.at)?) };
-        Ok(Some(slot.entry(value)))
-    }
-
-    /// What is held of each group of ranges at `now`; the groups share none. Equal for equal sets of (key, version), in any
-    /// order of arrival.
-    pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
-        self.table.digests(groups, now)
-    }
-
-    /// Hands what is staged up to `position` to the operating system, as the policy says.
+    /// Commits the log up to `position`: see [`Log::commit`].
     pub fn commit(&self, position: LogPosition) -> Result<(), StorageError> {
         self.log.commit(position)
     }
 
-    /// As [`Store::commit`], but `None` instead of waiting for another writer.
+    /// Like [`Store::commit`], but returns `None` instead of waiting for another writer.
     pub fn try_commit(&self, position: LogPosition) -> Option<Result<(), StorageError>> {
         self.log.try_commit(position)
     }
 
-    /// Writes and syncs everything, whatever the policy.
+    /// Writes and syncs all staged records, under every policy.
     pub fn sync(&self) -> Result<(), StorageError> {
         self.log.sync()
     }
 
-    /// One bounded step of upkeep: the interval's sync, a slice of a merge. An error of the merge alone (a disk too full
-    /// for the copy, say) leaves everything as it was and is not met again before the log has changed; `failure` tells
-    /// whether the log has stopped.
+    /// Does one bounded step of maintenance: the periodic sync if it is due, and a part of a merge.
+    ///
+    /// # Errors
+    /// If only the merge fails, for example on a full disk, nothing has changed, and it is not tried again until the log
+    /// has. [`Store::failure`] tells whether the log has stopped.
     pub fn maintain(&self, now: Time) -> Result<(), StorageError> {
         self.log.maintain(now)?;
         self.merge_step(now)
     }
 
-    /// As [`Store::maintain`], for a caller that knows when the interval's sync `is_due`.
+    /// Like [`Store::maintain`], for a caller that knows when the periodic sync `is_due`.
     pub fn maintain_by_timer(&self, now: Time, is_due: bool) -> Result<(), StorageError> {
-        if is_due { self.log.end_interval() } else { self.failure().map_or(Ok(()), Err) }?;
+        if is_due { self.log.end_interval() } else { self.log.check() }?;
         self.merge_step(now)
-    }
-
-    /// Whether a merge is under way, which more [steps of upkeep](Store::maintain) bring to its end.
-    pub fn is_merging(&self) -> bool {
-        self.merging.try_lock().is_ok_and(|merging| merging.running.is_some())
     }
 
     /// Stops the log: see [`Log::stop`].
@@ -369,66 +291,59 @@ impl Store {
         self.log.stop(name, error)
     }
 
-    /// The error that stopped the log.
+    /// Returns the error that stopped the log.
     pub fn failure(&self) -> Option<StorageError> {
         self.log.failure()
     }
 
-    /// Counters and sizes, of one moment: takes every shard's lock.
+    /// Returns a consistent snapshot of counters and sizes. It locks all shards at once.
     pub fn stats(&self) -> StoreStats {
-        let shards = self.table.lock_all();
-        let cache = self.cache.stats();
-        let mut databases = KeyCounts::default();
-        shards.iter().for_each(|shard| databases.add(shard.databases()));
-        StoreStats {
-            reads: shards.iter().map(|shard| shard.reads).sum(),
-            hits: cache.hits,
-            misses: cache.misses,
-            keys: shards.iter().map(|shard| shard.keys()).sum(),
-            databases,
-            tombstones: shards.iter().map(|shard| shard.tombstones()).sum(),
-            log_bytes: self.log.bytes(),
+        let (shards, cache) = (self.table.lock_each().collect::<Vec<_>>(), self.cache.stats());
+        let (hits, misses, log_bytes) = (cache.hits, cache.misses, self.log.bytes());
+        let mut stats = StoreStats { hits, misses, log_bytes, ..StoreStats::default() };
+        for shard in &shards {
+            stats.reads += shard.reads;
+            stats.keys += shard.keys();
+            stats.tombstones += shard.tombstones;
+            stats.databases.add(&shard.databases);
         }
+        stats
     }
 
-    /// How many versions there are, what is droppable included; and of how many a floor may make that, now or when they have
-    /// expired: tombstones, and values that expire.
+    /// Returns the number of all entries, and of those that a higher floor can free: tombstones and values that expire.
     pub fn gc_counts(&self) -> (u64, u64) {
-        self.table.held_and_gc_candidates()
+        self.table.len_and(Shard::gc_candidates)
     }
 
-    /// The cached value of `key`, without touching its recency or the counters (for checkers).
-    pub fn cached(&self, key: &Key) -> Option<Value> {
-        let slot = self.table.lock(key.token()).get(key)?;
-        self.cache.peek(key, slot.version, slot.cached)
+    /// Locks the shard of `key` if `epoch` is the store's. The epoch cannot change while a shard is locked.
+    fn shard_in(&self, epoch: Epoch, key: &Key) -> StoreResult<ShardGuard<'_>> {
+        let (shard, own) = (self.table.lock(key.token()), self.epoch());
+        if own == epoch || planted!(B05) { Ok(shard) } else { Err(StoreRefusal::Epoch(own)) }
     }
 
-    /// The shard of `key`, if the request is of this epoch. The epoch cannot change while the shard is held.
-    fn admit(&self, epoch: Epoch, key: &Key) -> Result<ShardGuard<'_>, StoreRefusal> {
-        let shard = self.table.lock(key.token());
-        match self.epoch() {
-            own if own == epoch || planted!(B05) => Ok(shard),
-            own => Err(StoreRefusal::Epoch(own)),
-        }
+    /// Looks `key` up, and makes the `answer` from its slot.
+    #[inline]
+    fn lookup<T>(&self, shard: &Shard, key: &Key, answer: impl FnOnce(Option<Slot>) -> T) -> Lookup<T> {
+        let slot = shard.current(key);
+        let floor = if slot.is_some() { Version::ZERO } else { shard.floor(key.token()) };
+        Lookup { found: answer(slot), staged: slot.and_then(|slot| self.staged(slot.at)), floor }
     }
 
-    /// Whether `entry` replaces what `slot` describes, by the rule of [`Entry::supersedes`]. The value held is fetched
-    /// only where it decides.
+    /// Applies [`Entry::supersedes`] to the entry in `slot`. It fetches that entry's value only if the bytes decide.
     fn supersedes(&self, key: &Key, entry: &Entry, slot: Slot) -> Result<bool, StorageError> {
         if entry.version != slot.version {
             return Ok(if planted!(L09) { entry.version < slot.version } else { entry.version > slot.version });
         }
         let value = if slot.tombstone || entry.value.is_none() {
-            // Whether there is a value decides, and which one it is does not matter.
+            // Against a tombstone it only matters that there is a value.
             (!slot.tombstone).then(Value::default)
         } else {
-            let cached = self.cache.peek(key, slot.version, slot.cached);
-            Some(cached.map_or_else(|| self.read_value(key, slot.at), Ok)?)
+            Some(self.cache.peek(key, slot.version, slot.cached).map_or_else(|| self.read_value(key, slot.at), Ok)?)
         };
         Ok(entry.supersedes(&slot.entry(value)))
     }
 
-    /// The value that `slot` means, from the cache or from the log; the cache then holds it.
+    /// Returns the value in `slot` from the cache, or reads it from the log and caches it.
     fn value(&self, shard: &mut Shard, key: &Key, slot: Slot) -> Result<Value, StorageError> {
         if let Some(value) = self.cache.get(key, slot.version, slot.cached) {
             return Ok(value);
@@ -438,32 +353,29 @@ impl Store {
         Ok(value)
     }
 
-    /// What the cache has of the version that `entry` supersedes, it has of this one from now on. Returns where.
-    fn recache(&self, key: &Key, entry: &Entry, held: Slot) -> CacheIndex {
-        match &entry.value {
-            Some(_) if planted!(L01) => held.cached,
-            Some(value) => self.cache.replace(key, held.version, held.cached, entry.version, value.clone()),
-            None => {
-                self.cache.remove(key, held.version, held.cached);
-                CacheIndex::NONE
-            }
+    /// Replaces the cached value of `old`, if there is one, by that of `entry`. Returns the new index.
+    fn update_cache(&self, key: &Key, entry: &Entry, old: Slot) -> CacheIndex {
+        let Some(value) = &entry.value else {
+            self.cache.remove(key, old.version, old.cached);
+            return CacheIndex::NONE;
+        };
+        if planted!(L01) {
+            old.cached
+        } else {
+            self.cache.replace(key, old.version, old.cached, entry.version, value.clone())
         }
     }
 
-    /// Under the shard's lock: a merge cannot move the record while it is read.
+    /// Reads a value from the log. The caller holds the shard's lock, so that a merge cannot move the record.
     fn read_value(&self, key: &Key, at: Location) -> Result<Value, StorageError> {
-        match self.log.read(at)? {
-            Record { body: Body::Version { key: found, entry: Entry { value: Some(value), .. } }, .. }
-                if found == *key =>
-            {
-                Ok(value)
-            }
-            // The record's checksum is right, so not the disk is at fault but this program.
+        match self.log.read(at)?.body {
+            Body::Version { key: found, entry: Entry { value: Some(value), .. } } if found == *key => Ok(value),
+            // The checksum was right, so this is a bug and not a fault of the disk.
             _ => panic!("{} should be at {at}, but the log has another record there", key.bytes().escape_ascii()),
         }
     }
 
-    /// The position an answer that saw this record depends on.
+    /// Returns the position to commit before an answer may depend on the record at `at`.
     fn staged(&self, at: Location) -> Option<LogPosition> {
         self.log.is_staged(at).then(|| at.into())
     }

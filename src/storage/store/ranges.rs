@@ -1,180 +1,203 @@
-//! What changes whole ranges: a new epoch, what the store gives up, and its floors.
+//! Operations on ranges of tokens: pages of keys, a new epoch, discards, floors and promises.
+//!
+//! Every change here returns a log position. Sync it before answering.
 
 use super::*;
 
 impl Store {
-    /// Takes every shard's lock once: from here on only requests of `epoch` are taken. Logs the topology, and drops
-    /// what is held of `discard` and everything at or below `cleared_before`, which becomes a floor everywhere.
-    /// Does nothing when the epoch is not newer. To be synced before answering.
+    /// Returns the versions of at most `limit` keys after the key `after`, and whether more follow.
+    ///
+    /// `ranges` must be ascending and disjoint. The keys are in (token, key) order.
+    pub fn versions(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize) -> (Vec<(Key, Version)>, bool) {
+        let (page, more) = self.table.page(ranges, after, limit);
+        (page.into_iter().map(|(key, slot)| (key, slot.version)).collect(), more)
+    }
+
+    /// Like [`Store::versions`], and also says which keys have a value at `now`. It reads no value.
+    pub fn list(&self, ranges: &[TokenRange], after: Option<&Key>, limit: usize, now: Time) -> (Vec<KeyListing>, bool) {
+        let (page, more) = self.table.page(ranges, after, limit);
+        let listing = |(key, slot): (Key, Slot)| KeyListing {
+            key,
+            version: slot.version,
+            visible: !slot.is_dead(now),
+            expires: slot.expires.is_some(),
+        };
+        (page.into_iter().map(listing).collect(), more)
+    }
+
+    /// Like [`Store::versions`], with whole entries: about `bytes` bytes at most, but at least one. It bypasses the cache.
+    ///
+    /// # Errors
+    /// A record cannot be read.
+    pub fn entries(
+        &self,
+        ranges: &[TokenRange],
+        after: Option<&Key>,
+        limit: usize,
+        bytes: usize,
+    ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
+        let (page, more) = self.table.page(ranges, after, limit);
+        let (mut entries, mut total) = (Vec::with_capacity(page.len()), 0);
+        for (index, (key, slot)) in page.into_iter().enumerate() {
+            total += slot.at.length as usize;
+            if total > bytes && index > 0 {
+                return Ok((entries, true));
+            }
+            // A key that was discarded since the page was taken is left out.
+            entries.extend(self.peek(&key)?.map(|entry| (key, entry)));
+        }
+        Ok((entries, more))
+    }
+
+    /// Calls `visit` with each key in `range`, its version, and whether it has a value at `now`.
+    ///
+    /// The keys come in no order, which is faster than pages. `visit` runs under the lock of a shard.
+    pub fn visit(&self, range: TokenRange, now: Time, mut visit: impl FnMut(&Key, Version, bool)) {
+        for (shard, part) in self.table.lock_parts(range) {
+            shard.current_within(part).for_each(|(key, slot)| visit(key, slot.version, !slot.is_dead(now)));
+        }
+    }
+
+    /// Returns the digest of each group of ranges at `now`. All ranges must be disjoint.
+    ///
+    /// Equal sets of keys and versions have equal digests, in whatever order they arrived.
+    pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
+        self.table.digests(groups, now)
+    }
+
+    /// Adopts a topology: from now on the store takes only requests of `epoch`. Does nothing unless the epoch is newer.
+    ///
+    /// It also discards the ranges `discard`, and all entries up to `cleared_before`. It locks all shards at once.
     pub fn raise_epoch(
         &self,
         epoch: Epoch,
         topology: &[u8],
         discard: &[TokenRange],
         cleared_before: Version,
-    ) -> Result<LogPosition, StoreRefusal> {
+    ) -> StoreResult<LogPosition> {
         let mut control = self.control();
         if epoch <= self.epoch() {
             return Ok(control.position);
         }
-        let mut shards = self.table.lock_all();
-        // The topology comes last: once it is in the log, this is never done again. A crash before it leaves discards
-        // without it, of ranges that this node does not serve at the older epoch, or of a clearing under way.
-        self.discard_from(&mut shards, &mut control, epoch, discard, Version::MAX)?;
-        self.discard_from(&mut shards, &mut control, epoch, &[TokenRange::ALL], cleared_before)?;
-        let position = self.note(&mut control, epoch, Body::Topology { encoded: topology.to_vec() })?;
+        let mut shards: Vec<_> = self.table.lock_each().collect();
+        for (ranges, upto) in [(discard, Version::MAX), (&[TokenRange::ALL], cleared_before)] {
+            let parts = || ranges.iter().flat_map(|range| self.table.parts(*range));
+            if parts().any(|(index, part)| shards[index].would_discard(part, upto)) {
+                self.append(&mut control, epoch, Body::Discard { ranges: ranges.to_vec(), upto })?;
+                parts().for_each(|(index, part)| self.forget(&mut control, shards[index].discard(part, upto)));
+            }
+        }
+        // The topology comes last, because once it is logged the discards are never repeated. Discards without it are
+        // harmless: the node does not serve those ranges at the older epoch, or they are being cleared anyway.
+        self.append(&mut control, epoch, Body::Topology { encoded: topology.to_vec() })?;
         self.epoch.store(epoch.0, Ordering::Release);
-        Ok(position)
+        Ok(control.position)
     }
 
-    /// Drops what is held of `ranges` (takes the shards' locks one by one), and their floors. To be synced before
-    /// answering.
-    pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> Result<LogPosition, StoreRefusal> {
+    /// Drops the entries, floors and promises of `ranges`.
+    pub fn discard(&self, epoch: Epoch, ranges: &[TokenRange]) -> StoreResult<LogPosition> {
         self.discard_upto(epoch, ranges, Version::MAX)
     }
 
-    /// Drops the value of `key` at or below `floor`: a replica with that floor there lacks it, so it was deleted. The floor
-    /// stays at the key's token for good. Tombstones go with the range's own floor. `None` if there was
-    /// no such value; otherwise to be synced before answering.
-    pub fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> Result<Option<LogPosition>, StoreRefusal> {
-        let range = TokenRange { first: key.token(), last: key.token() };
-        let is_deleted = |slot: Slot| !slot.tombstone && slot.version <= floor;
-        let holds_deleted = self.table.lock(key.token()).current(key).is_some_and(is_deleted);
-        if !holds_deleted {
-            return Ok(None);
-        }
-        self.discard_upto(epoch, &[range], floor).map(Some)
+    /// Drops the value of `key` if it is at or below `floor`: a replica with that floor lacks it, so it was deleted.
+    ///
+    /// The floor stays at the key's token for good. Returns `None` if there was no such value.
+    pub fn drop_deleted(&self, epoch: Epoch, key: &Key, floor: Version) -> StoreResult<Option<LogPosition>> {
+        let slot = self.table.lock(key.token()).current(key);
+        let deleted = slot.filter(|slot| !slot.tombstone && slot.version <= floor);
+        deleted.map(|_| self.discard_upto(epoch, &[TokenRange::single(key.token())], floor)).transpose()
     }
 
-    fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> Result<LogPosition, StoreRefusal> {
-        let mut control = self.control();
-        match self.epoch() {
-            own if own == epoch => {}
-            own => return Err(StoreRefusal::Epoch(own)),
-        }
+    fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<LogPosition> {
+        let mut control = self.control_in(epoch)?;
         let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
         for parts in parts.chunk_by(|one, other| one.0 == other.0) {
             let mut shard = self.table.lock_shard(parts[0].0);
             let ranges: Vec<_> =
-                parts.iter().map(|(_, part)| *part).filter(|part| shard.would_discard(*part, upto)).collect();
-            if ranges.is_empty() {
-                continue;
-            }
-            // A record for each shard, under its lock: one record for all would lie in the log before puts that the
-            // shards visited later still took and dropped again, and a replay would keep those.
-            self.note(&mut control, epoch, Body::Discard { ranges: ranges.clone(), upto })?;
-            for range in ranges {
-                self.forget(&mut control, &shard.discard(range, upto));
+                parts.iter().map(|part| part.1).filter(|part| shard.would_discard(*part, upto)).collect();
+            if !ranges.is_empty() {
+                // One record for each shard, under its lock. A single record would precede puts that a later shard
+                // still accepts and then discards, and a replay would keep those.
+                self.append(&mut control, epoch, Body::Discard { ranges: ranges.clone(), upto })?;
+                ranges.into_iter().for_each(|range| self.forget(&mut control, shard.discard(range, upto)));
             }
         }
         Ok(control.position)
     }
 
-    /// Raises the floor of `ranges`; where it is higher already it stays. To be synced before answering.
-    pub fn raise_floor(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        floor: Version,
-    ) -> Result<LogPosition, StoreRefusal> {
-        let is_lower = |shard: &Shard, part| shard.floors(part).into_iter().any(|(_, held)| held < floor);
-        let body = |range| Body::Floor { range, version: floor };
-        self.raise(epoch, ranges, is_lower, body, |shard, part| shard.raise_floor(part, floor))
-    }
-
-    /// From here on [`Store::put`] takes nothing new at or below `upto` in `ranges`. To be synced before answering.
-    pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> Result<LogPosition, StoreRefusal> {
-        let is_lower = |shard: &Shard, part| shard.bounds(part).into_iter().any(|(_, held)| held < upto);
-        let body = |range| Body::Promise { range, version: upto };
-        self.raise(epoch, ranges, is_lower, body, |shard, part| shard.promise(part, upto))
-    }
-
-    /// Logs `body` of each of `ranges` of which a part `is_lower`, and has the shards `take` it.
-    fn raise(
-        &self,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        is_lower: impl Fn(&Shard, TokenRange) -> bool,
-        body: impl Fn(TokenRange) -> Body,
-        take: impl Fn(&mut Shard, TokenRange),
-    ) -> Result<LogPosition, StoreRefusal> {
-        let mut control = self.control();
-        match self.epoch() {
-            own if own == epoch => {}
-            own => return Err(StoreRefusal::Epoch(own)),
-        }
-        for range in ranges {
-            if !self.table.parts(*range).any(|(index, part)| is_lower(&self.table.lock_shard(index), part)) {
-                continue;
-            }
-            // Versions and floors do not meet in a replay, so their order in the log is free: one record will do.
-            self.note(&mut control, epoch, body(*range))?;
-            for (index, part) in self.table.parts(*range) {
-                take(&mut self.table.lock_shard(index), part);
+    /// Raises the floor of `ranges` wherever it is lower.
+    pub fn raise_floor(&self, epoch: Epoch, ranges: &[TokenRange], floor: Version) -> StoreResult<LogPosition> {
+        let mut control = self.control_in(epoch)?;
+        for &range in ranges {
+            if self.any_piece(range, |_, piece| piece.floor < floor) {
+                // Floors do not affect how entries are replayed, so one record serves all shards.
+                self.append(&mut control, epoch, Body::Floor { range, version: floor })?;
+                self.table.lock_parts(range).for_each(|(mut shard, part)| shard.raise_floor(part, floor));
             }
         }
         Ok(control.position)
     }
 
-    /// Takes `floors` over from a replica whose versions are to follow: promises what it has promised, and drops what has
-    /// come since the range began to move and that replica would have refused, because it is deleted there for good.
-    /// Repeated, it does nothing. To be synced before answering.
-    pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> Result<LogPosition, StoreRefusal> {
-        for RangeFloor { range, floor, promised } in floors {
+    /// Promises that [`Store::put`] takes nothing new at or below `upto` in `ranges`.
+    pub fn promise(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<LogPosition> {
+        let mut control = self.control_in(epoch)?;
+        for &range in ranges {
+            if self.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
+                self.append(&mut control, epoch, Body::Promise { range, version: upto })?;
+                self.table.lock_parts(range).for_each(|(mut shard, part)| shard.promised.raise(part, upto));
+            }
+        }
+        Ok(control.position)
+    }
+
+    /// Takes over the `floors` of a replica whose entries will follow. Repeating it does nothing.
+    ///
+    /// It makes that replica's promises. It also drops entries that have arrived since the range began to move, if that
+    /// replica would have refused them: their keys are deleted there for good.
+    pub fn inherit(&self, epoch: Epoch, floors: &[RangeFloor]) -> StoreResult<LogPosition> {
+        for &RangeFloor { range, floor, promised } in floors {
             let mut refused = Vec::new();
-            for (index, part) in self.table.parts(*range) {
-                let shard = self.table.lock_shard(index);
-                let is_refused = |key: &Key, version| shard.bound(key.token()) < version && version <= *floor;
-                let of_part = shard.within(part).filter(|(key, slot)| is_refused(key, slot.version));
-                refused.extend(of_part.map(|(key, _)| TokenRange { first: key.token(), last: key.token() }));
+            for (shard, part) in self.table.lock_parts(range) {
+                let below = shard.within(part).filter(|(_, slot)| slot.version <= floor);
+                let late = below.filter(|(key, slot)| shard.bound(key.token()) < slot.version);
+                refused.extend(late.map(|(key, _)| TokenRange::single(key.token())));
             }
-            if !refused.is_empty() {
-                refused.sort_unstable_by_key(|only| only.first);
-                refused.dedup();
-                self.discard(epoch, &refused)?;
-            }
-            self.promise(epoch, &[*range], *promised)?;
+            refused.sort_unstable();
+            refused.dedup();
+            self.discard(epoch, &refused)?;
+            self.promise(epoch, &[range], promised)?;
         }
         Ok(self.control().position)
     }
 
-    /// The floors raised in `ranges`, and up to where puts are refused there: pieces, ascending, those without any left
-    /// out.
+    /// Returns the floors and promises in `ranges`, ascending. Pieces that have neither are left out.
     pub fn floors(&self, ranges: &[TokenRange]) -> Vec<RangeFloor> {
-        let parts = ranges.iter().flat_map(|range| self.table.parts(*range));
-        parts.flat_map(|(index, part)| self.table.lock_shard(index).range_floors(part)).collect()
+        let parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
+        parts.flat_map(|(shard, part)| shard.range_floors(part)).collect()
     }
 
-    /// Whether anything is held of `ranges`: a version, or a floor or a promise that went with the range.
+    /// Returns `true` if the store has an entry, a floor or a promise in `ranges`.
     pub fn holds_any(&self, ranges: &[TokenRange]) -> bool {
-        let mut parts = ranges.iter().flat_map(|range| self.table.parts(*range));
-        parts.any(|(index, part)| self.table.lock_shard(index).would_discard(part, Version::MAX))
+        let mut parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
+        parts.any(|(shard, part)| shard.would_discard(part, Version::MAX))
     }
 
-    /// Drops versions at or below `upto` from the `ranges` of all the `shards`, with one record if there is any need.
-    fn discard_from(
-        &self,
-        shards: &mut [ShardGuard<'_>],
-        control: &mut ControlRecords,
-        epoch: Epoch,
-        ranges: &[TokenRange],
-        upto: Version,
-    ) -> Result<(), StorageError> {
-        let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();
-        if parts.iter().any(|(index, part)| shards[*index].would_discard(*part, upto)) {
-            self.note(control, epoch, Body::Discard { ranges: ranges.to_vec(), upto })?;
-            for (index, part) in parts {
-                self.forget(control, &shards[index].discard(part, upto));
-            }
-        }
-        Ok(())
+    /// Returns `true` if `test` accepts the floor and promise of any [piece](Shard::pieces) of `range`.
+    pub(super) fn any_piece(&self, range: TokenRange, test: impl Fn(&Shard, RangeFloor) -> bool) -> bool {
+        self.table.lock_parts(range).any(|(shard, part)| shard.pieces(part).any(|piece| test(&shard, piece)))
     }
 
-    /// Takes keys that the table has dropped out of the cache.
-    fn forget(&self, control: &mut ControlRecords, dropped: &[(Key, Slot)]) {
-        control.note_discarded(dropped);
-        for (key, slot) in dropped {
-            self.cache.remove(key, slot.version, slot.cached);
+    /// Locks the control records if `epoch` is the store's. The epoch cannot change while they are locked.
+    fn control_in(&self, epoch: Epoch) -> StoreResult<MutexGuard<'_, ControlRecords>> {
+        let control = self.control();
+        if self.epoch() == epoch { Ok(control) } else { Err(StoreRefusal::Epoch(self.epoch())) }
+    }
+
+    /// Removes discarded entries from the cache, and registers their times.
+    fn forget(&self, control: &mut ControlRecords, discarded: Vec<(Key, Slot)>) {
+        for (key, slot) in discarded {
+            control.add_discarded(slot.at.segment, slot.version.time);
+            self.cache.remove(&key, slot.version, slot.cached);
         }
     }
 }

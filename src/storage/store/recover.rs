@@ -1,84 +1,86 @@
-//! The log folded into the table: what opening a store does, record by record.
+//! Opens a store: replays its log into an empty table.
 
 use super::*;
 
-/// The state that a log's records up to some point say.
-#[derive(Debug)]
-pub(super) struct LogReplay<'a> {
-    table: &'a Table,
-    control: ControlRecords,
-    epoch: Epoch,
-    restored: RecoveredState,
+/// The state that a store has recovered from its log, apart from the table.
+#[derive(Debug, Default)]
+pub struct RecoveredState {
+    /// The report of the log's recovery.
+    pub log: LogRecovery,
+    /// The last adopted topology, encoded.
+    pub topology: Option<Vec<u8>>,
+    /// The newest version in the log.
+    pub newest: Option<Version>,
+    /// The time of the newest clock record.
+    pub clock: Time,
+    /// `true` if the node has lost data that it has not merged back yet.
+    pub recovering: bool,
+    /// The last ballot, encoded.
+    pub ballot: Option<Vec<u8>>,
+    /// The highest incarnation, or 0 before the first.
+    pub incarnation: u64,
 }
 
-impl<'a> LogReplay<'a> {
-    /// Nothing replayed yet, into an empty table.
-    pub(super) fn new(table: &'a Table) -> LogReplay<'a> {
-        LogReplay {
+impl Store {
+    /// Opens or creates a store. It replays the whole log.
+    ///
+    /// # Errors
+    /// The log is damaged, foreign or unreadable: see [`Log::open`].
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        identity: LogIdentity,
+        options: StoreOptions,
+    ) -> Result<(Store, RecoveredState), StorageError> {
+        let (table, merging) = (Table::new(options.shards), MergeState::new(options.log.segment_bytes));
+        let (mut control, mut state, mut epoch) = (ControlRecords::default(), RecoveredState::default(), Epoch(0));
+        let (log, report) = Log::open(disk, identity, options.log, &mut |at, record| {
+            state.newest = state.newest.max(replay(&table, &mut control, at, &record.body));
+            match record.body {
+                Body::Topology { encoded } => (epoch, state.topology) = (record.epoch, Some(encoded)),
+                Body::Ballot { encoded } => state.ballot = Some(encoded),
+                _ => {}
+            }
+        })?;
+        let LatestRecords { time: clock, recovering, incarnation, .. } = control.latest;
+        let store = Store {
+            log,
             table,
-            control: ControlRecords::new(),
-            epoch: Epoch::default(),
-            restored: RecoveredState::default(),
-        }
+            cache: Cache::new(options.cache_entries),
+            epoch: AtomicU64::new(epoch.0),
+            control: Mutex::new(control),
+            merging: Mutex::new(merging),
+            merge_records: Limits::DEFAULT.merge_records,
+        };
+        Ok((store, RecoveredState { log: report, clock, recovering, incarnation, ..state }))
     }
+}
 
-    /// The next record of the log, in its order.
-    pub(super) fn apply(&mut self, at: Location, record: Record) {
-        let Record { epoch, body, .. } = record;
-        match &body {
-            Body::Version { key, entry } => {
-                self.seen(entry.version);
-                return self.version(at, key, entry);
-            }
-            Body::Discard { ranges, upto } => {
-                if *upto < Version::MAX {
-                    self.seen(*upto);
-                }
-                for (index, part) in ranges.iter().flat_map(|range| self.table.parts(*range)) {
-                    self.control.note_discarded(&self.table.lock_shard(index).discard(part, *upto));
-                }
-            }
-            Body::Floor { range, version } => {
-                self.seen(*version);
-                for (index, part) in self.table.parts(*range) {
-                    self.table.lock_shard(index).raise_floor(part, *version);
-                }
-            }
-            Body::Promise { range, version } => {
-                self.seen(*version);
-                for (index, part) in self.table.parts(*range) {
-                    self.table.lock_shard(index).promise(part, *version);
-                }
-            }
-            Body::Topology { encoded } => {
-                self.epoch = epoch;
-                self.restored.topology = Some(encoded.clone());
-            }
-            Body::Ballot { encoded } => self.restored.ballot = Some(encoded.clone()),
-            Body::Clock { .. } | Body::Recovering { .. } | Body::Boot { .. } | Body::Incarnation { .. } => {}
-        }
-        self.control.note(at, &body);
-    }
-
-    /// What was found, the epoch of the last topology among it.
-    pub(super) fn finish(self, log: LogRecovery) -> (ControlRecords, Epoch, RecoveredState) {
-        let LogReplay { control, epoch, restored, .. } = self;
-        let clock = control.time();
-        let recovering = control.recovering();
-        let incarnation = control.incarnation();
-        (control, epoch, RecoveredState { log, clock, recovering, incarnation, ..restored })
-    }
-
-    /// A version is only ever appended when it supersedes the one held, so at equal versions the later record is the
-    /// one that won the tie: the bytes need not be compared again (and `verify` does compare them).
-    fn version(&self, at: Location, key: &Key, entry: &Entry) {
-        let mut shard = self.table.lock(key.token());
-        if shard.get(key).is_none_or(|held| held.version <= entry.version) {
+/// Applies one record. Returns the version in it, if it has one.
+fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &Body) -> Option<Version> {
+    if let Body::Version { key, entry } = body {
+        let mut shard = table.lock(key.token());
+        // An entry is appended only if it supersedes the old one, so at equal versions the later record won the tie.
+        if shard.get(key).is_none_or(|old| old.version <= entry.version) {
             shard.insert(key, Slot::new(entry, at, CacheIndex::NONE));
         }
+        return Some(entry.version);
     }
-
-    fn seen(&mut self, version: Version) {
-        self.restored.newest = self.restored.newest.max(Some(version));
+    control.add(at, body);
+    match *body {
+        Body::Discard { ref ranges, upto } => {
+            let parts = ranges.iter().flat_map(|range| table.lock_parts(*range));
+            let discarded = parts.flat_map(|(mut shard, part)| shard.discard(part, upto));
+            discarded.for_each(|(_, slot)| control.add_discarded(slot.at.segment, slot.version.time));
+            (upto < Version::MAX).then_some(upto)
+        }
+        Body::Floor { range, version } => {
+            table.lock_parts(range).for_each(|(mut shard, part)| shard.raise_floor(part, version));
+            Some(version)
+        }
+        Body::Promise { range, version } => {
+            table.lock_parts(range).for_each(|(mut shard, part)| shard.promised.raise(part, version));
+            Some(version)
+        }
+        _ => None,
     }
 }

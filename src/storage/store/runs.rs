@@ -1,58 +1,51 @@
-//! Which segments to merge, and when the open one is closed so that it can be.
+//! Chooses the segments to merge, and decides when to close the open segment so that it can be merged.
 //!
-//! Mostly the run that gives back the most, if half of it is garbage. But what is [droppable](super::merge) takes memory as
-//! well, and can lie among much that lives: where there is too much of it, the segments that hold it, or that keep it from
-//! being dropped, are rewritten whatever else they hold, oldest first.
+//! Normally it chooses the run that frees the most bytes, if half of the run is garbage. But droppable entries also take
+//! memory, and can lie among many live ones. If there are too many, the segments that hold them or keep them from being
+//! dropped are rewritten regardless, oldest first.
 
 use std::cmp::Reverse;
 
-use super::super::record::HEADER_BYTES;
-
-/// What is in a segment, in bytes.
+/// The content of a segment, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct SegmentUsage {
-    /// Which.
-    pub(super) segment: u32,
-    /// Whether it takes no more records.
-    pub(super) closed: bool,
+pub struct SegmentUsage {
+    /// The ordinal.
+    pub segment: u32,
+    /// `true` if it takes no more records.
+    pub closed: bool,
     /// All records.
-    pub(super) payload: u64,
-    /// Those that every merge keeps.
-    pub(super) kept: u64,
-    /// Versions that are droppable.
-    pub(super) droppable: u64,
-    /// Discards, which only a merge from the oldest segment on leaves out.
-    pub(super) discards: u64,
-    /// Versions that the table does not mean: a later record hides them.
-    pub(super) hidden: u64,
+    pub payload: u64,
+    /// The records that every merge keeps.
+    pub kept: u64,
+    /// The droppable entries.
+    pub droppable: u64,
+    /// The discards. Only a merge that begins with the oldest segment drops them.
+    pub discards: u64,
+    /// The entries that a later record has replaced or discarded.
+    pub hidden: u64,
 }
 
-/// What to do next.
+/// The next action of compaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum MergeChoice {
-    /// Merge these adjacent segments.
-    Merge {
-        /// Oldest first.
-        run: Vec<u32>,
-        /// Whether nothing that is hidden lies before them. Then what is droppable in them hides nothing that a merge would
-        /// leave, and goes.
-        is_clean_before: bool,
-    },
+pub enum MergeChoice {
+    /// Merge the adjacent segments `run`, oldest first. `is_clean_before` is `true` if no older segment has a hidden
+    /// entry, so that droppable entries can go.
+    Merge { run: Vec<u32>, is_clean_before: bool },
     /// Close the open segment.
     Close,
-    /// Nothing is worth it.
+    /// Nothing is worth doing.
     Wait,
 }
 
-/// `room` is what a segment holds; `is_cluttered` whether there is too much that is droppable.
-pub(super) fn choose(contents: &[SegmentUsage], room: u64, is_cluttered: bool) -> MergeChoice {
-    let (closed, open) = contents.split_at(contents.iter().take_while(|content| content.closed).count());
+/// Chooses the next action. A segment has `room` bytes for records. `is_cluttered` says that too much is droppable.
+pub fn choose(segments: &[SegmentUsage], room: u64, is_cluttered: bool) -> MergeChoice {
+    let (closed, open) = segments.split_at(segments.iter().take_while(|usage| usage.closed).count());
     let chosen = most_garbage(closed, room).or_else(|| oldest_clutter(closed, room).filter(|_| is_cluttered));
     if let Some((start, end)) = chosen {
-        let run = closed[start..=end].iter().map(|content| content.segment).collect();
+        let run = closed[start..=end].iter().map(|usage| usage.segment).collect();
         return MergeChoice::Merge { run, is_clean_before: is_clean(&closed[..start]) };
     }
-    let live: u64 = contents.iter().map(|content| content.kept).sum();
+    let live: u64 = segments.iter().map(|usage| usage.kept).sum();
     let is_worth_closing = |open: &SegmentUsage| {
         is_cluttered && open.droppable > 0 || open.payload > (room / OPEN_PARTS).max(live * OPEN_TIMES_LIVE)
     };
@@ -60,60 +53,58 @@ pub(super) fn choose(contents: &[SegmentUsage], room: u64, is_cluttered: bool) -
 }
 
 fn is_clean(older: &[SegmentUsage]) -> bool {
-    older.iter().all(|content| content.hidden == 0)
+    older.iter().all(|usage| usage.hidden == 0)
 }
 
-/// The run with the most garbage, at least half of what it holds, whose live records fit one segment. The youngest closed
-/// segment is never in it. Each merge then at least halves what there is, so merging comes to an end.
+/// Returns the run with the most garbage, among those that are half garbage and whose live records fit one segment.
+///
+/// Each such merge at least halves its input, so merging comes to an end. The youngest closed segment is left alone:
+/// its records are often the next to be overwritten (Rosenblum and Ousterhout, "The Design and Implementation of a
+/// Log-Structured File System", 1992).
 fn most_garbage(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
     let settled = closed.split_last().map_or(closed, |(_youngest, settled)| settled);
     let mut best = None;
     for start in 0..settled.len() {
         let is_clean_before = is_clean(&settled[..start]);
         let (mut payload, mut live) = (0_u64, 0_u64);
-        for (end, content) in settled.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
-            payload += content.payload;
-            live += content.kept;
-            live += if is_clean_before { 0 } else { content.droppable };
-            live += if start == 0 { 0 } else { content.discards };
+        for (end, usage) in settled.iter().enumerate().skip(start).take(RUN_SEGMENTS) {
+            payload += usage.payload;
+            live += usage.kept;
+            live += if is_clean_before { 0 } else { usage.droppable };
+            live += if start == 0 { 0 } else { usage.discards };
             if live > room || payload > RUN_BYTES {
                 break;
             }
             let garbage = payload.saturating_sub(live);
-            // Of two runs with the same garbage the one with less to copy, and then the one with more empty segments.
-            let rank = (garbage, Reverse(live), end - start);
-            if garbage > 0
-                && garbage * 2 >= payload
-                && best.as_ref().is_none_or(|(rank_of_best, _)| rank > *rank_of_best)
-            {
-                best = Some((rank, (start, end)));
+            // At equal garbage, prefer less to copy, then more empty segments, then the older run.
+            if garbage > 0 && garbage * 2 >= payload {
+                best = best.max(Some((garbage, Reverse(live), end - start, Reverse(start))));
             }
         }
     }
-    best.map(|(_, run)| run)
+    best.map(|(_, _, length, Reverse(start))| (start, start + length))
 }
 
-/// The oldest segment that hides something or holds something droppable, with those behind it that fit one segment with it.
-/// After its merge it does neither, so this comes to an end too.
+/// Returns the oldest segment with hidden or droppable entries, and the segments after it that fit into one with it.
+///
+/// After its merge it has neither, so this comes to an end too.
 fn oldest_clutter(closed: &[SegmentUsage], room: u64) -> Option<(usize, usize)> {
-    let start = closed.iter().position(|content| content.hidden + content.droppable > 0)?;
+    let start = closed.iter().position(|usage| usage.hidden + usage.droppable > 0)?;
     let (mut payload, mut live) = (0, 0);
-    let fit = closed[start..].iter().take(RUN_SEGMENTS).take_while(|content| {
-        payload += content.payload;
-        live += content.kept + content.discards;
+    let fit = closed[start..].iter().take(RUN_SEGMENTS).take_while(|usage| {
+        payload += usage.payload;
+        live += usage.kept + usage.discards;
         live <= room && payload <= RUN_BYTES
     });
     Some((start, start + fit.count().saturating_sub(1)))
 }
 
-/// The most segments of one run, so that looking for one stays cheap however long the log is.
+/// The longest run. It keeps the search cheap, however long the log is.
 const RUN_SEGMENTS: usize = 64;
-/// The most bytes of records in one run: with their headers they stay below what one segment can ever hold.
+/// The largest run, in bytes of records. With the headers it stays below the size limit of a segment.
 const RUN_BYTES: u64 = 2 << 30;
-/// What a segment holds beside its records.
-pub(super) const HEADER: u64 = HEADER_BYTES as u64;
-/// The open segment is closed early when it holds so many times what lives in the whole log, and this part of a segment: a
-/// small store then has a small log.
+/// The open segment is closed early if it holds this many times the live bytes of the whole log, and more than
+/// 1 / `OPEN_PARTS` of a segment. So a small store has a small log.
 const OPEN_TIMES_LIVE: u64 = 4;
 const OPEN_PARTS: u64 = 8;
 

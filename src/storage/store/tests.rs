@@ -3,6 +3,7 @@
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk};
 use crate::storage::log::SyncPolicy;
+use crate::storage::record::Record;
 use crate::types::{NodeId, Token};
 
 mod contract;

@@ -1,103 +1,149 @@
-//! What a shard knows of its versions without a look at each.
+//! The totals that a shard keeps up to date with every change: keys, tombstones, live bytes, and the digest.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 
-use super::{Shard, Slot, digest_of};
-use crate::types::{Key, KeyCounts};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Bytes of live records in one segment.
+use super::{Shard, Slot, Table};
+use crate::storage::log::Location;
+use crate::storage::record::put_version;
+use crate::types::{Key, RangeDigest, Time, TokenRange, Version};
+
+/// The bytes of live records in one segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(in crate::storage) struct Usage {
-    /// Of records that every merge keeps.
-    pub(in crate::storage) kept: u64,
-    /// Of what is droppable, which a merge drops that no hidden version lies before.
-    pub(in crate::storage) droppable: u64,
+pub struct Usage {
+    /// The records that every merge keeps.
+    pub kept: u64,
+    /// The records that a merge can drop, if no older segment still needs them.
+    pub droppable: u64,
 }
 
 impl Usage {
-    fn of(slot: Slot, is_droppable: bool) -> Usage {
-        let bytes = u64::from(slot.at.length);
-        if is_droppable { Usage { kept: 0, droppable: bytes } } else { Usage { kept: bytes, droppable: 0 } }
+    pub fn bytes(self) -> u64 {
+        self.kept + self.droppable
     }
+}
 
-    pub(in crate::storage) fn add(&mut self, other: Usage) {
-        self.kept += other.kept;
-        self.droppable += other.droppable;
+/// The [`Usage`] of each segment that has any, ascending by segment.
+#[derive(Debug, Default)]
+pub struct UsageBySegment(pub Vec<(u32, Usage)>);
+
+impl UsageBySegment {
+    /// Adds or subtracts the record at `at`: `apply` is `u64::wrapping_add` or `u64::wrapping_sub`.
+    pub fn count(&mut self, at: Location, is_droppable: bool, apply: impl Fn(u64, u64) -> u64) {
+        let index = self.0.binary_search_by_key(&at.segment, |(segment, _)| *segment).unwrap_or_else(|index| {
+            self.0.insert(index, (at.segment, Usage::default()));
+            index
+        });
+        let (_, usage) = &mut self.0[index];
+        let bytes = if is_droppable { &mut usage.droppable } else { &mut usage.kept };
+        *bytes = apply(*bytes, at.length.into());
+        if *usage == Usage::default() {
+            self.0.remove(index);
+        }
     }
+}
 
-    pub(in crate::storage) fn subtract(&mut self, other: Usage) {
-        self.kept -= other.kept;
-        self.droppable -= other.droppable;
+/// Sums the usage of `shards`, by segment.
+pub fn total_usage(shards: impl Iterator<Item: Deref<Target = Shard>>) -> BTreeMap<u32, Usage> {
+    let mut total = BTreeMap::<u32, Usage>::new();
+    for shard in shards {
+        for (segment, usage) in &shard.usage.0 {
+            let sum = total.entry(*segment).or_default();
+            *sum = Usage { kept: sum.kept + usage.kept, droppable: sum.droppable + usage.droppable };
+        }
+    }
+    total
+}
+
+impl Table {
+    /// Returns the digest of each group of ranges at `now`. All ranges must be disjoint.
+    ///
+    /// A shard that lies inside one range contributes its totals. Only shards that a range cuts are walked.
+    pub fn digests(&self, groups: &[impl AsRef<[TokenRange]>], now: Time) -> Vec<RangeDigest> {
+        let mut ranges: Vec<(TokenRange, usize)> = Vec::new();
+        for (group, members) in groups.iter().enumerate() {
+            ranges.extend(members.as_ref().iter().map(|range| (*range, group)));
+        }
+        ranges.sort_unstable_by_key(|(range, _)| range.first);
+        let mut digests = vec![RangeDigest::default(); groups.len()];
+        for index in 0..self.shards.len() {
+            let ranges @ [(range, group), ..] = self.overlapping(index, &ranges, |(range, _)| *range) else { continue };
+            let shard = self.lock_shard(index);
+            if self.clip(*range, index) == Some(self.bounds(index)) {
+                digests[*group].add(shard.digest(now));
+            } else {
+                shard.add_digests(ranges, now, &mut digests);
+            }
+            for (range, group) in ranges {
+                digests[*group].floors += self.clip(*range, index).map_or(0, |part| shard.floors.area(part));
+            }
+        }
+        digests
     }
 }
 
 impl Shard {
-    /// Keys with a value that is not droppable.
-    pub(in crate::storage) fn keys(&self) -> u64 {
-        self.slots.len() as u64 - self.tombstones - self.expired
+    /// Returns the number of keys with a value that is not droppable.
+    pub fn keys(&self) -> u64 {
+        self.len() as u64 - self.tombstones - self.expired
     }
 
-    pub(super) fn gc_candidates(&self) -> u64 {
-        let expiring: u64 = self.databases.iter().map(|(_, count)| count.expiring).sum();
-        expiring + self.tombstones - (self.droppable - self.expired)
+    /// Returns the number of entries that a higher floor can make droppable: tombstones and values that expire.
+    pub fn gc_candidates(&self) -> u64 {
+        self.databases.iter().map(|(_, count)| count.expiring).sum::<u64>() + self.current_tombstones()
     }
 
-    /// Keys with a value, by database.
-    pub(in crate::storage) fn databases(&self) -> &KeyCounts {
-        &self.databases
-    }
-
-    /// Keys with a tombstone.
-    pub(in crate::storage) fn tombstones(&self) -> u64 {
-        self.tombstones
-    }
-
-    /// Bytes of live records, by segment.
-    pub(in crate::storage) fn usage(&self) -> BTreeMap<u32, Usage> {
-        self.usage.iter().copied().collect()
-    }
-
-    pub(super) fn count(&mut self, key: &Key, slot: Slot) {
-        let is_droppable = self.is_droppable(key, &slot);
-        self.tombstones += u64::from(slot.tombstone);
-        self.droppable += u64::from(is_droppable);
-        if !slot.tombstone && is_droppable {
-            self.expired += 1;
-        } else if !slot.tombstone {
-            let count = self.databases.of_mut(key);
-            count.keys += 1;
-            count.expiring += u64::from(slot.expires.is_some());
+    /// Returns the digest of the whole shard at `now`, without its floors.
+    pub fn digest(&self, now: Time) -> RangeDigest {
+        let mut tombstones = self.current_tombstones();
+        if self.slots.any_expires() {
+            let current = self.current_within(TokenRange::ALL);
+            tombstones += current.filter(|(_, slot)| !slot.tombstone && slot.is_dead(now)).count() as u64;
         }
-        if !is_droppable {
-            self.sum = self.sum.wrapping_add(digest_of(key, slot.version));
-        }
-        let usage = Usage::of(slot, is_droppable);
-        match self.usage.binary_search_by_key(&slot.at.segment, |(segment, _)| *segment) {
-            Ok(index) => self.usage[index].1.add(usage),
-            Err(index) => self.usage.insert(index, (slot.at.segment, usage)),
-        }
+        RangeDigest { versions: self.len() as u64 - self.droppable, tombstones, sum: self.sum, floors: 0 }
     }
 
-    pub(super) fn uncount(&mut self, key: &Key, slot: Slot) {
-        let is_droppable = self.is_droppable(key, &slot);
-        self.tombstones -= u64::from(slot.tombstone);
-        self.droppable -= u64::from(is_droppable);
-        if !slot.tombstone && is_droppable {
-            self.expired -= 1;
-        } else if !slot.tombstone {
-            let count = self.databases.of_mut(key);
-            count.keys -= 1;
-            count.expiring -= u64::from(slot.expires.is_some());
-        }
-        if !is_droppable {
-            self.sum = self.sum.wrapping_sub(digest_of(key, slot.version));
-        }
-        let usage = Usage::of(slot, is_droppable);
-        if let Ok(index) = self.usage.binary_search_by_key(&slot.at.segment, |(segment, _)| *segment) {
-            self.usage[index].1.subtract(usage);
-            if self.usage[index].1 == Usage::default() {
-                self.usage.remove(index);
+    /// Adds each entry in `ranges` (ascending, disjoint) to the digest of its range's group.
+    fn add_digests(&self, ranges: &[(TokenRange, usize)], now: Time, digests: &mut [RangeDigest]) {
+        for (key, slot) in self.current_within(TokenRange::ALL) {
+            let range = ranges.get(ranges.partition_point(|(range, _)| range.last < key.token()));
+            if let Some((_, group)) = range.filter(|(range, _)| range.contains(key.token())) {
+                let (sum, tombstones) = (digest_of(key, slot.version), u64::from(slot.is_dead(now)));
+                digests[*group].add(RangeDigest { versions: 1, tombstones, sum, floors: 0 });
             }
         }
     }
+
+    fn current_tombstones(&self) -> u64 {
+        self.tombstones - (self.droppable - self.expired)
+    }
+
+    /// Adds an entry to all totals, or subtracts it: `apply` is `u64::wrapping_add` or `u64::wrapping_sub`.
+    pub(super) fn count(&mut self, key: &Key, slot: Slot, apply: impl Fn(u64, u64) -> u64) {
+        let is_droppable = self.is_droppable(key, &slot);
+        if is_droppable {
+            self.droppable = apply(self.droppable, 1);
+        } else {
+            self.sum = apply(self.sum, digest_of(key, slot.version));
+        }
+        if slot.tombstone {
+            self.tombstones = apply(self.tombstones, 1);
+        } else if is_droppable {
+            self.expired = apply(self.expired, 1);
+        } else {
+            let count = self.databases.of_mut(key);
+            count.keys = apply(count.keys, 1);
+            count.expiring = apply(count.expiring, slot.expires.is_some().into());
+        }
+        self.usage.count(slot.at, is_droppable, apply);
+    }
+}
+
+/// Returns one entry's term of a digest. A sum of terms does not depend on their order, and a term can be taken out again.
+pub fn digest_of(key: &Key, version: Version) -> u64 {
+    let mut bytes = [0; 16];
+    put_version(&mut bytes.as_mut_slice(), version);
+    xxh3_64_with_seed(&bytes, key.token().0)
 }

@@ -136,8 +136,8 @@ fn apply(table: &Table, naive: &mut Naive, step: u32, action: Action) {
             naive.slots.insert(key(k), slot);
         }
         Action::SetCached(k, place) => {
-            table.lock(key(k).token()).set_cached(&key(k), CacheIndex::at(place));
-            naive.slots.entry(key(k)).and_modify(|slot| slot.cached = CacheIndex::at(place));
+            table.lock(key(k).token()).set_cached(&key(k), CacheIndex(place));
+            naive.slots.entry(key(k)).and_modify(|slot| slot.cached = CacheIndex(place));
         }
         Action::Remove(k) => {
             assert_eq!(table.lock(key(k).token()).remove(&key(k)), naive.slots.remove(&key(k)));
@@ -200,12 +200,12 @@ proptest! {
         prop_assert_eq!(table.parts(one).any(|(index, part)| table.lock_shard(index).would_discard(part, Version::MAX)), knows);
         for (index, part) in table.parts(one) {
             let shard = table.lock_shard(index);
-            prop_assert!(shard.floors(part).iter().all(|(piece, floor)| *floor == naive.raised(piece.first)));
-            prop_assert!(shard.cleared(part).iter().all(|(piece, upto)| *upto == naive.cleared(piece.last)));
+            prop_assert!(shard.floors.pieces(part).all(|(piece, floor)| floor == naive.raised(piece.first)));
+            prop_assert!(shard.cleared.pieces(part).all(|(piece, upto)| upto == naive.cleared(piece.last)));
         }
-        let all = table.lock_all();
+        let all = table.lock_each().collect::<Vec<_>>();
         prop_assert!(all.iter().all(|shard| shard.slots.is_whole()));
-        prop_assert_eq!(all.iter().map(|shard| shard.tombstones()).sum::<u64>(),
+        prop_assert_eq!(all.iter().map(|shard| shard.tombstones).sum::<u64>(),
             naive.slots.values().filter(|slot| slot.tombstone).count() as u64);
         prop_assert_eq!(all.iter().map(|shard| shard.keys()).sum::<u64>(),
             naive.slots.iter().filter(|(key, slot)| !slot.tombstone && !naive.is_droppable(key, slot)).count() as u64);
@@ -263,7 +263,7 @@ proptest! {
             prop_assert_eq!(floors.at(token), naive.raised(token));
         }
         // The pieces cover exactly, in order, and each says what its ends say.
-        let pieces = floors.pieces(within);
+        let pieces: Vec<_> = floors.pieces(within).collect();
         prop_assert_eq!(pieces.first().map(|(piece, _)| piece.first), Some(within.first));
         prop_assert_eq!(pieces.last().map(|(piece, _)| piece.last), Some(within.last));
         for pair in pieces.windows(2) {

@@ -1,4 +1,4 @@
-//! The files below an open directory.
+//! Real files on Unix, addressed relative to an open directory.
 
 use std::fs::File;
 use std::io;
@@ -10,7 +10,7 @@ use rustix::io::{Errno, retry_on_intr};
 use rustix::path::Arg;
 
 use super::RealFile;
-use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::sync::Arc;
 
 /// The files below one directory of the operating system. It is held open: the process may change
@@ -21,7 +21,7 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// The files below `root`, which must exist.
+    /// Opens the directory `root`, which must exist.
     pub fn new(root: impl AsRef<Path>) -> io::Result<RealDisk> {
         let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
         Ok(RealDisk { root: retry_on_intr(|| openat(CWD, root.as_ref(), flags, Mode::empty()))? })
@@ -58,15 +58,13 @@ impl Disk for RealDisk {
         for entry in Dir::read_from(&directory)? {
             let entry = entry?;
             let is_dir = match entry.file_type() {
-                // Some file systems do not say it in the listing.
+                // Some file systems do not give the type in the listing.
                 FileType::Unknown => is_dir(&directory, entry.file_name())?,
                 known => known == FileType::Directory,
             };
-            match entry.file_name().to_string_lossy().into_owned() {
-                name if name == "." || name == ".." => {}
-                name => names.push(if is_dir { name + "/" } else { name }),
-            }
+            names.push(entry.file_name().to_string_lossy().into_owned() + if is_dir { "/" } else { "" });
         }
+        names.retain(|name| name != "./" && name != "../");
         names.sort_unstable();
         Ok(names)
     }
@@ -87,10 +85,7 @@ impl Disk for RealDisk {
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        let names = match self.list(dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            names => names?,
-        };
+        let Some(names) = if_found(self.list(dir))? else { return Ok(()) };
         for name in names {
             match name.strip_suffix('/') {
                 Some(inner) => self.remove_dir_all(&format!("{dir}/{inner}"))?,
@@ -105,7 +100,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Whether `name` in `directory` is a directory itself, and not a link to one.
+/// Returns `true` if `name` in `directory` is a directory, and not a link to one.
 fn is_dir(directory: impl AsFd, name: impl Arg) -> io::Result<bool> {
     let found = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
     Ok(FileType::from_raw_mode(found.st_mode) == FileType::Directory)

@@ -1,31 +1,29 @@
-//! The files below an absolute path, for Windows: there no directory can be renamed while a file in
-//! it is open.
+//! Real files on Windows, addressed by absolute paths. There a directory cannot be renamed while a file in it is open.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::os::windows::fs::FileExt as _;
 use std::path::{self, Path, PathBuf};
 
 use super::RealFile;
-use crate::storage::disk::{Disk, DiskFile};
+use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::sync::Arc;
 
 /// The files below one directory of the operating system. Its path is made absolute once: the
 /// process may change its working directory.
 #[derive(Debug)]
-pub struct RealDisk {
+pub struct PathDisk {
     root: PathBuf,
 }
 
-impl RealDisk {
-    /// The files below `root`, which must exist.
-    pub fn new(root: impl AsRef<Path>) -> io::Result<RealDisk> {
-        Ok(RealDisk { root: path::absolute(root)? })
+impl PathDisk {
+    /// Opens the directory `root`, which must exist.
+    pub fn new(root: impl AsRef<Path>) -> io::Result<PathDisk> {
+        Ok(PathDisk { root: path::absolute(root)? })
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        let mut path = self.root.clone();
-        path.extend(name.split('/').filter(|part| !part.is_empty()));
-        path
+        name.split('/').filter(|part| !part.is_empty()).fold(self.root.clone(), |path, part| path.join(part))
     }
 
     /// Opens a file for reading and writing, and creates it if it is missing.
@@ -34,7 +32,7 @@ impl RealDisk {
     }
 }
 
-impl Disk for RealDisk {
+impl Disk for PathDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         RealFile::shared(OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name))?)
     }
@@ -70,14 +68,41 @@ impl Disk for RealDisk {
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        match fs::remove_dir_all(self.path(dir)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            outcome => outcome,
-        }
+        if_found(fs::remove_dir_all(self.path(dir))).map(drop)
     }
 
     /// Does nothing: the standard library cannot flush a directory on Windows.
     fn sync_dir(&self, _dir: &str) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// The positioned reads and writes that the standard library has only on Unix.
+pub(super) trait FileExt {
+    fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+}
+
+impl FileExt for File {
+    fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        repeat(bytes.len(), io::ErrorKind::WriteZero, |done| self.seek_write(&bytes[done..], offset + done as u64))
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let length = buffer.len();
+        repeat(length, io::ErrorKind::UnexpectedEof, |done| self.seek_read(&mut buffer[done..], offset + done as u64))
+    }
+}
+
+/// Calls `transfer` with the number of bytes done, until all `length` are. Fails with `stuck` if it moves none.
+fn repeat(length: usize, stuck: io::ErrorKind, mut transfer: impl FnMut(usize) -> io::Result<usize>) -> io::Result<()> {
+    let mut done = 0;
+    while done < length {
+        match transfer(done) {
+            Ok(0) => return Err(stuck.into()),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => done += result?,
+        }
+    }
+    Ok(())
 }

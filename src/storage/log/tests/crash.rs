@@ -93,7 +93,7 @@ fn a_crash_at_any_step_after_a_restart_does_too() {
 #[test]
 fn torn_and_garbage_tails_are_cut() {
     for seed in 0..6 {
-        let mut random = split_mix(seed);
+        let mut random = random_stream(seed);
         let mut torn = 0;
         for policy in POLICIES {
             let scenario = |disk| append_until_crash(disk, policy, 30);
@@ -113,7 +113,7 @@ fn torn_and_garbage_tails_are_cut() {
 /// The same on files of the operating system, cut by the wrapper's own account.
 #[test]
 fn torn_real_files_are_cut_too() {
-    let mut random = split_mix(1);
+    let mut random = random_stream(1);
     for (round, policy) in POLICIES.into_iter().cycle().take(12).enumerate() {
         let directory = tempfile::tempdir().unwrap();
         let files: Arc<dyn Disk> = Arc::new(RealDisk::new(directory.path()).unwrap());

@@ -128,7 +128,7 @@ fn raised(changes: &[(TokenRange, Option<Version>)], token: Token) -> Version {
 
 /// Every key in the table, droppable tombstones too.
 fn in_table(store: &Store) -> BTreeMap<Key, Slot> {
-    let shards = store.table.lock_all();
+    let shards = store.table.lock_each().collect::<Vec<_>>();
     let slots = shards.iter().flat_map(|shard| shard.within(TokenRange::ALL));
     slots.map(|(key, slot)| (key.clone(), slot)).collect()
 }
@@ -366,8 +366,8 @@ impl Machine {
             let of_keys = (0..KEYS).map(|number| key(number).token());
             let floors = (0..8).map(|eighth| Token(eighth << 61)).chain(of_keys).all(|token| {
                 let (shard, only) = (store.table.lock(token), TokenRange { first: token, last: token });
-                shard.floors(only) == [(only, state.raised(token))]
-                    && shard.cleared(only) == [(only, state.cleared(token))]
+                shard.floors.pieces(only).eq([(only, state.raised(token))])
+                    && shard.cleared.pieces(only).eq([(only, state.cleared(token))])
                     && shard.bound(token) == state.bound(token)
             });
             let notes = restored.recovering == state.recovering && restored.clock >= state.clock;

@@ -1,20 +1,19 @@
 use std::collections::BTreeMap;
 use std::ptr;
-use std::sync::Arc;
 
 use proptest::prelude::*;
 
-use super::super::hint::Hint;
 use super::*;
-use crate::types::{NodeId, Token};
+use crate::types::NodeId;
 
 impl Slots {
     /// Whether every key can be found, and expiries are kept of those keys that have one, and of no others.
     pub(in super::super) fn is_whole(&self) -> bool {
-        let mut places = self.buckets.iter().enumerate().filter_map(|(place, held)| Some((place, held.as_ref()?)));
-        let expiring: Vec<&Key> = self.buckets().filter(|held| held.packed.expires()).map(Bucket::key).collect();
-        places.all(|(place, held)| self.place_of(&held.key) == place)
-            && self.buckets().count() == self.len
+        let buckets = || (0..self.buckets.len()).filter_map(|position| Some((position, self.bucket(position)?)));
+        let flagged = buckets().filter(|(_, (_, packed))| packed.at.length & EXPIRES != 0);
+        let expiring: Vec<&Key> = flagged.map(|(_, (key, _))| key).collect();
+        buckets().all(|(position, (key, _))| self.position(key) == position)
+            && buckets().count() == self.len
             && self.len <= self.buckets.len() / 4 * 3
             && expiring.iter().all(|key| self.expiries.contains_key(key))
             && expiring.len() == self.expiries.len()
@@ -37,7 +36,7 @@ fn slot() -> impl Strategy<Value = Slot> {
         expires: expires.map(Time),
         tombstone,
         at,
-        cached: CacheIndex::at(cached),
+        cached: CacheIndex(cached),
     })
 }
 
@@ -74,7 +73,7 @@ proptest! {
     #[test]
     fn slots_are_a_map(actions in prop::collection::vec(action(), 0..200)) {
         let keys = crowded();
-        let (mut slots, mut naive) = (Slots::new(Hinted { hints: Arc::from([]), shard: 0 }), BTreeMap::new());
+        let (mut slots, mut naive) = (Slots::default(), BTreeMap::new());
         for action in actions {
             match action {
                 Action::Insert(k, slot) => {
@@ -82,46 +81,47 @@ proptest! {
                 }
                 Action::Remove(k) => prop_assert_eq!(slots.remove(&keys[k]), naive.remove(&keys[k])),
                 Action::SetCached(k, place) => {
-                    slots.set_cached(&keys[k], CacheIndex::at(place));
-                    naive.entry(keys[k].clone()).and_modify(|slot| slot.cached = CacheIndex::at(place));
+                    slots.set_cached(&keys[k], CacheIndex(place));
+                    naive.entry(keys[k].clone()).and_modify(|slot| slot.cached = CacheIndex(place));
                 }
                 Action::Sort => {
                     slots.sort();
-                    prop_assert!(slots.sorted(TokenRange::ALL, None).map(Bucket::key).eq(naive.keys()));
+                    prop_assert!(slots.sorted(TokenRange::ALL, None).map(|(key, _)| key).eq(naive.keys()));
                 }
             }
             prop_assert!(slots.is_whole(), "{:?}", slots);
-            prop_assert_eq!(slots.len(), naive.len());
+            prop_assert_eq!(slots.len, naive.len());
         }
         for key in &keys {
             prop_assert_eq!(slots.get(key), naive.get(key).copied());
         }
-        let held: BTreeMap<Key, Slot> = slots.buckets().map(|held| (held.key().clone(), slots.slot(held))).collect();
+        let held: BTreeMap<Key, Slot> = slots.within(TokenRange::ALL).map(|(key, slot)| (key.clone(), slot)).collect();
         prop_assert_eq!(held, naive);
     }
 }
 
 #[test]
-fn the_hint_is_where_the_key_is() {
-    let hints: Arc<[_]> = (0..3).map(|_| Hint::new()).collect();
-    let mut slots = Slots::new(Hinted { hints: Arc::clone(&hints), shard: 1 });
+fn the_prefetched_address_is_where_the_key_is() {
+    let addresses = LineAddresses::new(3);
+    let mut slots = Slots::new(addresses.clone(), 1);
     let (version, at) = (Version::ZERO, Location { segment: 0, offset: 0, length: 1 });
     let slot = Slot { version, expires: None, tombstone: false, at, cached: CacheIndex::NONE };
     for number in 0..100_u64 {
         let key = Key::new(number.to_string()).unwrap();
         slots.insert(&key, slot);
-        let at_home = slots
-            .buckets()
-            .filter(|bucket| ptr::from_ref(*bucket).cast::<u8>() == hints[1].home(bucket.key().token()).cast::<u8>());
-        assert!(at_home.count() * 2 > slots.len(), "most keys are at home, after {number}");
+        let is_at_home = |line: &&CacheLine<Option<Bucket>>| {
+            line.0.as_ref().is_some_and(|(key, _)| ptr::from_ref(*line).cast() == addresses.address(1, key.token().0))
+        };
+        let at_home = slots.buckets.iter().filter(is_at_home);
+        assert!(at_home.count() * 2 > slots.len, "most keys are at home, after {number}");
     }
-    assert!(hints[0].home(Token(7)).is_null() && hints[2].home(Token(7)).is_null(), "those of other shards");
+    assert!(addresses.address(0, 7).is_null() && addresses.address(2, 7).is_null(), "those of other shards");
 }
 
 /// But not for a few that go and come again.
 #[test]
 fn buckets_go_with_their_keys() {
-    let mut slots = Slots::new(Hinted { hints: Arc::from([]), shard: 0 });
+    let mut slots = Slots::default();
     let key = |number: u32| Key::new(format!("key{number}")).unwrap();
     let at = Location { segment: 1, offset: 0, length: 30 };
     let slot = Slot { version: Version::ZERO, expires: Some(Time(1)), tombstone: false, at, cached: CacheIndex::NONE };
