@@ -11,7 +11,7 @@ use kvsim::ring::Member;
 use kvsim::storage::disk::{Disk, MemoryDisk};
 use kvsim::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy};
 use kvsim::storage::record::{Body, Record};
-use kvsim::storage::store::{Applied, Store, StoreOptions, StoreRefusal};
+use kvsim::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
 use kvsim::topology::{Topology, TopologyRecord};
 use kvsim::types::{Entry, Epoch, Key, Level, NodeId, Time, TokenRange, Value, Version};
 use shuttle::rand::{Rng, thread_rng};
@@ -189,8 +189,8 @@ impl Node {
         let version = Version { time, coordinator: NodeId(writer), counter: 0 };
         let staged = loop {
             match self.store.put(self.store.epoch(), &key(number), &entry(version)) {
-                Ok(Applied::Yes { position, .. }) => break Some(position),
-                Ok(Applied::No { staged, .. }) => break staged,
+                Ok(PutResult::Applied { position, .. }) => break Some(position),
+                Ok(PutResult::Superseded { staged, .. }) => break staged,
                 Err(StoreRefusal::Epoch(_)) => continue,
                 Err(refusal) => panic!("{refusal:?}"),
             }
