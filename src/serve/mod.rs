@@ -1,5 +1,11 @@
-//! What runs for other programs to ask: one node of a cluster behind HTTP on the loopback, a client of such nodes, and a
-//! whole cluster behind the Redis protocol.
+//! The servers that other programs talk to, and a client for them.
+//!
+//! - [`node`]: one node of a cluster as a process of its own, and [`client`], which talks to such nodes.
+//! - [`redis`]: a whole cluster in one process, behind the Redis protocol.
+//! - [`http`]: the HTTP server of both, in front of a [`service::Service`].
+//!
+//! Tests: the `tests` beside each module; `tests/processes.rs` and `tests/cli_client.rs` (nodes and client), `tests/redis_*.rs`,
+//! `tests/cli_ui.rs`.
 
 pub mod client;
 pub mod http;
@@ -10,7 +16,7 @@ pub mod service;
 
 use std::io;
 
-/// The signals by which a process is told to end, caught from the moment this is made: before, the system ends it.
+/// The signals that ask the process to end. They are caught once this exists; before that, they kill the process.
 struct Termination {
     #[cfg(unix)]
     signals: (tokio::signal::unix::Signal, tokio::signal::unix::Signal),
@@ -19,21 +25,21 @@ struct Termination {
 }
 
 impl Termination {
-    /// In a runtime.
+    /// Starts to catch the signals. Must be called within a tokio runtime.
     #[cfg(unix)]
     fn catch() -> io::Result<Termination> {
         use tokio::signal::unix::{SignalKind, signal};
         Ok(Termination { signals: (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?) })
     }
 
-    /// In a runtime.
+    /// Starts to catch the signals. Must be called within a tokio runtime.
     #[cfg(windows)]
     fn catch() -> io::Result<Termination> {
         use tokio::signal::windows::{ctrl_break, ctrl_c};
         Ok(Termination { signals: (ctrl_c()?, ctrl_break()?) })
     }
 
-    /// Ends when the process is told to.
+    /// Waits for one of the signals.
     async fn wait(mut self) {
         let (interrupt, stop) = &mut self.signals;
         tokio::select! {

@@ -1,4 +1,4 @@
-//! Writes figures in the text format of Prometheus.
+//! Writes metrics in the text format of Prometheus.
 
 /// Returns a family of samples, each with its labels in braces. A name that ends in `_total` is a counter.
 pub(super) fn family(name: &str, help: &str, samples: impl IntoIterator<Item = (impl AsRef<str>, u64)>) -> String {
@@ -7,7 +7,7 @@ pub(super) fn family(name: &str, help: &str, samples: impl IntoIterator<Item = (
     format!("# HELP kvsim_{name} {help}\n# TYPE kvsim_{name} {kind}\n{}", lines.collect::<String>())
 }
 
-/// Returns a figure without labels.
+/// Returns a metric with one sample and no labels.
 pub(super) fn figure(name: &str, help: &str, value: u64) -> String {
     family(name, help, [("", value)])
 }

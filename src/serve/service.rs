@@ -1,6 +1,4 @@
-//! What a running node, or a whole cluster in one process, gives its endpoints to serve. The endpoints know nothing else of it.
-
-use std::future::Future;
+//! The interface between the HTTP server and what it serves: one node, or a whole cluster in one process.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,66 +8,65 @@ use crate::sim::recording::Recording;
 pub use crate::storage::store::KeyListing;
 use crate::types::{Key, Level, Time, Value, Version};
 
-/// What clients and operators ask. Cheap to clone; every call may come from any task, and is answered at its deadline at the
-/// latest.
+/// The requests of clients and operators. A service is cheap to clone, may be called from any task, and answers each call by its
+/// deadline.
 pub trait Service: Clone + Send + Sync + 'static {
-    /// The newest version of `key`; `None` where there is no value.
-    fn get(
-        &self,
-        key: Key,
-        terms: CallOptions,
-    ) -> impl Future<Output = Result<(Option<FoundValue>, QuorumInfo), Error>> + Send;
+    /// Reads the newest value of `key`.
+    fn get(&self, key: Key, options: CallOptions) -> impl Future<Output = Result<ServiceRead, Error>> + Send;
 
-    /// Stores a value, for `ttl` if that is given; `None` deletes the key, whether it is there or not.
+    /// Stores a value, which expires after `ttl` if that is given. `None` deletes the key, even if it is absent.
     fn write(
         &self,
         key: Key,
         value: Option<Value>,
         ttl: Option<Time>,
-        terms: CallOptions,
-    ) -> impl Future<Output = Result<(WriteResult, QuorumInfo), Error>> + Send;
+        options: CallOptions,
+    ) -> impl Future<Output = Result<ServiceWrite, Error>> + Send;
 
-    /// What there is to see of the node and the cluster.
-    fn view(&self, page: StatusView) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
+    /// Returns a view of the node and the cluster.
+    fn view(&self, view: StatusView) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
 
     /// Returns the present state for the page in the browser.
     fn snapshot(&self) -> impl Future<Output = Result<Recording, Error>> + Send;
 
-    /// Figures, in the text format of Prometheus.
+    /// Returns the metrics in the text format of Prometheus.
     fn metrics(&self) -> impl Future<Output = String> + Send;
 
-    /// Whether it serves clients: a node knows a ring that it is in, and its log works; of a cluster some node is up.
+    /// Returns true if clients can be served: a node is in a ring and its log works, or some node of a cluster is up.
     fn is_ready(&self) -> impl Future<Output = bool> + Send;
 
-    /// What is in this node's own table, or on all nodes of a cluster: at most `limit` keys behind `after`, in (token, key) order; and whether there are more.
-    fn keys(
-        &self,
-        after: Option<Key>,
-        limit: usize,
-    ) -> impl Future<Output = Result<(Vec<KeyListing>, bool), Error>> + Send;
+    /// Lists at most `limit` keys behind `after`, from this node's own table or from all nodes of a cluster.
+    fn keys(&self, after: Option<Key>, limit: usize) -> impl Future<Output = Result<ListedKeys, Error>> + Send;
 
-    /// Has the leader carry this out, and answers with what came of it when it is over.
+    /// Has the leader make a change, and returns the report when it is finished.
     fn change(&self, change: AdminChange) -> impl Future<Output = Result<serde_json::Value, Error>> + Send;
 }
 
-/// A node that is a process of its own: the others ask it, too.
+/// The requests of other nodes, to a node that runs as a process of its own.
 pub trait PeerService: Service {
-    /// Who it is.
+    /// Returns the node's identity.
     fn identity(&self) -> Identity;
 
-    /// Frames from another node of its cluster. `false`: they are none that it understands.
+    /// Takes frames from another node of the cluster. Returns false if they cannot be decoded.
     fn receive_frames(&self, frames: Vec<u8>) -> impl Future<Output = bool> + Send;
 
-    /// A process wants to join: what it is to know, or why it cannot. Both in the words of the nodes.
+    /// Handles another process's request, such as one to join. Request and response are in the nodes' own encoding.
     fn admit(&self, joiner: Vec<u8>) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
 }
 
-/// What a client says of one operation beside its key; otherwise it is as the node was started.
+/// The value of a key, if it has one, and the replicas that answered.
+pub type ServiceRead = (Option<FoundValue>, QuorumInfo);
+/// The result of a write, and the replicas that acknowledged it.
+pub type ServiceWrite = (WriteResult, QuorumInfo);
+/// Keys in (token, key) order, and true if more follow.
+pub type ListedKeys = (Vec<KeyListing>, bool);
+
+/// The options of one operation. Those that are `None` are as the node was started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CallOptions {
-    /// How many replicas have to answer.
+    /// The consistency level.
     pub level: Option<Level>,
-    /// The time it has.
+    /// The time limit.
     pub timeout: Option<Time>,
 }
 
@@ -80,54 +77,54 @@ pub struct FoundValue {
     pub value: Value,
     /// Its version.
     pub version: Version,
-    /// Until when it is visible.
+    /// The time at which it expires.
     pub expires: Option<Time>,
 }
 
-/// What a write has come to.
+/// The result of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WriteResult {
-    /// The version of what was written, or of the tombstone.
+    /// The version of the value, or of the tombstone.
     pub version: Version,
-    /// Of a delete: whether there was a value.
+    /// True if a delete found a value.
     pub existed: bool,
 }
 
-/// Who answered for an operation.
+/// The replicas that took part in an operation.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct QuorumInfo {
     /// The replicas of the key, in preference order.
     pub replicas: Vec<String>,
-    /// Those that answered before the client was, in order of arrival.
+    /// The replicas that answered before the client got its response, in order of arrival.
     pub acks: Vec<String>,
-    /// How many had to.
+    /// The number of answers needed.
     pub needed: u8,
 }
 
-/// What an operator wants of the cluster.
+/// A change that an operator asks for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AdminChange {
-    /// To take a node out of the ring.
+    /// Removes a node from the ring.
     Remove {
         /// Its name.
         label: String,
-        /// Whether it is dead, so that the survivors copy among themselves.
+        /// Treats the node as dead, so that the others copy its data from each other.
         force: bool,
     },
-    /// To have the replicas of every range compared and made equal.
+    /// Compares the replicas of every range, and makes them equal.
     Repair,
-    /// To delete every key.
+    /// Deletes every key.
     Clear,
 }
 
-/// What can be looked at.
+/// A read-only view of a node or a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StatusView {
     /// The node itself, its leader, its epoch.
     Status,
     /// Tokens and owners.
     Ring,
-    /// Whom the node knows, and what it believes of them.
+    /// The members that the node knows, and their states as it sees them.
     Members,
 }
