@@ -52,7 +52,7 @@ pub use builder::Builder;
 pub use error::{Error, ErrorKind};
 pub use listing::Iter;
 #[cfg(feature = "cli")]
-pub(crate) use serving::{BatchWrite, ExclusiveBatch, QuorumAcks, TraceOptions, TracedRead, TracedWrite};
+pub(crate) use serving::{BatchWrite, ExclusiveBatch, QuorumAcks, TraceOptions, TracedRead};
 pub use stats::{ServerStats, Stats};
 
 use inner::StoreInner;

@@ -1,264 +1,152 @@
-//! Jobs on keys, done together on one view: what they read, what they do, what they write. Whoever has an engine fetches the
-//! entries and sends the writes.
+//! Runs a batch of jobs on one [`WorkingSet`]. The engine does the I/O between the steps: it fetches the keys that
+//! [`JobBatch::begin`] returns, stores the writes that [`JobBatch::run`] returns, and passes their results to
+//! [`JobBatch::finish`].
 
 use std::collections::BTreeMap;
-use std::mem::take;
 
-use super::commands::Handler;
-use super::engine::{Job, JobKind, JobReply, RedisCall, ReplyTo, TxStep};
-use super::watched_keys::{KeyWatch, WatchedKeys};
+use super::commands::{Handler, OK};
+use super::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
+use super::watched_keys::WatchedKeys;
 use super::working_set::{QueuedWrite, WorkingSet};
-use crate::types::{Entry, Key, Time};
+use crate::error::Error;
+use crate::types::{Key, Time};
 use crate::wire::resp::Resp;
 
-/// See the module's page. Used again and again: it keeps its memory.
-#[derive(Debug)]
-pub(super) struct JobBatch {
-    jobs: Vec<Job>,
-    view: WorkingSet,
+/// Jobs that run together. A batch can be reused, and keeps its memory.
+pub struct JobBatch {
+    pub keys: WorkingSet,
     watched_keys: WatchedKeys,
-    /// One for each command that ran, in order.
+    jobs: Vec<Job>,
+    /// For each job, its reply if it ran no commands: a `WATCH`, or an aborted `EXEC`.
+    early_replies: Vec<Option<Resp>>,
+    /// The reply of each command that ran, in order.
     replies: Vec<Resp>,
-    endings: Vec<ReplyShape>,
-    /// Errors of writes, by number, in Redis's words.
-    failed: BTreeMap<usize, String>,
-}
-
-/// What becomes of the replies to a job's commands.
-#[derive(Debug)]
-enum ReplyShape {
-    /// There is one, and it is the answer.
-    One,
-    /// They are a list.
-    List,
-    /// There are none.
-    Ready(JobReply),
 }
 
 impl JobBatch {
-    /// Nothing to do, on values of at most `max_value` bytes.
-    pub(super) fn new(max_value: usize, watched_keys: WatchedKeys) -> JobBatch {
-        let view = WorkingSet::new(max_value);
-        JobBatch {
-            jobs: Vec::new(),
-            view,
-            watched_keys,
-            replies: Vec::new(),
-            endings: Vec::new(),
-            failed: BTreeMap::new(),
-        }
+    /// Returns an empty batch that accepts values of up to `max_value` bytes.
+    pub fn new(max_value: usize, watched_keys: WatchedKeys) -> JobBatch {
+        let keys = WorkingSet::new(max_value);
+        JobBatch { keys, watched_keys, jobs: Vec::new(), early_replies: Vec::new(), replies: Vec::new() }
     }
 
-    /// Takes jobs without commands on the whole store, at `now` by the engine's clock, which is `unix` microseconds since
-    /// 1970. Gives the keys to be read, each once.
-    pub(super) fn begin(&mut self, jobs: Vec<Job>, now: Time, unix: Time) -> Vec<Key> {
-        self.view.begin(now, unix);
-        let mut keys = Vec::new();
-        for job in &jobs {
-            job.for_each_read(&mut |key| {
-                if self.view.expect(&key) {
-                    keys.push(key);
-                }
-            });
-        }
+    /// Takes jobs that have no command on the whole store. Returns the keys to fetch, each once.
+    pub fn begin(&mut self, jobs: Vec<Job>, now: Time, unix_now: Time) -> Vec<Key> {
+        self.keys.begin(now, unix_now);
         self.jobs = jobs;
-        keys
-    }
-
-    /// What was read of one of the keys. An error is in Redis's words.
-    pub(super) fn note(&mut self, key: &Key, read: Result<Option<Entry>, String>) {
-        self.view.note(key, read);
-    }
-
-    /// Runs all commands. Gives what they write, in order.
-    pub(super) fn run(&mut self) -> &[QueuedWrite] {
-        self.replies.clear();
-        self.endings.clear();
-        for job in &self.jobs {
-            let ending = match &job.work {
-                JobKind::One(call) => {
-                    self.replies.push(call.run(self.replies.len(), &mut self.view));
-                    ReplyShape::One
-                }
-                JobKind::Watch(keys) => ReplyShape::Ready(watch(keys, &self.view, &self.watched_keys)),
-                JobKind::Transaction { watched, steps } => match has_changed(watched, &self.view) {
-                    Ok(false) => {
-                        for call in steps.iter().filter_map(TxStep::call) {
-                            self.replies.push(call.run(self.replies.len(), &mut self.view));
-                        }
-                        ReplyShape::List
-                    }
-                    Ok(true) => ReplyShape::Ready(JobReply::Reply(Resp::NilArray)),
-                    Err(error) => ReplyShape::Ready(JobReply::Reply(Resp::Error(error))),
-                },
-            };
-            self.endings.push(ending);
+        let mut needed = Vec::new();
+        for Job { kind, .. } in &self.jobs {
+            let read = kind.calls().filter(|call| call.reads()).flat_map(RedisCall::keys).chain(kind.watched_keys());
+            read.filter(|key| self.keys.announce(key)).for_each(|key| needed.push(key));
         }
-        self.watched_keys.note_writes(self.view.writes().iter().map(|write| &write.key));
-        self.view.writes()
+        needed
     }
 
-    /// Write number `nth` did not succeed. An error is in Redis's words.
-    pub(super) fn fail(&mut self, nth: usize, error: &str) {
-        self.failed.insert(nth, error.to_owned());
+    /// Runs all commands, and returns their writes in order.
+    pub fn run(&mut self) -> &[QueuedWrite] {
+        for Job { kind, .. } in &self.jobs {
+            let early_reply = self.handle_watches(kind).unwrap_or_else(|error| Some(Resp::Error(error)));
+            for call in kind.calls().take_while(|_| early_reply.is_none()) {
+                let Handler::Keys { run, .. } = call.command.handler else { unreachable!("others are not batched") };
+                self.keys.running = self.replies.len();
+                self.replies.push(run(&call.args, &mut self.keys).unwrap_or_else(Resp::Error));
+            }
+            self.early_replies.push(early_reply);
+        }
+        self.watched_keys.note_writes(self.keys.writes.iter().map(|write| &write.key));
+        &self.keys.writes
     }
 
-    /// Answers the commands whose writes did not succeed. An error is of one write: where others of the command were done, or
-    /// may have been, it says so.
-    fn answer_failed(&mut self) {
-        let failed = take(&mut self.failed);
+    /// Creates the watches of a `WATCH`, or checks those of an `EXEC`. Returns a reply if the job ends with that.
+    fn handle_watches(&self, kind: &JobKind) -> Result<Option<Resp>, String> {
+        match kind {
+            JobKind::One(_) => {}
+            JobKind::Watch { keys, into } => {
+                let watches = keys.iter().map(|key| Ok(self.watched_keys.watch(key, self.keys.version(key)?)));
+                into.borrow_mut().extend(watches.collect::<Result<Vec<_>, String>>()?);
+                return Ok(Some(OK));
+            }
+            JobKind::Transaction { watched, .. } => {
+                for watch in watched {
+                    if watch.has_changed(self.keys.version(&watch.key)?) {
+                        return Ok(Some(Resp::NilArray));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Takes the results of the writes, in their order, and passes the reply of each job to `reply`.
+    pub fn finish<T>(&mut self, results: Vec<Result<T, Error>>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
+        let failed = results.iter().enumerate().filter_map(|(nth, result)| Some((nth, result.as_ref().err()?)));
+        let failed: BTreeMap<_, _> = failed.map(|(nth, error)| (nth, error.to_string())).collect();
+        if !failed.is_empty() {
+            self.report_failures(&failed);
+        }
+        let mut replies = self.replies.drain(..);
+        for (job, early_reply) in self.jobs.drain(..).zip(self.early_replies.drain(..)) {
+            let mut next = || replies.next().unwrap_or(Resp::Nil);
+            let result = early_reply.unwrap_or_else(|| match job.kind {
+                JobKind::Transaction { steps, .. } => {
+                    let step_reply = |step| if let TxStep::Ready(reply) = step { reply } else { next() };
+                    Resp::Array(steps.into_iter().map(step_reply).collect())
+                }
+                _ => next(),
+            });
+            reply(job.reply_to, result);
+        }
+    }
+
+    /// Replaces the replies of the commands that depend on a failed write. The store's error is about one write, so it is
+    /// reworded if other writes of the command succeeded, or may have.
+    fn report_failures(&mut self, failed: &BTreeMap<usize, String>) {
         let mut first = 0;
-        for writes in self.view.writes().chunk_by(|one, next| one.command == next.command) {
+        for writes in self.keys.writes.chunk_by(|one, next| one.command == next.command) {
             let errors = failed.range(first..first + writes.len());
             let unchanged =
-                errors.clone().filter(|(_, error)| error.contains(UNCHANGED) || error.starts_with(BUSY)).count();
+                errors.clone().filter(|(_, text)| text.contains(UNCHANGED) || text.starts_with(BUSY)).count();
             for (nth, error) in errors {
-                let Some(QueuedWrite { command, key, .. }) = writes.get(nth - first) else { continue };
-                let readers = self.readers_behind(*command, key);
+                let QueuedWrite { command, key, .. } = &self.keys.writes[*nth];
+                let readers = self.later_readers(*command, key);
                 let error = if readers.iter().any(|(_, is_write)| *is_write) {
-                    in_part(error, "a write of this key did not succeed, and another that followed from it may have")
+                    partial(error, "a write of this key did not succeed, and another that followed from it may have")
                 } else if unchanged < writes.len() {
-                    in_part(error, &format!("{unchanged} of {} keys did not change", writes.len()))
+                    partial(error, &format!("{unchanged} of {} keys did not change", writes.len()))
                 } else {
                     error.clone()
                 };
-                for number in readers.into_iter().map(|(number, _)| number).chain([*command]) {
-                    if let Some(reply) = self.replies.get_mut(number) {
-                        *reply = Resp::Error(error.clone());
-                    }
+                for index in readers.into_iter().map(|(index, _)| index).chain([*command]) {
+                    self.replies[index] = Resp::Error(error.clone());
                 }
             }
             first += writes.len();
         }
     }
 
-    /// The commands behind this one that have read the key, and whether they write. They read a value that may not be there,
-    /// and perhaps wrote what they made of it: then it is there all the same.
-    fn readers_behind(&self, command: usize, key: &Key) -> Vec<(usize, bool)> {
-        let ran = self.jobs.iter().zip(&self.endings).filter(|(_, ending)| !matches!(ending, ReplyShape::Ready(_)));
-        let calls = ran.flat_map(|(job, _)| job.calls()).enumerate().skip(command + 1);
-        let behind = calls.filter(|(_, call)| call.spec.reads(&call.words) && call.keys().any(|of| of == *key));
-        behind.map(|(number, call)| (number, call.spec.is_write())).collect()
-    }
-
-    /// Ends it: gives the answers of all jobs, in order.
-    pub(super) fn end(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
-        if !self.failed.is_empty() {
-            self.answer_failed();
-        }
-        let mut replies = self.replies.drain(..);
-        for (job, ending) in take(&mut self.jobs).into_iter().zip(self.endings.drain(..)) {
-            let answered = match (ending, job.work) {
-                (ReplyShape::Ready(ready), _) => ready,
-                (ReplyShape::List, JobKind::Transaction { steps, .. }) => {
-                    let each = steps.into_iter().map(|step| match step {
-                        TxStep::Ready(reply) => reply,
-                        TxStep::Call(_) => replies.next().unwrap_or(Resp::Nil),
-                    });
-                    JobReply::Reply(Resp::Array(each.collect()))
-                }
-                _ => JobReply::Reply(replies.next().unwrap_or(Resp::Nil)),
-            };
-            answer(job.ticket, answered);
-        }
+    /// Returns the index of each command after `command` that has read `key`, and true if it writes. Those commands saw a value
+    /// that may not be stored; if one wrote something derived from it, the failed write has had an effect after all.
+    fn later_readers(&self, command: usize, key: &Key) -> Vec<(usize, bool)> {
+        let ran = self.jobs.iter().zip(&self.early_replies).filter(|(_, early_reply)| early_reply.is_none());
+        let later = ran.flat_map(|(job, _)| job.kind.calls()).enumerate().skip(command + 1);
+        let readers = later.filter(|(_, call)| call.reads() && call.keys().any(|read| read == *key));
+        readers.map(|(index, call)| (index, call.command.is_write())).collect()
     }
 }
 
-impl Job {
-    /// Its commands that are no more than announced: those of `EXEC` that were answered before are none.
-    fn calls(&self) -> impl Iterator<Item = &RedisCall> {
-        let (one, steps) = match &self.work {
-            JobKind::One(call) => (Some(call), &[][..]),
-            JobKind::Transaction { steps, .. } => (None, &steps[..]),
-            JobKind::Watch(_) => (None, &[][..]),
-        };
-        one.into_iter().chain(steps.iter().filter_map(TxStep::call))
-    }
-
-    /// Whether a command of it needs more than keys.
-    pub(super) fn has_store_call(&self) -> bool {
-        self.calls().any(|call| call.store.is_some())
-    }
-
-    /// Every key it is about, and whether it may write that.
-    pub(super) fn for_each_key(&self, note: &mut dyn FnMut(Key, bool)) {
-        for call in self.calls() {
-            call.keys().for_each(|key| note(key, call.spec.is_write()));
-        }
-        match &self.work {
-            JobKind::Transaction { watched, .. } => watched.iter().for_each(|watched| note(watched.key.clone(), false)),
-            JobKind::Watch(keys) => keys.iter().for_each(|key| note(key.clone(), false)),
-            JobKind::One(_) => {}
-        }
-    }
-
-    fn for_each_read(&self, note: &mut dyn FnMut(Key)) {
-        for call in self.calls().filter(|call| call.spec.reads(&call.words)) {
-            call.keys().for_each(&mut *note);
-        }
-        match &self.work {
-            JobKind::Transaction { watched, .. } => watched.iter().for_each(|watched| note(watched.key.clone())),
-            JobKind::Watch(keys) => keys.iter().for_each(|key| note(key.clone())),
-            JobKind::One(_) => {}
-        }
-    }
-}
-
-impl TxStep {
-    fn call(&self) -> Option<&RedisCall> {
-        match self {
-            TxStep::Call(call) => Some(call),
-            TxStep::Ready(_) => None,
-        }
-    }
-}
-
-impl RedisCall {
-    /// The keys it names, but for those that are none: the command refuses them itself.
-    fn keys(&self) -> impl Iterator<Item = Key> {
-        self.spec.keys(&self.words).filter_map(|word| Key::new(word).ok())
-    }
-
-    fn run(&self, number: usize, view: &mut WorkingSet) -> Resp {
-        view.run(number);
-        match &self.spec.run {
-            Handler::Keys { apply, .. } => apply(&self.words, view).unwrap_or_else(Resp::Error),
-            // The others are done elsewhere.
-            _ => Resp::Nil,
-        }
-    }
-}
-
-/// An error that says, instead of that nothing was changed, what was not.
-fn in_part(error: &str, what: &str) -> String {
+/// Rewords an error that claims no effect into one with an unknown outcome (E202), which gives `detail` instead.
+fn partial(error: &str, detail: &str) -> String {
     match error.split_once(' ') {
-        Some((_, told)) if told.contains(UNCHANGED) => format!("KV-E202 {}", told.replace(UNCHANGED, what)),
-        Some((BUSY, told)) => format!("KV-E202 {}", told.replacen("; ", &format!(": {what}; "), 1)),
+        Some((_, text)) if text.contains(UNCHANGED) => format!("KV-E202 {}", text.replace(UNCHANGED, detail)),
+        Some((BUSY, text)) => format!("KV-E202 {}", text.replacen("; ", &format!(": {detail}; "), 1)),
         _ => error.to_owned(),
     }
 }
 
-/// What errors say of a write that no replica has.
+/// The words of an error for a write that reached no replica.
 const UNCHANGED: &str = "nothing was changed";
-/// The code of a request that was not started. Reads get the same words, so they lack [`UNCHANGED`].
+/// The code of a request that was not started. Reads share its text, so that lacks [`UNCHANGED`].
 const BUSY: &str = "KV-E203";
-
-fn watch(keys: &[Key], view: &WorkingSet, watched_keys: &WatchedKeys) -> JobReply {
-    let each = keys.iter().map(|key| Ok(watched_keys.watch(key, view.version(key)?)));
-    match each.collect::<Result<Vec<_>, String>>() {
-        Ok(watched) => JobReply::Watched(watched),
-        Err(error) => JobReply::Reply(Resp::Error(error)),
-    }
-}
-
-fn has_changed(watched: &[KeyWatch], view: &WorkingSet) -> Result<bool, String> {
-    for watch in watched {
-        if watch.has_changed(view.version(&watch.key)?) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
 
 #[cfg(test)]
 mod tests {
@@ -266,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_busy_write_beside_others_of_its_command_is_indeterminate() {
-        let error = super::in_part(&Error::Busy { in_flight: 9 }.to_string(), "some were written");
+        let error = super::partial(&Error::Busy { in_flight: 9 }.to_string(), "some were written");
         assert!(error.starts_with("KV-E202 busy") && error.contains(": some were written; try again"), "{error}");
     }
 }

@@ -1,246 +1,293 @@
-//! One connection: what it sent and has not been looked at, what it is owed and has not taken.
+//! Client connections: reading requests, writing replies in request order, and back-pressure.
+//!
+//! A client that does not read its replies is not read from once [`MAX_UNSENT`] bytes or [`MAX_PENDING`] requests wait. The
+//! length of a value is unknown until the engine has read it, so the reads in flight are limited by the length of the client's
+//! recent replies: to about [`MAX_UNSENT`] bytes, within [`MIN_READS`] and [`MAX_READS`]. A single reply may have any length.
 
 use std::collections::VecDeque;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read, Write};
 
 use bytes::{Buf, BytesMut};
 use mio::net::TcpStream;
 
 use super::engine::{RedisCall, ReplyTo};
-use super::session::RespSession;
+use super::session::{ReplyMode, RespSession};
 use crate::wire::resp::{Protocol, RequestParser, Resp};
 
-/// See the module's page.
-#[derive(Debug)]
-pub(super) struct Connection {
-    pub(super) stream: TcpStream,
-    pub(super) session: RespSession,
-    pub(super) requests: RequestParser,
-    output: BytesMut,
-    /// Requests that were taken, and are not written to `output` yet.
-    owed: VecDeque<ReplySlot>,
-    /// The number of the first of these.
-    first: u64,
-    /// Those of them that may be answered with a value.
-    values: usize,
-    /// Bytes of the longest of its last answers with values. It falls by a quarter with each one that is shorter.
-    recent_length: usize,
-    /// There may be more to read.
-    pub(super) is_readable: bool,
-    /// What is left to read ends. Nothing tells so again.
-    pub(super) is_read_closed: bool,
-    /// It sends no more, and may wait for answers.
-    pub(super) has_said_all: bool,
-    /// Not all that it sent was looked at.
-    pub(super) has_more: bool,
-    /// A request that has to be answered before the next is looked at.
-    pub(super) stalled: Option<u64>,
-    /// A request that is looked at when all before it are answered, and no other before that.
-    pub(super) put_off: Option<(ReplyTo, RedisCall)>,
-    /// It is not read from any more, and closed once it has all its answers.
-    pub(super) is_ending: bool,
-    /// The other side is gone.
-    pub(super) is_gone: bool,
-    /// There is something to write, or to look whether there is.
-    pub(super) is_marked: bool,
-    /// Whether it was held back when that was last asked.
-    pub(super) is_held_back: bool,
+/// All connections, by slot.
+#[derive(Default)]
+pub struct Connections {
+    slots: Vec<Option<Connection>>,
+    free: Vec<usize>,
+    /// The slots that the event loop has to attend to in this turn, each once.
+    pub marked: Vec<usize>,
 }
 
-/// A request's place in the order of answers.
-#[derive(Debug)]
-struct ReplySlot {
-    protocol: Protocol,
-    /// Its client wants an answer.
-    is_wanted: bool,
-    /// Which may be a value.
-    may_be_value: bool,
-    reply: Option<Resp>,
-}
-
-impl ReplySlot {
-    /// Writes the answer, if it is wanted. How many bytes.
-    fn write(&self, reply: &Resp, output: &mut BytesMut) -> usize {
-        let before = output.len();
-        if self.is_wanted {
-            reply.encode(self.protocol, output);
-        }
-        output.len() - before
+impl Connections {
+    /// Returns the slot that the next connection will get.
+    pub fn next_slot(&self) -> usize {
+        self.free.last().copied().unwrap_or(self.slots.len())
     }
+
+    /// Adds a connection, and marks it.
+    pub fn insert(&mut self, connection: Connection) {
+        let slot = self.next_slot();
+        match self.free.pop() {
+            Some(_) => self.slots[slot] = Some(connection),
+            None => self.slots.push(Some(connection)),
+        }
+        self.mark(slot);
+    }
+
+    pub fn remove(&mut self, slot: usize) -> Option<Connection> {
+        self.slots[slot].take().inspect(|_| self.free.push(slot))
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (usize, &Connection)> {
+        self.slots.iter().enumerate().filter_map(|(slot, connection)| Some((slot, connection.as_ref()?)))
+    }
+
+    pub fn get(&mut self, slot: usize) -> Option<&mut Connection> {
+        self.slots.get_mut(slot)?.as_mut()
+    }
+
+    /// Returns the connection that made a request, unless it has been closed since.
+    pub fn find(&mut self, reply_to: ReplyTo) -> Option<&mut Connection> {
+        self.get(reply_to.slot).filter(|connection| connection.session.id == reply_to.client)
+    }
+
+    /// Returns the connection in a slot that is known to be occupied, such as a marked one.
+    pub fn at(&mut self, slot: usize) -> &mut Connection {
+        self.get(slot).unwrap_or_else(|| unreachable!("connections are removed only at the end of a turn"))
+    }
+
+    /// Has the event loop attend to a connection before the turn ends.
+    pub fn mark(&mut self, slot: usize) {
+        if !std::mem::replace(&mut self.at(slot).is_marked, true) {
+            self.marked.push(slot);
+        }
+    }
+
+    /// Has a connection closed at the end of the turn, whether or not it waits for replies.
+    pub fn kill(&mut self, slot: usize) {
+        self.at(slot).is_dead = true;
+        self.mark(slot);
+    }
+}
+
+/// The connection to one client.
+pub struct Connection {
+    pub stream: TcpStream,
+    pub session: RespSession,
+    pub parser: RequestParser,
+    pub replies: ReplyQueue,
+    pub input: InputState,
+    /// The request whose reply is needed before the next request is parsed.
+    pub blocked_on: Option<u64>,
+    /// A request that runs once all earlier ones are answered. Later requests wait for it.
+    pub deferred: Option<(ReplyTo, RedisCall)>,
+    /// The connection has failed or was killed.
+    pub is_dead: bool,
+    /// The connection is in [`Connections::marked`].
+    pub is_marked: bool,
+}
+
+/// The state of the receiving side of a connection. Readiness events are edge-triggered, so they have to be remembered.
+#[derive(Default)]
+pub struct InputState {
+    /// The socket has nothing to read until the next event.
+    pub is_drained: bool,
+    /// The client has closed its side, but its last bytes may still be unread.
+    pub is_closed: bool,
+    /// The end of the stream has been read.
+    pub is_at_end: bool,
+    /// The parser may hold complete requests.
+    pub has_unparsed: bool,
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream, session: RespSession) -> Connection {
-        Connection {
-            stream,
-            session,
-            requests: RequestParser::default(),
-            output: BytesMut::new(),
-            owed: VecDeque::new(),
-            first: 0,
-            values: 0,
-            recent_length: FIRST_LENGTH,
-            is_readable: true,
-            is_read_closed: false,
-            has_said_all: false,
-            has_more: false,
-            stalled: None,
-            put_off: None,
-            is_ending: false,
-            is_gone: false,
-            is_marked: false,
-            is_held_back: false,
-        }
+    pub fn new(stream: TcpStream, session: RespSession) -> Connection {
+        let (parser, input) = Default::default();
+        let replies = ReplyQueue { recent_length: FIRST_LENGTH, ..ReplyQueue::default() };
+        let (blocked_on, deferred) = (None, None);
+        Connection { stream, session, parser, replies, input, blocked_on, deferred, is_dead: false, is_marked: false }
     }
 
-    /// Takes what has arrived, at most as much as `scratch` holds. How many bytes.
-    pub(super) fn receive(&mut self, scratch: &mut [u8]) -> usize {
-        loop {
-            match self.stream.read(scratch) {
-                Ok(0) => (self.has_said_all, self.has_more) = (true, true),
+    /// Reads at most one `buffer` from the socket, unless requests are still waiting. Returns the number of bytes.
+    pub fn receive(&mut self, buffer: &mut [u8]) -> usize {
+        while !self.input.is_drained && !self.input.has_unparsed && self.accepts_requests() {
+            match self.stream.read(buffer) {
                 Ok(length) => {
-                    // Elsewhere than on Unix only an attempt that would block asks to be told of more.
-                    self.has_more = true;
-                    self.is_readable = length == scratch.len() || self.is_read_closed || cfg!(not(unix));
-                    self.requests.received().extend_from_slice(scratch.get(..length).unwrap_or_default());
+                    // On Unix a short read proves that the socket is empty. Elsewhere only `WouldBlock` re-arms the event.
+                    let is_short = length < buffer.len() && !self.input.is_closed && cfg!(unix);
+                    self.input.is_drained = length == 0 || is_short;
+                    self.input.is_at_end |= length == 0;
+                    self.input.has_unparsed = true;
+                    self.parser.received().extend_from_slice(&buffer[..length]);
                     return length;
                 }
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(_) => self.is_gone = true,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) if error.kind() == ErrorKind::WouldBlock => self.input.is_drained = true,
+                Err(_) => self.is_dead = true,
             }
-            self.is_readable = false;
-            return 0;
         }
+        0
     }
 
-    /// Keeps a place for the answer to the next request. Its number.
-    pub(super) fn owe(&mut self) -> u64 {
-        let is_wanted = self.session.begin_command();
-        self.owed.push_back(ReplySlot { protocol: self.session.protocol, is_wanted, may_be_value: false, reply: None });
-        self.first + self.owed.len() as u64 - 1
-    }
-
-    /// Answers a request.
-    pub(super) fn answer(&mut self, request: u64, reply: Resp) {
-        self.stalled.take_if(|stalled| *stalled == request);
-        let place = usize::try_from(request.saturating_sub(self.first)).unwrap_or(usize::MAX);
-        match self.owed.get_mut(place) {
-            Some(owed) if place == 0 && self.output.len() < MAX_UNSENT => {
-                let written = owed.write(&reply, &mut self.output);
-                self.go_on(written);
-                self.write_out_answered();
-            }
-            Some(owed) => owed.reply = Some(reply),
-            None => {}
-        }
-    }
-
-    /// A request that is not answered yet will be in the version that is spoken now.
-    pub(super) fn speak_anew(&mut self, request: u64) {
-        let place = usize::try_from(request.saturating_sub(self.first)).unwrap_or(usize::MAX);
-        if let Some(owed) = self.owed.get_mut(place) {
-            owed.protocol = self.session.protocol;
-        }
-    }
-
-    /// The request that was taken last is answered if answers are wanted now.
-    pub(super) fn heed_silence(&mut self) {
-        if let Some(owed) = self.owed.back_mut() {
-            owed.is_wanted = self.session.is_answered();
-        }
-    }
-
-    /// Values are copied no sooner than the client takes what is in front of them.
-    fn write_out_answered(&mut self) {
-        while self.output.len() < MAX_UNSENT
-            && let Some(owed @ ReplySlot { reply: Some(reply), .. }) = self.owed.front()
-        {
-            let written = owed.write(reply, &mut self.output);
-            self.go_on(written);
-        }
-    }
-
-    /// The first of the requests that wait is answered, in so many bytes.
-    fn go_on(&mut self, written: usize) {
-        if self.owed.pop_front().is_some_and(|owed| owed.may_be_value) {
-            self.values -= 1;
-            self.recent_length = written.max(self.recent_length - self.recent_length / 4);
-        }
-        self.first += 1;
-    }
-
-    /// The request that was taken last may be answered with a value.
-    pub(super) fn expect_value(&mut self) {
-        if let Some(owed) = self.owed.back_mut().filter(|owed| !owed.may_be_value) {
-            owed.may_be_value = true;
-            self.values += 1;
-        }
-    }
-
-    /// Answers without having been asked.
-    pub(super) fn tell(&mut self, reply: &Resp) {
-        reply.encode(self.session.protocol, &mut self.output);
-    }
-
-    /// Requests that were taken and wait for their answers.
-    pub(super) fn waiting(&self) -> usize {
-        self.owed.len()
-    }
-
-    /// Those of them that may be answered with a value.
-    pub(super) fn values_awaited(&self) -> usize {
-        self.values
-    }
-
-    /// Bytes that the next answer with a value may have, by the last ones.
-    pub(super) fn recent_length(&self) -> usize {
-        self.recent_length
-    }
-
-    /// Bytes that it has not taken.
-    pub(super) fn unsent(&self) -> usize {
-        self.output.len()
-    }
-
-    /// Sends what it takes. How many bytes.
-    pub(super) fn send(&mut self) -> usize {
+    /// Writes as many replies as the socket takes. Returns the number of bytes.
+    pub fn send(&mut self) -> usize {
         let mut sent = 0;
-        while !self.output.is_empty() {
-            match self.stream.write(&self.output) {
+        while !self.replies.output.is_empty() {
+            match self.stream.write(&self.replies.output) {
                 Ok(length) => {
-                    self.output.advance(length);
+                    self.replies.output.advance(length);
+                    self.replies.encode_ready();
                     sent += length;
-                    self.write_out_answered();
                 }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return sent,
-                Err(_) => {
-                    self.is_gone = true;
+                Err(error) => {
+                    self.is_dead |= error.kind() != ErrorKind::WouldBlock;
                     return sent;
                 }
             }
         }
-        if self.output.capacity() > MAX_KEPT {
-            self.output = BytesMut::new();
+        if self.replies.output.capacity() > MAX_RETAINED {
+            self.replies.output = BytesMut::new();
         }
         sent
     }
 
-    /// Whether nothing more can come of it.
-    pub(super) fn is_over(&self) -> bool {
-        self.is_gone || (self.is_ending && self.owed.is_empty() && self.output.is_empty())
+    /// Reserves the place for the reply to a new request, and returns the request's number.
+    pub fn begin_request(&mut self) -> u64 {
+        self.session.begin_command();
+        let (protocol, is_wanted) = (self.session.protocol, self.session.reply_mode == ReplyMode::On);
+        self.replies.pending.push_back(ReplySlot { protocol, is_wanted, is_read: false, reply: None });
+        self.replies.first + self.replies.pending.len() as u64 - 1
     }
 
-    /// Tells the other side that nothing more comes.
-    pub(super) fn close(&self) -> io::Result<()> {
-        self.stream.shutdown(std::net::Shutdown::Both)
+    /// Applies a change of the session to the reply to the newest request. `HELLO` is answered in the protocol that it chose.
+    /// `CLIENT REPLY` may suppress its own reply, but not that of an `EXEC`.
+    pub fn update_newest_reply(&mut self, is_exec: bool) {
+        if let Some(slot) = self.replies.pending.back_mut() {
+            slot.protocol = self.session.protocol;
+            slot.is_wanted = if is_exec { slot.is_wanted } else { self.session.reply_mode == ReplyMode::On };
+        }
+    }
+
+    /// Answers a request. Replies are sent in request order, whatever the order of these calls.
+    pub fn reply(&mut self, request: u64, reply: Resp) {
+        self.blocked_on.take_if(|blocking| *blocking == request);
+        if let Some(slot) = self.replies.pending.get_mut(request.saturating_sub(self.replies.first) as usize) {
+            slot.reply = Some(reply);
+            self.replies.encode_ready();
+        }
+    }
+
+    /// Returns true if the next request may be parsed.
+    pub fn accepts_requests(&self) -> bool {
+        let is_waiting = self.blocked_on.is_some() || self.deferred.is_some();
+        self.replies.has_room() && !is_waiting && !self.session.is_closing && !self.is_dead
+    }
+
+    /// Returns true if all requests before the deferred one are answered.
+    pub fn is_deferred_due(&self) -> bool {
+        self.deferred.is_some() && self.replies.pending() == 1
+    }
+
+    /// Returns true if the connection can make progress without a new event.
+    pub fn has_work(&self) -> bool {
+        self.is_deferred_due() || (self.accepts_requests() && (self.input.has_unparsed || !self.input.is_drained))
+    }
+
+    /// Returns true if the connection can be closed.
+    pub fn is_finished(&self) -> bool {
+        self.is_dead || (self.session.is_closing && self.replies.pending() == 0 && self.replies.unsent() == 0)
     }
 }
 
-/// Bytes of answers that a client has not taken: beyond them nothing is written for it, or read from it.
-pub(super) const MAX_UNSENT: usize = 4 << 20;
-/// What is assumed of a client that has had no answer yet, in bytes: a long value.
+/// The replies that a client has not received yet.
+#[derive(Default)]
+pub struct ReplyQueue {
+    /// The encoded replies.
+    output: BytesMut,
+    /// The requests whose replies are not encoded yet.
+    pending: VecDeque<ReplySlot>,
+    /// The number of the first pending request.
+    first: u64,
+    /// The number of pending requests that may be answered with a value.
+    reads: usize,
+    /// The length of the longest recent reply to a read, in bytes. It decays by a quarter with each shorter one.
+    recent_length: usize,
+    was_full: bool,
+}
+
+/// The place for the reply to one request.
+struct ReplySlot {
+    protocol: Protocol,
+    /// False if `CLIENT REPLY` suppresses the reply.
+    is_wanted: bool,
+    is_read: bool,
+    reply: Option<Resp>,
+}
+
+impl ReplyQueue {
+    /// Notes that the newest request may be answered with a value.
+    pub fn expect_value(&mut self) {
+        if let Some(slot) = self.pending.back_mut() {
+            slot.is_read = true;
+            self.reads += 1;
+        }
+    }
+
+    /// Returns the number of requests whose replies are not encoded yet.
+    pub fn pending(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// Returns the length of the encoded replies, in bytes.
+    pub fn unsent(&self) -> usize {
+        self.output.len()
+    }
+
+    /// Returns true if the output is full now, and was not at the last call.
+    pub fn has_filled_up(&mut self) -> bool {
+        let is_full = self.unsent() >= MAX_UNSENT;
+        !std::mem::replace(&mut self.was_full, is_full) && is_full
+    }
+
+    fn has_room(&self) -> bool {
+        let max_reads = (MAX_UNSENT / self.recent_length.max(1)).clamp(MIN_READS, MAX_READS);
+        self.unsent() < MAX_UNSENT && self.pending() < MAX_PENDING && self.reads < max_reads
+    }
+
+    /// Encodes the replies that are next in order. It stops when the output is full, so values are copied only when needed.
+    fn encode_ready(&mut self) {
+        while self.unsent() < MAX_UNSENT
+            && let Some(ReplySlot { protocol, is_wanted, is_read, reply: Some(reply) }) = self.pending.front()
+        {
+            let before = self.output.len();
+            if *is_wanted {
+                reply.encode(*protocol, &mut self.output);
+            }
+            if *is_read {
+                self.reads -= 1;
+                self.recent_length = (self.output.len() - before).max(self.recent_length - self.recent_length / 4);
+            }
+            self.pending.pop_front();
+            self.first += 1;
+        }
+    }
+}
+
+/// The most bytes of unsent replies. Beyond them nothing is encoded for the client or read from it.
+const MAX_UNSENT: usize = 4 << 20;
+/// The most requests of one client that wait for their replies.
+const MAX_PENDING: usize = 10_000;
+/// The number of reads that a client may always have in flight.
+const MIN_READS: usize = 4;
+/// The most reads that a client has in flight. If each returns 1 MiB, they take 256 MiB.
+const MAX_READS: usize = 256;
+/// The length that is assumed for a client's first reply to a read, in bytes.
 const FIRST_LENGTH: usize = 1 << 20;
-/// The memory of answers that is kept for the next ones, in bytes.
-const MAX_KEPT: usize = 256 << 10;
+/// The most capacity that an empty output buffer keeps, in bytes.
+const MAX_RETAINED: usize = 256 << 10;

@@ -1,259 +1,159 @@
-//! From bytes to jobs: what a client sent is cut into requests, looked up, and answered at once where it concerns the
-//! connection or the server alone; the rest is the engine's.
+//! Dispatches requests. Commands on the connection or the server run at once; all others become jobs for the engine.
 //!
-//! A client that does not take its answers is not read from beyond [`MAX_UNSENT`] bytes of them, or [`MAX_WAITING`]
-//! requests that are not answered. How long a value is, is known once it is read. So the requests for values that are under way
-//! are limited by how long the client's last answers were: to about [`MAX_UNSENT`] bytes, but never to fewer than
-//! [`MIN_VALUES`], and never to more than [`MAX_VALUES`], for the next ones may be longer. A client has one request on all keys
-//! under way. One answer may be of any length.
-//!
-//! What is no request is answered with what is wrong with it, and ends the connection, as with Redis; one that speaks HTTP,
-//! which a page of the web can make a browser do, is closed at once.
+//! An invalid request gets an error reply; then the connection is closed, as in Redis. A connection that speaks HTTP is closed
+//! without a reply, because a web page can make a browser send that.
 
 use bytes::Bytes;
 
-use super::commands::{self, Handler};
-use super::connection::{Connection, MAX_UNSENT};
+use super::commands::{self, Handler, RespResult};
 use super::engine::{Job, JobKind, RedisCall, ReplyTo, TxStep};
 use super::event_loop::RespLoop;
-use super::server::RespCounters;
-use super::session::SessionEffect;
 use crate::wire::resp::Resp;
 
 impl RespLoop {
-    /// Reads from a client, and takes its requests. How many.
-    pub(super) fn take_requests(&mut self, place: usize) -> usize {
-        self.receive(place);
-        for taken in 0..MAX_REQUESTS {
-            let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut) else { return taken };
-            if !client.may_ask() {
-                return taken;
+    /// Reads from a client and dispatches its requests. Returns their number.
+    pub fn dispatch_requests(&mut self, slot: usize) -> usize {
+        self.server.counters.received_bytes += self.connections.at(slot).receive(&mut self.read_buffer) as u64;
+        for count in 0..MAX_REQUESTS {
+            let connection = self.connections.at(slot);
+            if !connection.accepts_requests() {
+                return count;
             }
-            match client.requests.next_request() {
-                Ok(Some(words)) => self.take_request(place, words),
+            match connection.parser.next_request() {
+                Ok(Some(args)) => self.dispatch_request(slot, args),
                 Ok(None) => {
-                    client.has_more = false;
-                    client.is_ending |= client.has_said_all;
-                    return taken;
+                    connection.input.has_unparsed = false;
+                    connection.session.is_closing |= connection.input.is_at_end;
+                    return count;
                 }
                 Err(malformed) => {
                     self.server.counters.malformed += 1;
-                    let number = client.owe();
-                    client.answer(number, Resp::Error(format!("ERR {malformed}")));
-                    client.is_ending = true;
-                    return taken;
+                    let request = connection.begin_request();
+                    connection.reply(request, Resp::Error(format!("ERR {malformed}")));
+                    connection.session.is_closing = true;
+                    return count;
                 }
             }
         }
         MAX_REQUESTS
     }
 
-    fn take_request(&mut self, place: usize, words: Vec<Bytes>) {
-        self.server.counters.commands += 1;
-        let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut) else { return };
-        if is_http(&words) {
-            self.server.counters.malformed += 1;
-            self.server.counters.http += 1;
-            client.is_gone = true;
+    /// Dispatches a request. The parser yields no empty ones.
+    fn dispatch_request(&mut self, slot: usize, args: Vec<Bytes>) {
+        let (connection, counters) = (self.connections.at(slot), &mut self.server.counters);
+        counters.commands += 1;
+        if is_http(&args) {
+            counters.malformed += 1;
+            counters.http += 1;
+            connection.is_dead = true;
             return;
         }
-        client.session.asked = self.server.now;
-        let number = client.owe();
-        let ticket = ReplyTo { place, client: client.session.id, request: number };
-        match commands::look_up(&words, client.session.last) {
-            Ok(spec) => self.take_call(ticket, RedisCall::new(spec, words)),
+        connection.session.last_active = self.server.now;
+        let reply_to = ReplyTo { slot, client: connection.session.id, request: connection.begin_request() };
+        match commands::look_up(&args, connection.session.last_command) {
+            Ok(command) => self.dispatch(reply_to, RedisCall::new(command, args)),
             Err(error) => {
-                let error = client.session.break_transaction(&words, error);
-                self.refuse(ticket, error);
+                counters.errors += 1;
+                let reply = connection.session.reject(&args[0], error);
+                connection.reply(reply_to.request, reply);
             }
         }
     }
 
-    fn take_call(&mut self, ticket: ReplyTo, mut call: RedisCall) {
-        let Some(client) = self.clients.get_mut(ticket.place).and_then(Option::as_mut) else { return };
-        client.session.last = Some(call.spec);
-        let is_queued = client.session.transaction.is_some();
-        // One that is queued runs on the database that is selected by then.
-        if !is_queued {
-            call.select(client.session.database);
+    /// Dispatches a client's deferred request if it is due. Returns true if it was.
+    pub fn dispatch_deferred(&mut self, slot: usize) -> bool {
+        let connection = self.connections.at(slot);
+        let due = if connection.is_deferred_due() { connection.deferred.take() } else { None };
+        due.map(|(reply_to, call)| self.dispatch(reply_to, call)).is_some()
+    }
+
+    fn dispatch(&mut self, reply_to: ReplyTo, mut call: RedisCall) {
+        let connection = self.connections.at(reply_to.slot);
+        connection.session.last_command = Some(call.command);
+        if let Some(transaction) = connection.session.transaction.as_mut().filter(|_| !call.command.is_immediate()) {
+            let reply = transaction.queue(call);
+            return connection.reply(reply_to.request, reply);
         }
-        match &call.spec.run {
-            Handler::Session { at_once, .. } if is_queued && !at_once => self.queue(ticket, call),
-            Handler::Session { run, .. } => {
-                let effect = run(&call.words, &mut client.session, &self.server);
-                // `HELLO` is answered in the version that it chose. `EXEC` is answered whole, whatever `CLIENT REPLY` says in it.
-                client.speak_anew(ticket.request);
-                client.heed_silence();
-                self.take_effect(ticket, effect);
-            }
-            _ if is_queued => self.queue(ticket, call),
-            // It is to tell, or to find, what came before it has made of it.
-            Handler::Server(_) | Handler::Store(_) if client.waiting() > 1 => client.put_off = Some((ticket, call)),
-            Handler::Server(run) => {
-                self.server.engine = self.engine.facts();
-                let reply = run(&call.words, &self.server);
-                self.answer(ticket, reply);
-            }
-            Handler::Keys { .. } | Handler::Store(_) => {
-                // What is done with all keys, or by an operator, may take long, and what follows is to see it.
-                client.stalled = call.store.is_some().then_some(ticket.request);
-                if call.spec.reads(&call.words) {
-                    client.expect_value();
-                }
-                self.engine.begin(Job { ticket, work: JobKind::One(call) });
-                self.note_leaving(ticket.place);
-            }
+        // These must see the effects of the client's earlier requests.
+        if matches!(call.command.handler, Handler::Server(_) | Handler::Store(_)) && connection.replies.pending() > 1 {
+            connection.deferred = Some((reply_to, call));
+            return;
         }
+        call.select(connection.session.database);
+        let result = match call.command.handler {
+            Handler::Job(prepare) => match prepare(&call.args, &mut connection.session) {
+                Ok(kind) => return self.begin_watch_or_exec(reply_to, kind),
+                Err(error) => Err(error),
+            },
+            _ => match self.run_in_loop(reply_to.slot, &call) {
+                Some(result) => result,
+                None => return self.begin_call(reply_to, call),
+            },
+        };
+        self.server.counters.errors += u64::from(result.is_err());
+        let connection = self.connections.at(reply_to.slot);
+        connection.update_newest_reply(false);
+        connection.reply(reply_to.request, result.unwrap_or_else(Resp::Error));
     }
 
-    /// Takes what a client has put off, once all that came before it is answered. Whether there was something.
-    pub(super) fn take_put_off(&mut self, place: usize) -> bool {
-        let client = self.clients.get_mut(place).and_then(Option::as_mut);
-        let put_off = client.filter(|client| client.is_next_put_off()).and_then(|client| client.put_off.take());
-        let Some((ticket, call)) = put_off else { return false };
-        self.take_call(ticket, call);
-        true
+    /// Runs a command that does not need the engine. Returns `None` for any other.
+    fn run_in_loop(&mut self, slot: usize, call: &RedisCall) -> Option<RespResult> {
+        Some(match call.command.handler {
+            Handler::Server(run) => Ok(run(&call.args, self.server_info())),
+            Handler::Session { run, .. } => run(&call.args, &mut self.connections.at(slot).session),
+            Handler::Loop(run) => run(&call.args, self, slot),
+            Handler::Keys { .. } | Handler::Store(_) | Handler::Job(_) => return None,
+        })
     }
 
-    fn queue(&mut self, ticket: ReplyTo, call: RedisCall) {
-        let transaction = self.client(ticket).and_then(|client| client.session.transaction.as_mut());
-        let reply = transaction.map_or(Resp::Nil, |transaction| transaction.add(call));
-        self.answer(ticket, reply);
+    fn begin_call(&mut self, reply_to: ReplyTo, call: RedisCall) {
+        let connection = self.connections.at(reply_to.slot);
+        // A command on the whole store may take long, and later requests must see its effect.
+        connection.blocked_on = call.store.is_some().then_some(reply_to.request);
+        if call.reads() {
+            connection.replies.expect_value();
+        }
+        self.jobs.push(Job { reply_to, kind: JobKind::One(call) });
+        self.note_half_closed(reply_to.slot);
     }
 
-    fn take_effect(&mut self, ticket: ReplyTo, effect: SessionEffect) {
-        match effect {
-            SessionEffect::Reply(reply) => {
-                self.server.counters.errors += u64::from(matches!(reply, Resp::Error(_)));
-                self.answer(ticket, reply);
-            }
-            SessionEffect::Clients(call) => {
-                let reply = self.answer_on_clients(ticket, &call);
-                self.answer(ticket, reply);
-            }
-            SessionEffect::ResetFigures => {
-                self.server.counters = RespCounters::default();
-                self.answer(ticket, Resp::Simple("OK"));
-            }
-            SessionEffect::Close(reply) => {
-                self.answer(ticket, reply);
-                if let Some(client) = self.client(ticket) {
-                    client.is_ending = true;
+    fn begin_watch_or_exec(&mut self, reply_to: ReplyTo, mut kind: JobKind) {
+        let ReplyTo { slot, request, .. } = reply_to;
+        if let JobKind::Transaction { steps, .. } = &mut kind {
+            let database = self.connections.at(slot).session.database;
+            for step in steps {
+                let TxStep::Call(call) = step else { continue };
+                call.select(self.connections.at(slot).session.database);
+                if let Some(result) = self.run_in_loop(slot, call) {
+                    *step = TxStep::Ready(result.unwrap_or_else(Resp::Error));
                 }
             }
-            SessionEffect::Watch(keys) => {
-                // `EXEC` needs to know what they were.
-                if let Some(client) = self.client(ticket) {
-                    client.stalled = Some(ticket.request);
-                }
-                self.engine.begin(Job { ticket, work: JobKind::Watch(keys) });
+            let connection = self.connections.at(slot);
+            connection.replies.expect_value();
+            connection.update_newest_reply(true);
+            // The database of later requests depends on whether the transaction is aborted.
+            if connection.session.database != database {
+                connection.blocked_on = Some(request);
+                connection.session.database_before = Some((request, database));
             }
-            SessionEffect::Execute { watched, calls } => {
-                let Some(client) = self.client(ticket) else { return };
-                client.expect_value();
-                let before = client.session.database;
-                let steps = calls.into_iter().map(|call| self.step(ticket, call)).collect();
-                if let Some(client) = self.client(ticket).filter(|client| client.session.database != before) {
-                    client.stalled = Some(ticket.request);
-                    client.session.selected_before = Some((ticket.request, before));
-                }
-                self.engine.begin(Job { ticket, work: JobKind::Transaction { watched, steps } });
-            }
+        } else {
+            // A later `EXEC` needs the watches.
+            self.connections.at(slot).blocked_on = Some(request);
         }
-    }
-
-    /// A command of a transaction: what has nothing to do with keys is done first.
-    fn step(&mut self, ticket: ReplyTo, mut call: RedisCall) -> TxStep {
-        call.select(self.client(ticket).map_or(0, |client| client.session.database));
-        match &call.spec.run {
-            Handler::Server(run) => {
-                self.server.engine = self.engine.facts();
-                TxStep::Ready(run(&call.words, &self.server))
-            }
-            Handler::Session { run, .. } => {
-                let Some(client) = self.clients.get_mut(ticket.place).and_then(Option::as_mut) else {
-                    return TxStep::Ready(Resp::Nil);
-                };
-                let effect = run(&call.words, &mut client.session, &self.server);
-                client.speak_anew(ticket.request);
-                TxStep::Ready(match effect {
-                    SessionEffect::Reply(reply) => reply,
-                    SessionEffect::Clients(call) => self.answer_on_clients(ticket, &call),
-                    // The others are not queued, but for this one.
-                    _ => {
-                        self.server.counters = RespCounters::default();
-                        Resp::Simple("OK")
-                    }
-                })
-            }
-            Handler::Keys { .. } | Handler::Store(_) => TxStep::Call(call),
-        }
-    }
-
-    fn client(&mut self, ticket: ReplyTo) -> Option<&mut Connection> {
-        self.clients.get_mut(ticket.place).and_then(Option::as_mut)
-    }
-
-    fn answer(&mut self, ticket: ReplyTo, reply: Resp) {
-        if let Some(client) = self.client(ticket) {
-            client.answer(ticket.request, reply);
-        }
-    }
-
-    fn refuse(&mut self, ticket: ReplyTo, error: String) {
-        self.server.counters.errors += 1;
-        self.answer(ticket, Resp::Error(error));
+        self.jobs.push(Job { reply_to, kind });
     }
 }
 
-impl Connection {
-    /// Whether more is read of what it sends.
-    pub(super) fn may_send(&self) -> bool {
-        !self.has_more && self.may_ask()
-    }
-
-    /// Whether another request of it is looked at.
-    pub(super) fn may_ask(&self) -> bool {
-        let max_values = (MAX_UNSENT / self.recent_length().max(1)).clamp(MIN_VALUES, MAX_VALUES);
-        let takes_answers =
-            self.unsent() < MAX_UNSENT && self.waiting() < MAX_WAITING && self.values_awaited() < max_values;
-        takes_answers && self.stalled.is_none() && self.put_off.is_none() && !self.is_ending && !self.is_gone
-    }
-
-    /// Whether it has left so much untaken that it is not read from, and had not when this was last asked.
-    pub(super) fn is_newly_held_back(&mut self) -> bool {
-        let was_held_back = self.is_held_back;
-        self.is_held_back = self.unsent() >= MAX_UNSENT;
-        self.is_held_back && !was_held_back
-    }
-
-    /// Whether it has something left that can be gone on with at once.
-    pub(super) fn wants_a_turn(&self) -> bool {
-        self.is_next_put_off() || (self.may_ask() && (self.has_more || self.is_readable))
-    }
-
-    /// Whether all that came before the request that was put off is answered.
-    fn is_next_put_off(&self) -> bool {
-        self.put_off.is_some() && self.waiting() == 1
-    }
-}
-
-/// What a browser says first, or next: a request line, or a header. Nothing of that is a command of Redis.
-fn is_http(words: &[Bytes]) -> bool {
-    let first = words.first().map(Bytes::as_ref).unwrap_or_default();
+/// Returns true for an HTTP request line or `Host` header, neither of which is a Redis command.
+fn is_http(args: &[Bytes]) -> bool {
+    let first = &args[0];
     let has_method = HTTP_METHODS.iter().any(|method| first == method.as_bytes());
-    let is_request_line = has_method && words.len() == 3 && words.last().is_some_and(|last| last.starts_with(b"HTTP/"));
-    is_request_line || first.eq_ignore_ascii_case(b"host:") || (first.eq_ignore_ascii_case(b"post") && words.len() > 1)
+    let is_request_line = has_method && args.len() == 3 && args[2].starts_with(b"HTTP/");
+    is_request_line || first.eq_ignore_ascii_case(b"host:") || (first.eq_ignore_ascii_case(b"post") && args.len() > 1)
 }
 
-/// `GET` is Redis's too, but never with three words.
+/// Redis has a `GET` too, but never with three words.
 const HTTP_METHODS: [&str; 10] =
     ["GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "CONNECT", "TRACE", "PATCH", "PRI"];
-/// Requests of one client in one turn.
+/// The most requests of one client in one turn.
 const MAX_REQUESTS: usize = 1_024;
-/// Requests of one client that are not answered yet.
-const MAX_WAITING: usize = 10_000;
-/// Requests for values that one client may have under way, however long its last answers were.
-const MIN_VALUES: usize = 4;
-/// And however short they were: 256 MiB, if all of the next ones are values of 1 MiB.
-const MAX_VALUES: usize = 256;

@@ -1,193 +1,186 @@
-//! What does a cluster's work for the endpoint: jobs in, answers out.
+//! The interface between the event loop and the cluster behind it: jobs go in, replies come out.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot::Sender;
 
 use super::commands::{DELETE_ALL, Handler, RedisCommand, StoreCall};
-use super::error::ServeError;
 use super::watched_keys::KeyWatch;
-use crate::command::render::counted;
 use crate::command::{CommandError, ParsedCommand, Response};
 use crate::error::Error;
-use crate::serve::service::{FoundValue, KeyListing, QuorumInfo, WriteResult};
+use crate::serve::service::{KeyListing, ListedKeys, ServiceRead, ServiceWrite};
 use crate::sim::recording::RecordedEvent;
 use crate::types::{Key, KeyCounts, Time, Value, stored_key};
 use crate::wire::resp::Resp;
 
-/// A cluster at work. The endpoint's thread calls it, and waits for nothing else: no call takes long.
-pub(super) trait RedisEngine {
-    /// Takes a job. Those of one client are answered in any order, but have their effect in the order in which they came.
-    fn begin(&mut self, job: Job);
+/// A cluster that runs the clients' jobs. The event loop calls it on its own thread, so no call may take long.
+pub trait RedisEngine {
+    /// Starts `jobs` and `calls`, continues earlier work, and passes the replies that are ready to `reply`.
+    ///
+    /// A client's jobs take effect in order, but may be answered in any order. HTTP calls are not ordered with the jobs.
+    fn work(&mut self, jobs: Vec<Job>, calls: Vec<HttpCall>, reply: &mut dyn FnMut(ReplyTo, Resp));
 
-    /// Takes a question that came by HTTP. It and the jobs that are begun with it have their effects in any order.
-    fn ask(&mut self, question: HttpCall);
+    /// Tells the engine that a client has disconnected, so that it may stop that client's work early.
+    fn cancel(&mut self, _client: u64) {}
 
-    /// The client is gone, and hears no answers: what only it wanted need not go on.
-    fn forget(&mut self, client: u64);
+    /// Returns the time until [`work`](Self::work) is due without new jobs, or `None` if the engine wakes the loop itself.
+    fn idle_time(&self) -> Option<Duration> {
+        None
+    }
 
-    /// Works on what was begun and asked, and gives the answers that are there.
-    fn work(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply));
+    /// Returns the figures for `INFO`.
+    fn stats(&self) -> EngineStats;
 
-    /// After what time it has to work again though nothing was begun. `None`: it waits for jobs, or wakes the endpoint itself.
-    fn idles(&mut self) -> Option<Duration>;
-
-    /// What it can tell of itself at once, for `INFO`.
-    fn facts(&self) -> EngineStats;
-
-    /// Ends it in good order: what was acknowledged is synced, unless it is in memory. A last line for people.
-    fn end(self: Box<Self>) -> Result<String, ServeError>;
+    /// Stops the engine and syncs its logs. Returns their number, or `None` if the cluster is in memory.
+    fn shut_down(self: Box<Self>) -> Result<Option<usize>, Error>;
 }
 
-/// Who has asked, and which of its requests it is.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct ReplyTo {
-    /// Where the endpoint finds the client.
-    pub(super) place: usize,
-    /// The client's number, which no other had or will have.
-    pub(super) client: u64,
-    /// Counted from 0 for each client.
-    pub(super) request: u64,
+/// The request that a reply belongs to.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReplyTo {
+    /// The connection's index in the event loop. Slots are reused.
+    pub slot: usize,
+    /// The client's ID, which is never reused.
+    pub client: u64,
+    /// The number of the request on its connection, from 0.
+    pub request: u64,
 }
 
-/// What a client wants done.
-#[derive(Debug)]
-pub(super) struct Job {
-    pub(super) ticket: ReplyTo,
-    pub(super) work: JobKind,
+/// A request that the engine has to run.
+pub struct Job {
+    pub reply_to: ReplyTo,
+    pub kind: JobKind,
 }
 
-#[derive(Debug)]
-pub(super) enum JobKind {
-    /// One command. Answered by its reply.
+pub enum JobKind {
+    /// A single command.
     One(RedisCall),
-    /// `EXEC`: nobody else's command runs between these. Answered by one list, or by none if a watched key has changed.
+    /// `EXEC`. No other client's command runs between the steps. If a watched key has changed, none runs.
     Transaction { watched: Vec<KeyWatch>, steps: Vec<TxStep> },
-    /// `WATCH`. Answered by what is watched.
-    Watch(Vec<Key>),
+    /// `WATCH`. The engine reads the versions of `keys`, and adds the watches to the session's list.
+    Watch { keys: Vec<Key>, into: Rc<RefCell<Vec<KeyWatch>>> },
 }
 
-/// A command of a transaction.
-#[derive(Debug)]
-pub(super) enum TxStep {
-    /// It has nothing to do with keys, and was answered.
+/// A command in a transaction.
+pub enum TxStep {
+    /// The reply to a command that did not need the engine.
     Ready(Resp),
     Call(RedisCall),
 }
 
-/// A command on keys, or on all of them, with as many words as it takes.
-#[derive(Debug)]
-pub(super) struct RedisCall {
-    pub(super) spec: &'static RedisCommand,
-    /// Its name too.
-    pub(super) words: Vec<Bytes>,
-    /// Of a command on the whole store.
-    pub(super) store: Option<StoreCall>,
-    /// Which the client has selected.
-    pub(super) database: u8,
+impl JobKind {
+    /// Returns the commands that the engine has to run, in order.
+    pub fn calls(&self) -> impl Iterator<Item = &RedisCall> {
+        let one = if let JobKind::One(call) = self { Some(call) } else { None };
+        let steps = if let JobKind::Transaction { steps, .. } = self { &steps[..] } else { &[] };
+        let queued = steps.iter().filter_map(|step| if let TxStep::Call(call) = step { Some(call) } else { None });
+        one.into_iter().chain(queued)
+    }
+
+    /// Returns the keys whose versions `WATCH` or `EXEC` needs.
+    pub fn watched_keys(&self) -> impl Iterator<Item = Key> {
+        let old = if let JobKind::Transaction { watched, .. } = self { &watched[..] } else { &[] };
+        let new = if let JobKind::Watch { keys, .. } = self { &keys[..] } else { &[] };
+        old.iter().map(|watch| &watch.key).chain(new).cloned()
+    }
+
+    /// Returns true if one of the commands works on the whole store.
+    pub fn has_store_call(&self) -> bool {
+        self.calls().any(|call| call.store.is_some())
+    }
+}
+
+/// A command with its arguments, whose number has been checked.
+pub struct RedisCall {
+    pub command: &'static RedisCommand,
+    /// The arguments, beginning with the command's name.
+    pub args: Vec<Bytes>,
+    /// The parsed arguments, if the command works on the whole store.
+    pub store: Option<StoreCall>,
+    pub database: u8,
 }
 
 impl RedisCall {
-    /// A command and as many words as it takes.
-    pub(super) fn new(spec: &'static RedisCommand, words: Vec<Bytes>) -> RedisCall {
-        let store = match &spec.run {
-            Handler::Store(read) => Some(read(&words).unwrap_or_else(StoreCall::Refused)),
-            _ => None,
-        };
-        RedisCall { spec, words, store, database: 0 }
+    /// Returns a call on database 0.
+    pub fn new(command: &'static RedisCommand, args: Vec<Bytes>) -> RedisCall {
+        let store = if let Handler::Store(parse) = command.handler { Some(parse(&args)) } else { None };
+        RedisCall { command, args, store: store.map(|parsed| parsed.unwrap_or_else(StoreCall::Invalid)), database: 0 }
     }
 
-    /// Has the command run on this database: its keys are named as they are stored.
-    pub(super) fn select(&mut self, database: u8) {
+    /// Returns a call that deletes these stored keys.
+    pub fn delete_all(keys: impl Iterator<Item = Key>) -> RedisCall {
+        let keys = keys.map(|key| Bytes::copy_from_slice(key.bytes()));
+        RedisCall::new(&DELETE_ALL, [Bytes::new()].into_iter().chain(keys).collect())
+    }
+
+    /// Binds the call to a database, by giving its keys that database's prefix.
+    pub fn select(&mut self, database: u8) {
         self.database = database;
-        for key in self.spec.keys_mut(&mut self.words) {
-            if let Some(stored) = stored_key(database, key) {
-                *key = stored.into();
+        for index in self.command.key_indexes(self.args.len()) {
+            if let Some(stored) = stored_key(database, &self.args[index]) {
+                self.args[index] = stored.into();
             }
         }
     }
 
-    /// `FLUSHDB` where other databases have keys: deletes these.
-    pub(super) fn delete_all(keys: &[Key]) -> RedisCall {
-        let words = keys.iter().map(|key| Bytes::copy_from_slice(key.bytes()));
-        RedisCall::new(&DELETE_ALL, [Bytes::new()].into_iter().chain(words).collect())
+    /// Returns the valid keys among the arguments. The command itself rejects the others.
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
+        self.command.key_indexes(self.args.len()).filter_map(|index| Key::new(&self.args[index]).ok())
+    }
+
+    /// Returns true if the command needs the values of its keys.
+    pub fn reads(&self) -> bool {
+        matches!(self.command.handler, Handler::Keys { reads, .. } if reads(&self.args))
     }
 }
 
-#[derive(Debug)]
-pub(super) enum JobReply {
-    Reply(Resp),
-    Watched(Vec<KeyWatch>),
+/// An HTTP request for the engine, with the channel for its result. The receiver may be gone by then.
+pub enum HttpCall {
+    /// Reads a key.
+    Read { key: Key, reply: Sender<Result<ServiceRead, Error>> },
+    /// Writes a value, or deletes the key if `value` is `None`.
+    Write { key: Key, value: Option<Value>, ttl: Option<Time>, reply: Sender<Result<ServiceWrite, Error>> },
+    /// Lists at most `limit` keys behind `after`, in (token, key) order.
+    List { after: Option<Key>, limit: usize, reply: Sender<ListedKeys> },
+    /// Describes the present state, for the page in the browser.
+    Snapshot { reply: Sender<Vec<RecordedEvent>> },
+    /// Executes a statement of the prompt that is not on keys.
+    Execute { statement: ParsedCommand, reply: Sender<Result<Response, CommandError>> },
 }
 
-/// What is asked by HTTP, and where the answer goes. Who asks may be gone by then.
-#[derive(Debug)]
-pub(super) enum HttpCall {
-    /// The value of a key.
-    Read { key: Key, reply: Sender<Result<(Option<FoundValue>, QuorumInfo), Error>> },
-    /// To write a value, or nothing for a delete, and how long it stays.
-    Write { key: Key, value: Option<Value>, ttl: Option<Time>, reply: Sender<Result<(WriteResult, QuorumInfo), Error>> },
-    /// At most so many keys behind this one, in (token, key) order, and whether there are more.
-    List { after: Option<Key>, limit: usize, reply: Sender<(Vec<KeyListing>, bool)> },
-    /// The present state, for the page in the browser.
-    Picture { reply: Sender<Vec<RecordedEvent>> },
-    /// To carry out a statement of the prompt, which is not on keys.
-    Operate { statement: ParsedCommand, reply: Sender<Result<Response, CommandError>> },
-}
-
-/// Figures of an engine that cost nothing to know.
-#[derive(Clone, Debug)]
-pub(super) struct EngineStats {
+/// The figures of an engine that are cheap to collect.
+#[derive(Clone, Debug, Default)]
+pub struct EngineStats {
     /// `fast` or `realtime`.
-    pub(super) mode: &'static str,
-    pub(super) nodes: usize,
-    pub(super) nodes_up: usize,
-    pub(super) copies: u8,
-    /// See [`count_keys`].
-    pub(super) databases: KeyCounts,
-    /// Bytes of all logs.
-    pub(super) log_bytes: u64,
-    /// Whether they are real files.
-    pub(super) is_on_disk: bool,
-    /// By how much its time lags behind that of the machine, which cannot keep up.
-    pub(super) behind: Time,
+    pub mode: &'static str,
+    pub nodes: usize,
+    pub nodes_up: usize,
+    pub copies: u8,
+    /// The keys of each database: see [`count_keys`].
+    pub databases: KeyCounts,
+    /// The size of all logs, in bytes.
+    pub log_bytes: u64,
+    pub is_on_disk: bool,
+    /// The time by which the simulation lags behind the wall clock.
+    pub lag: Time,
 }
 
-/// The last line on a cluster in memory.
-pub(super) const FORGOTTEN: &str = "ended; what was in memory is gone";
-
-/// The last line on a cluster on disk.
-pub(super) fn synced(logs: usize) -> String {
-    format!("{} synced", counted(logs as u64, "log"))
+/// Returns true if no database but `database` has a key, given the keys `stored` on the nodes. Returns false if so many nodes
+/// are `down` that a key could be on them alone.
+pub fn is_only_database(database: u8, stored: &KeyCounts, copies: u8, down: usize) -> bool {
+    down <= usize::from(copies / 2) && stored.iter().all(|(other, _)| other == database)
 }
 
-impl EngineStats {
-    /// Keys of all databases.
-    pub(super) fn keys(&self) -> u64 {
-        self.databases.iter().map(|(_, count)| count.keys).sum()
-    }
-}
-
-/// Whether no other database has a key, by what nodes hold of which `down` are not among them. With so many down that a
-/// key could be on these alone it is not known.
-pub(super) fn has_only(database: u8, held: &KeyCounts, copies: u8, down: usize) -> bool {
-    down <= usize::from(copies / 2) && held.iter().all(|(other, _)| other == database)
-}
-
-/// Keys with a value, by database. `first` are the first [`MAX_COUNTED`] of the store, and whether there are more. Then it is
-/// an estimate, by what the nodes that are up hold.
-pub(super) fn count_keys(
-    first: (Vec<KeyListing>, bool),
-    held: &KeyCounts,
-    copies: u8,
-    nodes: usize,
-    up: usize,
-) -> KeyCounts {
+/// Counts the keys of each database. The count is exact if `first`, the first [`MAX_COUNTED`] keys, are all there are.
+/// Otherwise it is estimated from the copies `stored` on the nodes that are `up`.
+pub fn count_keys(first: ListedKeys, stored: &KeyCounts, copies: u8, nodes: usize, up: usize) -> KeyCounts {
     let (listed, has_more) = first;
     if has_more {
         let copies = usize::from(copies).min(nodes) * up;
-        return held.map(|held| (held * nodes as u64).div_ceil(copies.max(1) as u64));
+        return stored.map(|stored| (stored * nodes as u64).div_ceil(copies.max(1) as u64));
     }
     let mut counts = KeyCounts::default();
     for KeyListing { key, expires, .. } in listed.iter().filter(|listed| listed.visible) {
@@ -198,5 +191,5 @@ pub(super) fn count_keys(
     counts
 }
 
-/// Keys that are counted one by one, which takes no longer than another command.
-pub(super) const MAX_COUNTED: usize = 1_000;
+/// The most keys that `INFO` counts one by one. That takes no longer than other commands.
+pub const MAX_COUNTED: usize = 1_000;

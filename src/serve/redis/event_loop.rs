@@ -1,348 +1,330 @@
-//! The event loop: one thread that turns. In a turn it takes what has arrived from all clients, has the engine work on it, and
-//! sends the answers.
+//! The event loop. In each turn its one thread reads the requests of all clients, lets the engine work, and sends the replies.
 //!
-//! # Limits
-//! A turn takes at most [`MAX_REQUESTS`](super::dispatch) requests of a client and [`SCRATCH_BYTES`] of its bytes, so that none
-//! waits for another's flood. Clients beyond the most that are served at once are told so and closed, as by Redis.
+//! A turn reads at most [`READ_BYTES`] from a client, so one client's flood does not hold up the others.
 
-use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::collections::VecDeque;
+use std::io::{ErrorKind, Write};
+use std::mem::take;
+use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::Receiver;
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
 use mio::net::{TcpListener, TcpStream};
 use mio::{Events, Interest, Poll, Token, Waker};
+use tokio::sync::oneshot;
 
-use super::connection::Connection;
-use super::engine::{JobReply, RedisEngine, ReplyTo};
-use super::error::ServeError;
-use super::mailbox::{LoopMessage, LoopSender};
-use super::server::{RespCounters, ServerInfo};
+use super::ServeError;
+use super::connection::{Connection, Connections};
+use super::engine::{EngineStats, HttpCall, Job, RedisEngine, ReplyTo};
 use super::session::RespSession;
 use crate::clock::time::MonotonicClock;
+use crate::error::Error;
 use crate::types::Time;
 use crate::wire::resp::Resp;
 
-/// See the module's page.
-pub(super) struct RespLoop {
+/// A bound socket for Redis clients. Nobody is served until [`serve`](Self::serve) gets an engine.
+pub struct RespListener {
+    pub address: SocketAddr,
+    pub handle: LoopHandle,
+    socket: TcpListener,
     poll: Poll,
-    listener: TcpListener,
-    pub(super) engine: Box<dyn RedisEngine>,
-    pub(super) clients: Vec<Option<Connection>>,
-    free: Vec<usize>,
-    /// Places of clients that something has happened to in this turn, or that were not done with in the last.
-    marked: Vec<usize>,
-    pub(super) server: ServerInfo,
-    clock: MonotonicClock,
-    next_client: u64,
-    pub(super) mailbox: Receiver<LoopMessage>,
-    scratch: Box<[u8]>,
-    /// Clients that say no more while they wait for an operator's command: since when, their places and numbers.
-    leaving: Vec<(Time, usize, u64)>,
-    /// The system had no room for a client who came, and who waits.
-    is_refused: bool,
-}
-
-/// How others stop the loop, or have it turn.
-#[derive(Clone)]
-pub(super) struct LoopHandle {
-    waker: Arc<Waker>,
-    is_to_end: Arc<AtomicBool>,
-}
-
-impl LoopHandle {
-    /// There is something to look at.
-    pub(super) fn ring(&self) {
-        // It fails only where the loop is gone.
-        let _ = self.waker.wake();
-    }
-
-    /// It is to end.
-    pub(super) fn end(&self) {
-        self.is_to_end.store(true, Ordering::SeqCst);
-        self.ring();
-    }
-}
-
-/// The loop's place for clients, before it has an engine.
-pub(super) struct RespListener {
-    poll: Poll,
-    listener: TcpListener,
-    bell: LoopHandle,
-    slot: LoopSender,
-    mailbox: Receiver<LoopMessage>,
+    inbox: Receiver<LoopMessage>,
 }
 
 impl RespListener {
-    /// Listens. Nobody is answered yet.
-    pub(super) fn listen(address: SocketAddr) -> Result<RespListener, ServeError> {
-        let refused = |error: io::Error| ServeError::Address { address, why: error.to_string() };
-        let poll = Poll::new().map_err(refused)?;
-        let mut listener = TcpListener::bind(address).map_err(refused)?;
-        poll.registry().register(&mut listener, LISTENER, Interest::READABLE).map_err(refused)?;
-        let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(refused)?);
-        let bell = LoopHandle { waker, is_to_end: Arc::new(AtomicBool::new(false)) };
-        let (slot, mailbox) = LoopSender::new(bell.clone());
-        Ok(RespListener { poll, listener, bell, slot, mailbox })
+    pub fn bind(address: SocketAddr) -> Result<RespListener, ServeError> {
+        let bind = || {
+            let (poll, mut socket) = (Poll::new()?, TcpListener::bind(address)?);
+            poll.registry().register(&mut socket, LISTENER, Interest::READABLE)?;
+            let (sender, inbox) = sync_channel(MAX_MESSAGES);
+            let handle = LoopHandle { waker: Arc::new(Waker::new(poll.registry(), WAKER)?), sender };
+            Ok(RespListener { address: socket.local_addr()?, handle, socket, poll, inbox })
+        };
+        bind().map_err(|why| ServeError::Address { address, why })
     }
 
-    pub(super) fn bell(&self) -> LoopHandle {
-        self.bell.clone()
-    }
-
-    /// Where other threads ask.
-    pub(super) fn slot(&self) -> LoopSender {
-        self.slot.clone()
-    }
-
-    /// Where it listens.
-    pub(super) fn address(&self) -> Result<SocketAddr, ServeError> {
-        self.listener.local_addr().map_err(ServeError::Events)
-    }
-
-    /// Serves until it is told to end. Gives back the engine, which has done all that was answered.
-    pub(super) fn serve(
+    /// Serves until [`LoopHandle::stop`], then shuts the engine down and returns its result.
+    pub fn serve(
         self,
         engine: Box<dyn RedisEngine>,
         max_clients: usize,
         max_value: usize,
-    ) -> Result<Box<dyn RedisEngine>, ServeError> {
-        let address = self.address()?;
-        let RespListener { poll, listener, bell, mailbox, .. } = self;
-        let facts = engine.facts();
-        let clock = MonotonicClock::start();
-        let (now, figures) = (clock.now(), RespCounters::default());
-        let server = ServerInfo { address, max_clients, max_value, now, clients: 0, counters: figures, engine: facts };
-        let mut endpoint = RespLoop {
-            poll,
-            listener,
+    ) -> Result<Option<usize>, ServeError> {
+        let (address, now, counters) = (self.address, Time(0), RespCounters::default());
+        let mut event_loop = RespLoop {
+            server: ServerInfo { address, max_clients, max_value, now, clients: 0, counters, engine: engine.stats() },
+            listener: self,
             engine,
-            clients: Vec::new(),
-            free: Vec::new(),
-            marked: Vec::new(),
-            server,
-            clock,
+            clock: MonotonicClock::start(),
+            connections: Connections::default(),
+            jobs: Vec::new(),
+            http_calls: Vec::new(),
+            read_buffer: vec![0; READ_BYTES],
             next_client: 1,
-            mailbox,
-            leaving: Vec::new(),
-            scratch: vec![0; SCRATCH_BYTES].into_boxed_slice(),
-            is_refused: false,
+            half_closed: VecDeque::new(),
+            retries_accept: false,
+            is_stopped: false,
         };
-        let mut events = Events::with_capacity(EVENTS);
-        while !bell.is_to_end.load(Ordering::SeqCst) {
-            endpoint.turn(&mut events)?;
+        let mut events = Events::with_capacity(MAX_EVENTS);
+        while !event_loop.is_stopped {
+            event_loop.turn(&mut events)?;
         }
-        Ok(endpoint.engine)
+        // Clients see their connections close now, and need not wait for the sync.
+        drop((event_loop.listener, event_loop.connections));
+        Ok(event_loop.engine.shut_down()?)
     }
+}
+
+/// A handle by which other threads reach the event loop.
+#[derive(Clone)]
+pub struct LoopHandle {
+    waker: Arc<Waker>,
+    sender: SyncSender<LoopMessage>,
+}
+
+/// A function that another thread wants run on the loop's thread.
+type LoopMessage = Box<dyn FnOnce(&mut RespLoop) + Send>;
+
+impl LoopHandle {
+    /// Makes the loop take a turn.
+    pub fn wake(&self) {
+        // This fails only if the loop has ended.
+        _ = self.waker.wake();
+    }
+
+    /// Makes the loop end after its next turn.
+    pub fn stop(&self) {
+        _ = self.sender.send(Box::new(|event_loop| event_loop.is_stopped = true));
+        self.wake();
+    }
+
+    /// Runs `task` on the loop's thread, and waits for the result that it sends. Returns `None` if the loop ends before that.
+    ///
+    /// # Errors
+    /// If the loop is too busy or has ended already. The task has not run.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        task: impl FnOnce(&mut RespLoop, oneshot::Sender<T>) + Send + 'static,
+    ) -> Result<Option<T>, Error> {
+        let (reply, result) = oneshot::channel();
+        self.sender.try_send(Box::new(|event_loop| task(event_loop, reply))).map_err(|error| match error {
+            TrySendError::Full(_) => Error::Busy { in_flight: MAX_MESSAGES },
+            TrySendError::Disconnected(_) => ENDED,
+        })?;
+        self.wake();
+        Ok(result.await.ok())
+    }
+}
+
+/// The server's settings and figures, for `INFO`, `CONFIG` and `/metrics`.
+#[derive(Clone, Debug)]
+pub struct ServerInfo {
+    pub address: SocketAddr,
+    pub max_clients: usize,
+    pub max_value: usize,
+    /// The time since the start.
+    pub now: Time,
+    pub clients: usize,
+    pub counters: RespCounters,
+    pub engine: EngineStats,
+}
+
+/// The counts since the start or the last `CONFIG RESETSTAT`.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RespCounters {
+    pub connections: u64,
+    /// Connections rejected because of `--max-clients`.
+    pub rejected: u64,
+    pub commands: u64,
+    /// Requests answered with an error.
+    pub errors: u64,
+    /// Connections closed because of an invalid request.
+    pub malformed: u64,
+    /// The part of `malformed` that spoke HTTP.
+    pub http: u64,
+    /// The number of times that a client's unread replies stopped its requests.
+    pub held_back: u64,
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+    /// Turns in which a client needed attention.
+    pub turns: u64,
+}
+
+/// The state of the running event loop.
+pub struct RespLoop {
+    listener: RespListener,
+    engine: Box<dyn RedisEngine>,
+    clock: MonotonicClock,
+    pub server: ServerInfo,
+    pub connections: Connections,
+    /// The jobs that the engine gets next.
+    pub jobs: Vec<Job>,
+    /// The HTTP calls that the engine gets next.
+    pub http_calls: Vec<HttpCall>,
+    pub read_buffer: Vec<u8>,
+    next_client: u64,
+    /// The blocking requests of clients that have closed their side, with their deadlines, earliest first.
+    half_closed: VecDeque<(Time, ReplyTo)>,
+    /// The last `accept` failed, perhaps for lack of file descriptors. No event tells when it would succeed.
+    retries_accept: bool,
+    is_stopped: bool,
 }
 
 impl RespLoop {
+    /// Returns the server's figures, with those of the engine brought up to date.
+    pub fn server_info(&mut self) -> &ServerInfo {
+        self.server.engine = self.engine.stats();
+        &self.server
+    }
+
     fn turn(&mut self, events: &mut Events) -> Result<(), ServeError> {
-        let mut wait = if self.marked.is_empty() { self.engine.idles() } else { Some(Duration::ZERO) };
-        if self.is_refused {
-            wait = Some(wait.map_or(ACCEPT_PAUSE, |wait| wait.min(ACCEPT_PAUSE)));
-        }
-        if let Some((since, ..)) = self.leaving.first() {
-            let left = Duration::from_micros(since.plus(LEAVING).since(self.clock.now()).0);
-            wait = Some(wait.map_or(left, |wait| wait.min(left)));
-        }
-        match self.poll.poll(events, wait) {
+        let timeouts = [
+            if self.connections.marked.is_empty() { self.engine.idle_time() } else { Some(Duration::ZERO) },
+            self.retries_accept.then_some(ACCEPT_PAUSE),
+            self.half_closed.front().map(|(deadline, _)| Duration::from_micros(deadline.since(self.clock.now()).0)),
+        ];
+        match self.listener.poll.poll(events, timeouts.into_iter().flatten().min()) {
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
-            polled => polled.map_err(ServeError::Events)?,
+            polled => polled?,
         }
         self.server.now = self.clock.now();
-        if self.is_refused {
+        if self.retries_accept {
             self.accept();
         }
         for event in &*events {
-            match event.token() {
-                LISTENER => self.accept(),
-                WAKER => {}
-                Token(number) => {
-                    let place = number - FIRST_CLIENT;
-                    if let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut) {
-                        client.is_readable |= event.is_readable();
-                        client.is_read_closed |= event.is_read_closed();
-                        self.note_leaving(place);
-                        self.mark(place);
-                    }
-                }
+            let Token(slot) = event.token();
+            if event.token() == LISTENER {
+                self.accept();
+            } else if let Some(connection) = self.connections.get(slot) {
+                connection.input.is_drained &= !event.is_readable();
+                connection.input.is_closed |= event.is_read_closed();
+                self.note_half_closed(slot);
+                self.connections.mark(slot);
             }
         }
-        self.let_go();
-        self.take_letters();
-        self.take_all_requests();
-        self.work();
-        self.send_answers();
+        self.expire_half_closed();
+        // A sender wakes the loop after each message, so none is left behind.
+        let messages: Vec<_> = self.listener.inbox.try_iter().take(MAX_MESSAGES).collect();
+        messages.into_iter().for_each(|message| message(self));
+        self.read_requests();
+        self.run_engine();
+        self.send_replies();
         Ok(())
     }
 
-    /// A client says no more while it waits, or waits while it says no more.
-    pub(super) fn note_leaving(&mut self, place: usize) {
-        let client = self.clients.get(place).and_then(Option::as_ref);
-        if let Some(client) = client.filter(|client| client.is_read_closed && client.stalled.is_some()) {
-            self.leaving.push((self.server.now, place, client.session.id));
+    /// Starts the grace period of a client that has closed its side while it is blocked. The command may run for ever, and
+    /// a client that is gone looks the same as one that has only shut down its sending side.
+    pub fn note_half_closed(&mut self, slot: usize) {
+        let Connection { input, blocked_on, session, .. } = self.connections.at(slot);
+        if let Some(request) = blocked_on.filter(|_| input.is_closed) {
+            let deadline = self.server.now.plus(HALF_CLOSED_GRACE);
+            self.half_closed.push_back((deadline, ReplyTo { slot, client: session.id, request }));
         }
     }
 
-    /// Whoever says no more and waits for an operator's command, which may take as long as it likes, is gone: a connection
-    /// that is closed looks so. One that is half closed and wants its answer is given a little time.
-    fn let_go(&mut self) {
-        let RespLoop { leaving, clients, server, .. } = self;
-        let mut gone = Vec::new();
-        leaving.retain(|(since, place, id)| {
-            let client = clients.get_mut(*place).and_then(Option::as_mut).filter(|client| client.session.id == *id);
-            let Some(client) = client.filter(|client| client.stalled.is_some()) else { return false };
-            client.is_gone = server.now >= since.plus(LEAVING);
-            gone.extend(client.is_gone.then_some(*place));
-            !client.is_gone
-        });
-        gone.into_iter().for_each(|place| self.mark(place));
-    }
-
-    /// Takes requests of clients that something has happened to, until these are enough. All of them stay marked, those that
-    /// have to wait for the next turn before the others.
-    fn take_all_requests(&mut self) {
-        let mut marked = std::mem::take(&mut self.marked);
-        self.server.counters.turns += u64::from(!marked.is_empty());
-        let (mut taken, mut looked_at) = (0, 0);
-        while taken < ENOUGH_REQUESTS
-            && let Some(place) = marked.get(looked_at)
-        {
-            taken += self.take_requests(*place);
-            looked_at += 1;
-        }
-        marked.rotate_left(looked_at);
-        // Those that a request had to do with: `CLIENT KILL` ends others.
-        marked.append(&mut self.marked);
-        self.marked = marked;
-    }
-
-    /// Something has happened to a client: it is looked at before the turn ends.
-    pub(super) fn mark(&mut self, place: usize) {
-        if let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut).filter(|client| !client.is_marked) {
-            client.is_marked = true;
-            self.marked.push(place);
-        }
-    }
-
-    fn work(&mut self) {
-        let RespLoop { engine, clients, marked, server, .. } = self;
-        engine.work(&mut |ticket: ReplyTo, answer: JobReply| {
-            let client = clients.get_mut(ticket.place).and_then(Option::as_mut);
-            // One that left is not there, or another is in its place.
-            let Some(client) = client.filter(|client| client.session.id == ticket.client) else { return };
-            let reply = match answer {
-                JobReply::Reply(reply) => reply,
-                JobReply::Watched(watched) => {
-                    client.session.watched.extend(watched);
-                    Resp::Simple("OK")
-                }
-            };
-            server.counters.errors += u64::from(matches!(reply, Resp::Error(_)));
-            client.session.on_answer(ticket.request, &reply);
-            client.answer(ticket.request, reply);
-            if !client.is_marked {
-                client.is_marked = true;
-                marked.push(ticket.place);
+    fn expire_half_closed(&mut self) {
+        while let Some((_, blocked)) = self.half_closed.pop_front_if(|(deadline, _)| *deadline <= self.server.now) {
+            if self.connections.find(blocked).is_some_and(|connection| connection.blocked_on == Some(blocked.request)) {
+                self.connections.kill(blocked.slot);
             }
+        }
+    }
+
+    /// Dispatches the requests of marked clients until the turn has enough. Clients that are left out go first next time.
+    fn read_requests(&mut self) {
+        let count = self.connections.marked.len();
+        self.server.counters.turns += u64::from(count > 0);
+        let (mut requests, mut served) = (0, 0);
+        while requests < ENOUGH_REQUESTS && served < count {
+            requests += self.dispatch_requests(self.connections.marked[served]);
+            served += 1;
+        }
+        // `CLIENT KILL` may have marked more.
+        self.connections.marked[..count].rotate_left(served);
+    }
+
+    fn run_engine(&mut self) {
+        self.engine.work(take(&mut self.jobs), take(&mut self.http_calls), &mut |reply_to, reply| {
+            let Some(connection) = self.connections.find(reply_to) else { return };
+            self.server.counters.errors += u64::from(matches!(reply, Resp::Error(_)));
+            connection.session.on_reply(reply_to.request, &reply);
+            connection.reply(reply_to.request, reply);
+            self.connections.mark(reply_to.slot);
         });
     }
 
-    /// Sends what there is, and closes what is over. Who has something left to be looked at, or to be worked on, stays
-    /// marked.
-    fn send_answers(&mut self) {
-        let mut marked = std::mem::take(&mut self.marked);
-        marked.retain(|place| {
-            let has_begun = self.take_put_off(*place);
-            let Some(client) = self.clients.get_mut(*place).and_then(Option::as_mut) else { return false };
-            self.server.counters.sent_bytes += client.send() as u64;
-            self.server.counters.held_back += u64::from(client.is_newly_held_back());
-            if client.is_over() {
-                self.remove(*place);
+    /// Writes to the marked clients, and closes those that are finished. Clients with more work stay marked.
+    fn send_replies(&mut self) {
+        let mut marked = take(&mut self.connections.marked);
+        marked.retain(|&slot| {
+            let has_dispatched = self.dispatch_deferred(slot);
+            let connection = self.connections.at(slot);
+            self.server.counters.sent_bytes += connection.send() as u64;
+            self.server.counters.held_back += u64::from(connection.replies.has_filled_up());
+            if connection.is_finished() {
+                self.close(slot);
                 return false;
             }
-            client.is_marked = has_begun || client.wants_a_turn();
-            client.is_marked
+            connection.is_marked = has_dispatched || connection.has_work();
+            connection.is_marked
         });
-        self.marked = marked;
+        self.connections.marked = marked;
     }
 
     fn accept(&mut self) {
-        loop {
-            match self.listener.accept() {
-                Ok((stream, address)) => self.welcome(stream, address),
+        self.retries_accept = loop {
+            match self.listener.socket.accept() {
+                Ok((stream, address)) => self.open(stream, address),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => {
-                    // What the system refuses, for want of file descriptors say, it tells nobody when it has it again.
-                    self.is_refused = error.kind() != ErrorKind::WouldBlock;
-                    return;
-                }
+                Err(error) => break error.kind() != ErrorKind::WouldBlock,
             }
-        }
+        };
     }
 
-    fn welcome(&mut self, mut stream: TcpStream, address: SocketAddr) {
+    fn open(&mut self, mut stream: TcpStream, address: SocketAddr) {
         self.server.counters.connections += 1;
-        // Without it a small answer waits for the acknowledgement of the one before.
-        let _ = stream.set_nodelay(true);
-        let session = RespSession::new(self.next_client, address, self.server.now);
+        // Otherwise a small reply waits for the acknowledgement of the previous one.
+        _ = stream.set_nodelay(true);
+        let token = Token(self.connections.next_slot());
         if self.server.clients >= self.server.max_clients {
             self.server.counters.rejected += 1;
-            let mut client = Connection::new(stream, session);
-            client.tell(&Resp::Error("ERR max number of clients reached".to_owned()));
-            client.send();
-            return;
+            _ = stream.write_all(b"-ERR max number of clients reached\r\n");
+        } else if self.listener.poll.registry().register(&mut stream, token, BOTH_WAYS).is_ok() {
+            let (id, address, now) = (self.next_client, address.to_string(), self.server.now);
+            let session = RespSession { id, address, connected: now, last_active: now, ..RespSession::default() };
+            self.connections.insert(Connection::new(stream, session));
+            self.next_client += 1;
+            self.server.clients += 1;
         }
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.clients.push(None);
-            self.clients.len() - 1
-        });
-        let interests = Interest::READABLE | Interest::WRITABLE;
-        if self.poll.registry().register(&mut stream, Token(place + FIRST_CLIENT), interests).is_err() {
-            self.free.push(place);
-            return;
-        }
-        self.next_client += 1;
-        self.server.clients += 1;
-        if let Some(free) = self.clients.get_mut(place) {
-            *free = Some(Connection::new(stream, session));
-        }
-        self.mark(place);
     }
 
-    fn remove(&mut self, place: usize) {
-        let Some(mut client) = self.clients.get_mut(place).and_then(Option::take) else { return };
-        self.engine.forget(client.session.id);
-        // It is closed when it is dropped, whatever these two say.
-        let _ = self.poll.registry().deregister(&mut client.stream);
-        let _ = client.close();
+    fn close(&mut self, slot: usize) {
+        let Some(mut connection) = self.connections.remove(slot) else { return };
+        self.engine.cancel(connection.session.id);
+        // Dropping the stream closes it even if these fail.
+        _ = self.listener.poll.registry().deregister(&mut connection.stream);
+        _ = connection.stream.shutdown(Shutdown::Both);
         self.server.clients -= 1;
-        self.free.push(place);
-    }
-
-    /// Reads what a client has sent.
-    pub(super) fn receive(&mut self, place: usize) {
-        let Some(client) = self.clients.get_mut(place).and_then(Option::as_mut) else { return };
-        if client.is_readable && client.may_send() {
-            self.server.counters.received_bytes += client.receive(&mut self.scratch) as u64;
-        }
     }
 }
 
-const LISTENER: Token = Token(0);
-const WAKER: Token = Token(1);
-/// The token of the client in the first place.
-const FIRST_CLIENT: usize = 2;
-/// Looked at in one turn.
-const EVENTS: usize = 1_024;
-/// How long somebody who says no more waits for an operator's command before it is taken for gone.
-const LEAVING: Time = Time::SECOND;
-/// After the system had no room for a client it is asked again.
+/// The error for a request that comes after the loop has ended. It had no effect.
+pub const ENDED: Error = Error::NotServing { why: "the server ends" };
+
+/// A connection's token is its slot, so the others are at the far end.
+const LISTENER: Token = Token(usize::MAX);
+const WAKER: Token = Token(usize::MAX - 1);
+const BOTH_WAYS: Interest = Interest::READABLE.add(Interest::WRITABLE);
+/// The most readiness events in one turn.
+const MAX_EVENTS: usize = 1_024;
+/// The most messages that wait for the loop. There are fewer HTTP connections.
+const MAX_MESSAGES: usize = 1_024;
+/// The time that a blocked client may take to get its reply after it has closed its side.
+const HALF_CLOSED_GRACE: Time = Time::SECOND;
+/// The time after which a failed `accept` is retried.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Requests after which a turn takes no other client's: more make it no cheaper, and those whose answers are there wait for them.
+/// The number of requests after which a turn serves no further client. A larger batch is no cheaper, and delays the replies.
 const ENOUGH_REQUESTS: usize = 512;
-/// Read of a client in one turn, in bytes: four times what Redis reads, because a turn costs a write to each log.
-const SCRATCH_BYTES: usize = 64 << 10;
+/// The most bytes read from a client in one turn: four times as many as in Redis, because a turn costs a write to each log.
+const READ_BYTES: usize = 64 << 10;

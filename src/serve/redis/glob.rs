@@ -1,9 +1,8 @@
-//! Redis's patterns: `*`, `?`, `[a-c]`, `[^a]`, and `\` before what stands for itself. They are matched in bytes.
+//! Redis's patterns: `*`, `?`, `[a-c]`, `[^a]`, and `\` to escape the next byte. They match bytes, not characters.
 
-/// Whether all of `text` matches. O(length of the one times the length of the other).
-pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut pattern, mut text) = (pattern, text);
-    // What follows the last star, and where its part of the text begins: that one alone has to be tried again.
+/// Returns true if the whole `text` matches. It takes O(pattern length × text length).
+pub fn matches(mut pattern: &[u8], mut text: &[u8]) -> bool {
+    // The pattern behind the last star, and the text that it is tried on. Only the last star needs backtracking.
     let mut star = None;
     loop {
         (pattern, text) = match (pattern, text) {
@@ -12,8 +11,8 @@ pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
                 star = Some((rest, text));
                 (rest, text)
             }
-            _ => match (text.split_first().and_then(|(byte, after)| Some((one(pattern, *byte)?, after))), star) {
-                (Some(gone_on), _) => gone_on,
+            _ => match (text.split_first().and_then(|(byte, after)| Some((match_one(pattern, *byte)?, after))), star) {
+                (Some(advanced), _) => advanced,
                 (None, Some((rest, [_, after @ ..]))) => {
                     star = Some((rest, after));
                     (rest, after)
@@ -24,18 +23,18 @@ pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// What follows in the pattern if its first element, which is no star, matches `byte`.
-fn one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+/// Returns the rest of the pattern if its first element, which is not a star, matches `byte`.
+fn match_one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
     match pattern {
         [] => None,
         [b'?', rest @ ..] => Some(rest),
-        [b'[', class @ ..] => in_class(class, byte),
+        [b'[', class @ ..] => match_class(class, byte),
         [b'\\', literal, rest @ ..] | [literal, rest @ ..] => (*literal == byte).then_some(rest),
     }
 }
 
-/// As [`one`], of a class whose bracket was read. One that is not closed ends with the pattern.
-fn in_class(class: &[u8], byte: u8) -> Option<&[u8]> {
+/// Like [`match_one`], for a class behind its opening bracket. An unclosed class ends with the pattern.
+fn match_class(class: &[u8], byte: u8) -> Option<&[u8]> {
     let (is_negated, mut class) = match class {
         [b'^', rest @ ..] => (true, rest),
         rest => (false, rest),
@@ -66,7 +65,7 @@ mod tests {
             ([b'*', rest @ ..], _) => (0..=text.len()).any(|taken| naive(rest, &text[taken..])),
             ([], _) => text.is_empty(),
             (_, []) => false,
-            (_, [byte, after @ ..]) => one(pattern, *byte).is_some_and(|rest| naive(rest, after)),
+            (_, [byte, after @ ..]) => match_one(pattern, *byte).is_some_and(|rest| naive(rest, after)),
         }
     }
 

@@ -1,90 +1,53 @@
-//! The same cluster behind HTTP: [`serve::http`](crate::serve::http) without `/peer`.
+//! Serves the same cluster over HTTP: the routes of [`serve::http`](crate::serve::http), without `/peer`.
 //!
-//! # Promise
-//! A request goes through the event loop, as a command does: what was acknowledged to one is there for the next, whichever way
-//! that comes.
+//! Requests go through the event loop like Redis commands, so a write that one protocol has acknowledged is visible to both.
 //!
 //! # Caveats
-//! - The level is the server's: a `consistency` or a `timeout` of a request's own is refused with E401.
-//! - `/status`, `/ring` and `/members` are what the prompt's commands of these names say with `--format json`.
-
-use std::io;
-use std::net::SocketAddr;
+//! - The consistency level is the server's. A request with its own `consistency` or `timeout` is rejected with E401.
+//! - `/status`, `/ring` and `/members` return what the prompt's commands of these names print with `--format json`.
 
 use serde_json::Value as Json;
-use tokio::net::TcpListener;
+use tokio::sync::oneshot::Sender;
 
 use super::engine::HttpCall;
-use super::error::ServeError;
-use super::mailbox::{ENDED, LoopSender};
+use super::event_loop::{ENDED, LoopHandle, ServerInfo};
 use super::prompt;
-use super::server::ServerInfo;
 use crate::command::render::json;
 use crate::command::{CommandError, escape};
 use crate::error::Error;
-use crate::serve::http::{HttpLimits, HttpServer};
 use crate::serve::prometheus::figure;
-use crate::serve::service::{
-    AdminChange, CallOptions, FoundValue, KeyListing, QuorumInfo, Service, StatusView, WriteResult,
-};
+use crate::serve::service::{AdminChange, CallOptions, ListedKeys, Service, ServiceRead, ServiceWrite, StatusView};
 use crate::sim::recording::Recording;
 use crate::types::{Key, Time, Value};
 
-/// The endpoint, and where it listens.
-pub(super) struct HttpFrontend {
-    endpoint: HttpServer,
-    listener: TcpListener,
-    address: SocketAddr,
-}
-
-impl HttpFrontend {
-    /// Listens for questions to the loop behind `slot`. Nobody is answered yet.
-    pub(super) async fn bind(
-        address: SocketAddr,
-        slot: LoopSender,
-        max_value: usize,
-    ) -> Result<HttpFrontend, ServeError> {
-        let refused = |error: io::Error| ServeError::Address { address, why: error.to_string() };
-        let listener = TcpListener::bind(address).await.map_err(refused)?;
-        let address = listener.local_addr().map_err(refused)?;
-        let options = HttpLimits { max_value, ..HttpLimits::default() };
-        Ok(HttpFrontend { endpoint: HttpServer::new(HttpBridge { slot }, options), listener, address })
+impl LoopHandle {
+    /// Passes a call to the engine and waits for the result. Fails with `lost` if the loop ends meanwhile.
+    async fn call<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(Sender<T>) -> HttpCall + Send + 'static,
+        lost: fn() -> Error,
+    ) -> Result<T, Error> {
+        self.run(|event_loop, reply| event_loop.http_calls.push(call(reply))).await?.ok_or_else(lost)
     }
 
-    pub(super) fn url(&self) -> String {
-        format!("http://{}", self.address)
+    async fn server_info(&self) -> Option<ServerInfo> {
+        self.run(|event_loop, reply| _ = reply.send(event_loop.server_info().clone())).await.ok()?
     }
 
-    /// Serves until `stop` resolves and what is under way is answered.
-    pub(super) async fn serve(self, stop: impl Future<Output = ()> + Send) {
-        // It fails in no way that would be known.
-        let _ = self.endpoint.serve(self.listener, stop).await;
-    }
-}
-
-/// The cluster, as the endpoint asks it.
-#[derive(Clone)]
-struct HttpBridge {
-    slot: LoopSender,
-}
-
-impl HttpBridge {
-    /// Carries out a statement of the prompt.
-    async fn operate(&self, line: &str) -> Result<Json, Error> {
-        let Some(statement) = prompt::statements(line.as_bytes()).pop_front() else { return Ok(Json::Null) };
-        let statement = statement.map_err(error)?;
+    /// Executes one statement of the prompt.
+    async fn execute(&self, line: &str) -> Result<Json, Error> {
+        let Some(statement) = prompt::statements(line.as_bytes()).into_iter().next() else { return Ok(Json::Null) };
+        let statement = statement.map_err(relayed)?;
         let name = statement.spec.name;
-        let done = self.slot.ask(|reply| HttpCall::Operate { statement, reply }).await?;
-        let response = done.ok_or_else(unheard)?.map_err(error)?;
-        // What was rendered is JSON.
-        Ok(serde_json::from_slice(&json::render(name, &response)).unwrap_or_default())
+        let response = self.call(|reply| HttpCall::Execute { statement, reply }, unknown_outcome).await?;
+        Ok(serde_json::from_slice(&json::render(name, &response.map_err(relayed)?)).unwrap_or_default())
     }
 }
 
-impl Service for HttpBridge {
-    async fn get(&self, key: Key, terms: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
-        check(terms)?;
-        self.slot.ask(|reply| HttpCall::Read { key, reply }).await?.ok_or(ENDED)?
+impl Service for LoopHandle {
+    async fn get(&self, key: Key, options: CallOptions) -> Result<ServiceRead, Error> {
+        reject_options(options)?;
+        self.call(|reply| HttpCall::Read { key, reply }, || ENDED).await?
     }
 
     async fn write(
@@ -92,90 +55,75 @@ impl Service for HttpBridge {
         key: Key,
         value: Option<Value>,
         ttl: Option<Time>,
-        terms: CallOptions,
-    ) -> Result<(WriteResult, QuorumInfo), Error> {
-        check(terms)?;
-        let written = self.slot.ask(|reply| HttpCall::Write { key, value, ttl, reply }).await?;
-        written.unwrap_or_else(|| Err(unheard()))
+        options: CallOptions,
+    ) -> Result<ServiceWrite, Error> {
+        reject_options(options)?;
+        self.call(move |reply| HttpCall::Write { key, value, ttl, reply }, unknown_outcome).await?
     }
 
-    async fn view(&self, page: StatusView) -> Result<Json, Error> {
-        match page {
-            StatusView::Status => self.operate("status").await,
-            StatusView::Ring => self.operate("ring").await,
-            StatusView::Members => self.operate("members").await,
+    async fn view(&self, view: StatusView) -> Result<Json, Error> {
+        match view {
+            StatusView::Status => self.execute("status").await,
+            StatusView::Ring => self.execute("ring").await,
+            StatusView::Members => self.execute("members").await,
         }
     }
 
     async fn snapshot(&self) -> Result<Recording, Error> {
-        let events = self.slot.ask(|reply| HttpCall::Picture { reply }).await?.ok_or(ENDED)?;
+        let events = self.call(|reply| HttpCall::Snapshot { reply }, || ENDED).await?;
         Ok(Recording::of_state("The cluster of kvsim serve".to_owned(), events))
     }
 
     async fn metrics(&self) -> String {
-        self.slot.server().await.ok().flatten().map(|server| metrics(&server)).unwrap_or_default()
+        let Some(ServerInfo { clients, counters, engine, .. }) = self.server_info().await else { return String::new() };
+        let keys = engine.databases.iter().map(|(_, count)| count.keys).sum();
+        [
+            figure("nodes", "Nodes of the cluster.", engine.nodes as u64),
+            figure("nodes_up", "Nodes that are up.", engine.nodes_up as u64),
+            figure("keys", "Keys with a value, about: copies held by the copies of each.", keys),
+            figure("log_bytes", "Bytes of all logs.", engine.log_bytes),
+            figure("redis_clients", "Redis clients that are connected.", clients as u64),
+            figure("redis_connections_total", "Redis clients that have connected.", counters.connections),
+            figure("redis_connections_refused_total", "Those that were one too many.", counters.rejected),
+            figure("redis_commands_total", "Requests of Redis clients.", counters.commands),
+            figure("redis_errors_total", "Those answered with an error.", counters.errors),
+            figure("redis_malformed_total", "Redis clients closed for what is no request.", counters.malformed),
+            figure("redis_received_bytes_total", "Bytes from Redis clients.", counters.received_bytes),
+            figure("redis_sent_bytes_total", "Bytes to Redis clients.", counters.sent_bytes),
+        ]
+        .concat()
     }
 
     async fn is_ready(&self) -> bool {
-        self.slot.server().await.ok().flatten().is_some_and(|server| server.engine.nodes_up > 0)
+        self.server_info().await.is_some_and(|server| server.engine.nodes_up > 0)
     }
 
-    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {
-        self.slot.ask(|reply| HttpCall::List { after, limit, reply }).await?.ok_or(ENDED)
+    async fn keys(&self, after: Option<Key>, limit: usize) -> Result<ListedKeys, Error> {
+        self.call(move |reply| HttpCall::List { after, limit, reply }, || ENDED).await
     }
 
     async fn change(&self, change: AdminChange) -> Result<Json, Error> {
         match change {
             AdminChange::Remove { label, force } => {
                 let force = if force { " --force" } else { "" };
-                self.operate(&format!("removenode {}{force}", escape::word(label.as_bytes()))).await
+                self.execute(&format!("removenode {}{force}", escape::word(label.as_bytes()))).await
             }
-            AdminChange::Repair => self.operate("repair").await,
-            AdminChange::Clear => self.operate("clear --data --yes").await,
+            AdminChange::Repair => self.execute("repair").await,
+            AdminChange::Clear => self.execute("clear --data --yes").await,
         }
     }
 }
 
-fn error(refused: CommandError) -> Error {
-    match refused {
-        CommandError::Cluster(error) => error,
-        other => Error::Relayed { text: other.to_string() },
-    }
+fn relayed(error: CommandError) -> Error {
+    if let CommandError::Cluster(error) = error { error } else { Error::Relayed { text: error.to_string() } }
 }
 
-/// File descriptors that clients of HTTP take: those that are served, and those that are turned away.
-pub(super) const MAX_CONNECTIONS: usize = 320;
-
-/// What a request says for itself alone has to be nothing.
-fn check(terms: CallOptions) -> Result<(), Error> {
-    if terms == CallOptions::default() {
-        return Ok(());
-    }
+fn reject_options(options: CallOptions) -> Result<(), Error> {
     let text = "KV-E401 the level and the time of an operation are the server's; leave consistency and timeout out, or start it with --consistency";
-    Err(Error::Relayed { text: text.to_owned() })
+    if options == CallOptions::default() { Ok(()) } else { Err(Error::Relayed { text: text.to_owned() }) }
 }
 
-/// What is known of something that was begun when the loop ended.
-fn unheard() -> Error {
+/// Returns the error for a change that was running when the loop ended.
+fn unknown_outcome() -> Error {
     Error::WriteUnanswered { asked: "the server has ended before it could tell".to_owned() }
-}
-
-/// Figures in the text format of Prometheus.
-fn metrics(server: &ServerInfo) -> String {
-    let (figures, facts) = (&server.counters, &server.engine);
-    [
-        figure("nodes", "Nodes of the cluster.", facts.nodes as u64),
-        figure("nodes_up", "Nodes that are up.", facts.nodes_up as u64),
-        figure("keys", "Keys with a value, about: copies held by the copies of each.", facts.keys()),
-        figure("log_bytes", "Bytes of all logs.", facts.log_bytes),
-        figure("redis_clients", "Redis clients that are connected.", server.clients as u64),
-        figure("redis_connections_total", "Redis clients that have connected.", figures.connections),
-        figure("redis_connections_refused_total", "Those that were one too many.", figures.rejected),
-        figure("redis_commands_total", "Requests of Redis clients.", figures.commands),
-        figure("redis_errors_total", "Those answered with an error.", figures.errors),
-        figure("redis_malformed_total", "Redis clients closed for what is no request.", figures.malformed),
-        figure("redis_received_bytes_total", "Bytes from Redis clients.", figures.received_bytes),
-        figure("redis_sent_bytes_total", "Bytes to Redis clients.", figures.sent_bytes),
-    ]
-    .concat()
 }

@@ -1,15 +1,13 @@
-//! Commands on all keys: `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY`.
+//! Queries on all keys of a database: `DBSIZE`, `KEYS`, `SCAN` and `RANDOMKEY`.
 //!
-//! # Promise
-//! They look into the tables of the nodes that are up. The newest version of a key there says whether it is there: what was
-//! acknowledged is on a quorum, so that a key is missed, or one that was deleted seen, only while so many nodes are down
-//! that it could not be read either. `SCAN` goes by token, and its cursor is where to go on: a key that is there from the
-//! beginning to the end is returned exactly once, whatever happens to others, and to the ring, meanwhile.
+//! They read the tables of the nodes that are up, and the newest version found there decides if a key exists. An acknowledged
+//! write is on a quorum, so they are wrong about a key only while so many nodes are down that it could not be read either.
 //!
-//! A client has the keys of the database that it has selected, under the names that it gave them.
+//! The cursor of `SCAN` is a token. A key that exists during the whole scan is returned exactly once, whatever happens to other
+//! keys or to the ring.
 //!
 //! # Caveats
-//! `DBSIZE`, `KEYS` and a `SCAN` with a large `COUNT` go through all keys while everybody waits.
+//! `DBSIZE`, `KEYS` and a `SCAN` with a large `COUNT` go through all keys while all other clients wait.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -19,110 +17,84 @@ use super::glob;
 use crate::types::{Key, Token, database_of};
 use crate::wire::resp::Resp;
 
-/// All keys of a cluster.
-pub(super) trait Keyspace {
-    /// The keys with a value among the next ones from `from` on, in (token, key) order, and where to go on. About `limit`
-    /// are looked at: a page ends between two tokens.
-    fn page(&mut self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>);
-}
+/// Looks at about the given number of keys from a token on, in (token, key) order. Returns those that have a value, and the
+/// token at which the next page begins.
+type KeyPager<'a> = &'a dyn Fn(Token, usize) -> (Vec<Key>, Option<Token>);
 
-/// What is asked of all keys.
+/// A query on all keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum KeyQuery {
+pub enum KeyQuery {
     /// `DBSIZE`.
     Count,
     /// `KEYS`.
     Keys { pattern: Bytes },
-    /// `SCAN`: from a token on, about so many keys looked at; none is returned unless they are of the type that is asked for.
+    /// `SCAN`. `has_type` is false if it asks for a type other than strings, so that no key matches.
     Scan { cursor: u64, pattern: Option<Bytes>, count: usize, has_type: bool },
     /// `RANDOMKEY`.
     Random,
 }
 
 impl KeyQuery {
-    /// Looks at the keys of a database.
-    pub(super) fn answer(&self, keyspace: &mut impl Keyspace, database: u8) -> Resp {
+    /// Runs the query on one database. Keys are returned without the database's prefix.
+    pub fn answer(&self, pager: KeyPager<'_>, database: u8) -> Resp {
         match self {
-            KeyQuery::Count => {
-                let mut count = 0;
-                for_each_page(keyspace, |keys| count += names(keys, database).count());
-                Resp::Integer(count as i64)
-            }
-            KeyQuery::Keys { pattern } => {
-                let mut found = Vec::new();
-                for_each_page(keyspace, |keys| found.extend(replies(keys, database, Some(pattern))));
-                Resp::Array(found)
-            }
+            KeyQuery::Count => Resp::Integer(all_keys(pager, database).count() as i64),
+            KeyQuery::Keys { pattern } => Resp::Array(names(all_keys(pager, database), Some(pattern)).collect()),
             KeyQuery::Scan { cursor, pattern, count, has_type } => {
-                let (mut keys, mut next) = keyspace.page(Token(*cursor), *count);
-                if let Some(from) = next.filter(|_| names(&keys, database).next().is_none()) {
-                    // Among many keys of another database those of this one are far apart.
-                    (keys, next) = keyspace.page(from, MANY.max(*count));
+                let (mut keys, mut next) = pager(Token(*cursor), *count);
+                if let Some(from) = next.filter(|_| !keys.iter().any(|key| is_in(key, database))) {
+                    // This database's keys may be far apart among those of another.
+                    (keys, next) = pager(from, SPARSE_PAGE.max(*count));
                 }
-                let found = replies(&keys, database, pattern.as_ref()).filter(|_| *has_type).collect();
-                // No page goes on at 0: it would be the first one.
+                let found = names(keys.into_iter().filter(|key| *has_type && is_in(key, database)), pattern.as_ref());
+                // Cursor 0 ends the scan. No later page begins at token 0.
                 let next = next.map_or(0, |next| next.0);
-                Resp::Array(vec![Resp::bulk(next.to_string()), Resp::Array(found)])
+                Resp::Array(vec![Resp::bulk(next.to_string()), Resp::Array(found.collect())])
             }
-            KeyQuery::Random => random(keyspace, database).unwrap_or(Resp::Nil),
+            // The first key behind a random token, going round the ring.
+            KeyQuery::Random => {
+                let starts = [Token(RandomState::new().hash_one(())), Token(0)];
+                let keys = starts.into_iter().flat_map(|from| keys_from(pager, database, from, SMALL_PAGE));
+                names(keys, None).next().unwrap_or(Resp::Nil)
+            }
         }
     }
 }
 
-/// All keys of a database, as they are stored.
-pub(super) fn stored_keys(keyspace: &mut impl Keyspace, database: u8) -> Vec<Key> {
-    let mut found = Vec::new();
-    let is_in = |key: &&Key| database_of(key.bytes()).0 == database;
-    for_each_page(keyspace, |keys| found.extend(keys.iter().filter(is_in).cloned()));
-    found
+/// Returns all keys of a database, with their prefix.
+pub fn all_keys(pager: KeyPager<'_>, database: u8) -> impl Iterator<Item = Key> {
+    keys_from(pager, database, Token(0), PAGE)
 }
 
-/// The key behind a random place of the ring; from the last place on it is the first.
-fn random(keyspace: &mut impl Keyspace, database: u8) -> Option<Resp> {
-    let from = Token(RandomState::new().hash_one(()));
-    first(keyspace, database, from).or_else(|| first(keyspace, database, Token(0)))
+/// Returns the keys of a database from a token on. Pages are read on demand; the first has `limit` keys.
+fn keys_from(pager: KeyPager<'_>, database: u8, from: Token, mut limit: usize) -> impl Iterator<Item = Key> {
+    let mut next = Some(from);
+    let pages = std::iter::from_fn(move || {
+        let (keys, after) = pager(next?, limit);
+        (next, limit) = (after, PAGE);
+        Some(keys)
+    });
+    pages.flatten().filter(move |key| is_in(key, database))
 }
 
-fn first(keyspace: &mut impl Keyspace, database: u8, mut from: Token) -> Option<Resp> {
-    let mut limit = FEW;
-    loop {
-        let (keys, next) = keyspace.page(from, limit);
-        match replies(&keys, database, None).next() {
-            Some(key) => return Some(key),
-            None => from = next?,
-        }
-        limit = PAGE;
-    }
+fn is_in(key: &Key, database: u8) -> bool {
+    database_of(key.bytes()).0 == database
 }
 
-fn for_each_page(keyspace: &mut impl Keyspace, mut note: impl FnMut(&[Key])) {
-    let mut from = Token(0);
-    loop {
-        let (keys, next) = keyspace.page(from, PAGE);
-        note(&keys);
-        match next {
-            Some(next) => from = next,
-            None => return,
-        }
-    }
+/// Returns the names that clients use for these keys, as far as they match.
+fn names(keys: impl Iterator<Item = Key>, pattern: Option<&Bytes>) -> impl Iterator<Item = Resp> {
+    keys.filter_map(move |key| {
+        let (_, name) = database_of(key.bytes());
+        pattern.is_none_or(|pattern| glob::matches(pattern, name)).then(|| Resp::Bulk(Bytes::copy_from_slice(name)))
+    })
 }
 
-/// What clients call the keys that are in a database.
-fn names(keys: &[Key], database: u8) -> impl Iterator<Item = &[u8]> {
-    keys.iter().map(|key| database_of(key.bytes())).filter(move |(of, _)| *of == database).map(|(_, name)| name)
-}
-
-fn replies(keys: &[Key], database: u8, pattern: Option<&Bytes>) -> impl Iterator<Item = Resp> {
-    let matching = names(keys, database).filter(move |name| pattern.is_none_or(|pattern| glob::matches(pattern, name)));
-    matching.map(|name| Resp::Bulk(Bytes::copy_from_slice(name)))
-}
-
-/// Keys looked at once where all are.
+/// The size of a page if all keys are needed.
 const PAGE: usize = 10_000;
-/// Keys looked at once where a few may be found among many.
-const MANY: usize = 1_000;
-/// Keys looked at once where the first is wanted.
-const FEW: usize = 16;
+/// The size of the second page that `SCAN` tries if the first had no key of its database.
+const SPARSE_PAGE: usize = 1_000;
+/// The size of the first page if one key is needed.
+const SMALL_PAGE: usize = 16;
 
 #[cfg(test)]
 mod tests {
@@ -140,10 +112,12 @@ mod tests {
         fn of(keys: impl IntoIterator<Item = (u16, bool)>) -> FakeKeyspace {
             FakeKeyspace(keys.into_iter().map(|(number, is_there)| (key(number), is_there)).collect())
         }
-    }
 
-    impl Keyspace for FakeKeyspace {
-        fn page(&mut self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
+        fn answer(&self, query: &KeyQuery) -> Resp {
+            query.answer(&|from, limit| self.page(from, limit), 0)
+        }
+
+        fn page(&self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
             let mut rest = self.0.iter().filter(|(key, _)| key.token() >= from);
             let page =
                 rest.by_ref().take(limit).filter(|(_, is_there)| **is_there).map(|(key, _)| key.clone()).collect();
@@ -164,9 +138,9 @@ mod tests {
         items.iter().map(text).collect()
     }
 
-    fn scan(table: &mut FakeKeyspace, cursor: u64, count: usize) -> (u64, Vec<String>) {
-        let look = KeyQuery::Scan { cursor, pattern: None, count, has_type: true };
-        match look.answer(table, 0) {
+    fn scan(table: &FakeKeyspace, cursor: u64, count: usize) -> (u64, Vec<String>) {
+        let query = KeyQuery::Scan { cursor, pattern: None, count, has_type: true };
+        match table.answer(&query) {
             Resp::Array(parts) => match &parts[..] {
                 [Resp::Bulk(next), keys] => (std::str::from_utf8(next).unwrap().parse().unwrap(), texts(keys)),
                 other => panic!("{other:?}"),
@@ -186,7 +160,7 @@ mod tests {
             let mut table = FakeKeyspace::of(staying.iter().map(|number| (*number, true)));
             let (mut cursor, mut found, mut others) = (0, Vec::new(), others.into_iter());
             loop {
-                let (next, keys) = scan(&mut table, cursor, count);
+                let (next, keys) = scan(&table, cursor, count);
                 found.extend(keys.into_iter().filter(|key| key.parse::<u16>().unwrap() < 500));
                 table.0.extend(others.next().map(|(number, is_there)| (key(number), is_there)));
                 cursor = next;
@@ -201,21 +175,21 @@ mod tests {
 
     #[test]
     fn what_was_deleted_is_not_counted_nor_drawn() {
-        let mut table = FakeKeyspace::of((0..1_000).map(|number| (number, number == 7)));
-        assert_eq!(KeyQuery::Count.answer(&mut table, 0), Resp::Integer(1));
-        assert_eq!(KeyQuery::Random.answer(&mut table, 0), Resp::bulk("7"));
-        assert_eq!(KeyQuery::Random.answer(&mut FakeKeyspace::default(), 0), Resp::Nil);
+        let table = FakeKeyspace::of((0..1_000).map(|number| (number, number == 7)));
+        assert_eq!(table.answer(&KeyQuery::Count), Resp::Integer(1));
+        assert_eq!(table.answer(&KeyQuery::Random), Resp::bulk("7"));
+        assert_eq!(FakeKeyspace::default().answer(&KeyQuery::Random), Resp::Nil);
     }
 
     #[test]
     fn keys_are_those_that_match() {
-        let mut table = FakeKeyspace::of((0..30).map(|number| (number, true)));
-        let mut found = texts(&KeyQuery::Keys { pattern: "1?".into() }.answer(&mut table, 0));
+        let table = FakeKeyspace::of((0..30).map(|number| (number, true)));
+        let mut found = texts(&table.answer(&KeyQuery::Keys { pattern: "1?".into() }));
         found.sort();
         assert_eq!(found, (10..20).map(|number| number.to_string()).collect::<Vec<_>>());
         let (_, of_other_type) = {
-            let look = KeyQuery::Scan { cursor: 0, pattern: None, count: 100, has_type: false };
-            let Resp::Array(parts) = look.answer(&mut table, 0) else { panic!() };
+            let query = KeyQuery::Scan { cursor: 0, pattern: None, count: 100, has_type: false };
+            let Resp::Array(parts) = table.answer(&query) else { panic!() };
             (parts[0].clone(), texts(&parts[1]))
         };
         assert!(of_other_type.is_empty());

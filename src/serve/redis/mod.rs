@@ -1,58 +1,56 @@
-//! `kvsim serve`: a whole cluster behind the Redis protocol, in one process, for applications that are to meet its faults.
+//! `kvsim serve`: a whole cluster in one process behind the Redis protocol, so that applications can be tested against its faults.
 //!
 //! # Promise
-//! What a Redis client sends is answered as Redis answers it, for the commands of `commands`. A write that was acknowledged
-//! is on a quorum of its replicas; each key is linearizable, for this process is the only entrance: a mutation has its key to
-//! itself while it reads, decides and writes. Between `MULTI` and `EXEC` no other client's command runs. `KVSIM` and any
-//! command of the prompt is the operator's way in, from any client: `KVSIM kill node2`. With `--http` the same cluster is
-//! there by HTTP besides.
+//! The commands in `commands` are answered as Redis answers them. An acknowledged write is on a quorum of its replicas. Each
+//! key is linearizable, because all clients come through this process: a command has its keys to itself while it reads,
+//! decides and writes. No other client's command runs in the middle of an `EXEC`. `KVSIM` runs any command of the prompt, as in
+//! `KVSIM kill node2`. With `--http` the same cluster is served over HTTP too.
 //!
 //! # How it works
-//! One thread turns: it takes what has arrived from all clients, hands it to the engine as jobs, and sends
-//! the answers. With `--fast` the engine does all of a turn's jobs in the turn, and each touched log is committed once for
-//! all of them. With `--realtime` the jobs are operations of the simulated cluster, whose time is paced by the wall clock.
+//! One thread runs the `event_loop`. In each turn it reads the requests of all clients, `dispatch`es them to the `engine` as
+//! jobs, and sends the replies. The `fast` engine, on the embedded store, finishes all jobs within the turn and commits each log
+//! once for all of them. The `realtime` engine runs them as operations of the simulated cluster, paced by the wall clock.
 //!
 //! # Caveats
-//! - Loopback only, without passwords: whoever may use this machine's loopback may use the cluster.
-//! - Strings only.
-//! - The keys of databases 1 to 15 have a [prefix](crate::types::stored_key) at the prompt and by HTTP: `@db1:apple`.
-//! - A transaction is isolated, and not atomic across a crash: some of its writes may be there, others not.
+//! - It listens on the loopback only, without passwords: every user of the machine can use the cluster.
+//! - Strings are the only type.
+//! - At the prompt and over HTTP, the keys of databases 1 to 15 have a [prefix](crate::types::stored_key): `@db1:apple`.
+//! - A transaction is isolated, but not atomic across a crash: some of its writes may survive and others not.
+//!
+//! Tests: `tests/` in this folder (sockets), the `tests` of `commands`, `fast` and `realtime`; `tests/redis_oracle.rs` (compares
+//! with redis-server), `tests/redis_clients.rs` (real client libraries), `tests/redis_http.rs`.
 
 mod batch;
-mod clients;
 mod commands;
 mod connection;
-mod descriptors;
 mod dispatch;
 mod engine;
-mod error;
 mod event_loop;
 mod fast;
-mod flags;
 mod glob;
 mod http;
 mod keyspace;
-mod mailbox;
 mod prompt;
 mod realtime;
-mod server;
 mod session;
 #[cfg(test)]
 mod tests;
 mod watched_keys;
 mod working_set;
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
-use std::thread;
+use std::{io, thread};
+
+use tokio::net::TcpListener;
 
 use self::engine::RedisEngine;
-pub use self::error::ServeError;
-use self::event_loop::{LoopHandle, RespListener};
+use self::event_loop::RespListener;
 use self::fast::FastEngine;
-pub use self::flags::ServeFlags;
-use self::realtime::{RealtimeEngine, WallClock};
+use self::realtime::RealtimeEngine;
 use super::Termination;
+use super::http::{HttpLimits, HttpServer};
+use crate::clock::time::MonotonicClock;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::render::counted;
 use crate::embedded::KeyValueStore;
@@ -62,91 +60,154 @@ use crate::storage::directory::LockedDir;
 use crate::storage::log::SyncPolicy;
 use crate::types::{Levels, Time};
 
-/// What a cluster behind the Redis protocol is started with.
+/// The flags of `kvsim serve` itself.
+#[derive(clap::Args, Clone, Debug)]
+pub struct ServeFlags {
+    /// Address for Redis clients, on this machine; port 0 takes any that is free
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = loopback_address)]
+    pub redis: SocketAddr,
+
+    /// Address for HTTP as well, on this machine
+    #[arg(long, value_name = "HOST:PORT", value_parser = loopback_address)]
+    pub http: Option<SocketAddr>,
+
+    /// The simulated cluster, in step with the wall clock: latencies delay answers (default)
+    #[arg(long, conflicts_with = "fast")]
+    pub realtime: bool,
+
+    /// The embedded store, without delays
+    #[arg(long)]
+    pub fast: bool,
+
+    /// Most clients at once
+    #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=MAX_CLIENTS))]
+    pub max_clients: u32,
+}
+
+/// Parses an address, which must be on the loopback.
+fn loopback_address(text: &str) -> Result<SocketAddr, String> {
+    let malformed = || "it is HOST:PORT, as 127.0.0.1:6379".to_owned();
+    let (host, port) = text.rsplit_once(':').ok_or_else(malformed)?;
+    let port: u16 = port.parse().map_err(|_| malformed())?;
+    if !["127.0.0.1", "localhost", "[::1]"].contains(&host) {
+        return Err("it listens on this machine only: 127.0.0.1:PORT".to_owned());
+    }
+    let mut found = (host.trim_matches(['[', ']']), port).to_socket_addrs().map_err(|error| error.to_string())?;
+    found.next().ok_or_else(malformed)
+}
+
+/// The settings of `kvsim serve`.
 #[derive(Clone, Debug)]
 pub struct ServeSettings {
-    /// Whether there are no delays: the embedded store. Else the simulated cluster, paced by the wall clock.
+    /// True for the embedded store, false for the simulated cluster paced by the wall clock.
     pub is_fast: bool,
-    /// Where it listens for Redis clients.
+    /// The address for Redis clients.
     pub redis: SocketAddr,
-    /// Where it listens for HTTP, if it does.
+    /// The address for HTTP, if that is wanted.
     pub http: Option<SocketAddr>,
-    /// Clients at once.
+    /// The most Redis clients at once.
     pub max_clients: usize,
-    /// Where its files are; `None` for memory.
+    /// The data directory; `None` keeps the data in memory.
     pub data_dir: Option<PathBuf>,
-    /// Nodes of a new cluster.
+    /// The number of nodes of a new cluster.
     pub nodes: usize,
-    /// Copies of each key, where it was said.
+    /// The number of replicas of each key, if it was given.
     pub copies: Option<u8>,
-    /// Tokens of a node, where it was said.
+    /// The number of virtual nodes of each node, if it was given.
     pub vnodes: Option<u16>,
-    /// Values in each node's cache.
+    /// The number of values in each node's cache.
     pub cache_entries: usize,
-    /// When logs are synced.
+    /// The policy for syncing logs.
     pub sync: SyncPolicy,
-    /// Level of reads and writes.
+    /// The consistency levels of reads and writes.
     pub levels: Levels,
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// Keep the good prefix of a damaged log.
+    /// Keeps the intact prefix of a damaged log instead of failing.
     pub recover_prefix: bool,
-    /// Time an operation of a simulated cluster has.
+    /// The timeout of an operation in a simulated cluster.
     pub timeout: Time,
-    /// Where all its randomness comes from.
+    /// The seed of a simulated cluster.
     pub seed: u64,
-    /// How long messages between its nodes take.
+    /// The latency between the nodes of a simulated cluster.
     pub latency: Latency,
 }
 
-/// Serves until the process is told to end. `say` hears what there is to tell, a line each.
-pub fn run(settings: &ServeSettings, say: &mut dyn FnMut(&str)) -> Result<(), ServeError> {
-    let place = RespListener::listen(settings.redis)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(ServeError::Events)?;
-    let bind = |address| runtime.block_on(http::HttpFrontend::bind(address, place.slot(), settings.max_value));
-    let by_http = settings.http.map(bind).transpose()?;
-    let urls = [Some(format!("redis://{}", place.address()?)), by_http.as_ref().map(|listening| listening.url())];
-    let bell = place.bell();
-    let (engine, nodes) = if settings.is_fast { fast(settings, &bell, say)? } else { realtime(settings, say)? };
-    let termination = {
-        let _entered = runtime.enter();
-        Termination::catch().map_err(ServeError::Events)?
+/// The reason why `kvsim serve` does not start, or stops.
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    /// An error of the store.
+    #[error(transparent)]
+    Store(#[from] Error),
+    /// An address cannot be bound. Nothing was changed.
+    #[error("KV-E144 {address} cannot be listened on: {why}; end what has it, or choose another")]
+    Address {
+        /// The address.
+        address: SocketAddr,
+        /// The operating system's error.
+        why: io::Error,
+    },
+    /// Waiting for events has failed. Acknowledged writes are as safe as the sync policy says.
+    #[error("KV-E121 the event loop of the system fails: {0}: what was acknowledged stays; start it again")]
+    Events(#[from] io::Error),
+}
+
+/// Serves until the process gets a signal to end. Passes each line for the user to `print`.
+///
+/// # Errors
+/// If an address is taken, the data directory cannot be opened or synced, or the event loop fails.
+pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), ServeError> {
+    let listener = RespListener::bind(settings.redis)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let bind =
+        |address| runtime.block_on(TcpListener::bind(address)).map_err(|why| ServeError::Address { address, why });
+    let http = settings.http.map(bind).transpose()?;
+    let http_url = http.as_ref().map(TcpListener::local_addr).transpose()?.map(|address| format!(", http://{address}"));
+    let (engine, nodes): (Box<dyn RedisEngine>, _) = if settings.is_fast {
+        let (store, handle) = (open_store(settings)?, listener.handle.clone());
+        store.recovery_notes().iter().for_each(|note| print(note));
+        let nodes = store.server_count();
+        (Box::new(FastEngine::new(store, settings.max_value, move || handle.wake())), nodes)
+    } else {
+        let cluster = open_cluster(settings, print)?;
+        let nodes = cluster.members().len();
+        (Box::new(RealtimeEngine::new(cluster, MonotonicClock::start(), settings.max_value)), nodes)
     };
+    let termination = runtime.block_on(async { Termination::catch() })?;
+    let (handle, limits) =
+        (listener.handle.clone(), HttpLimits { max_value: settings.max_value, ..Default::default() });
     thread::spawn(move || {
-        // Who asks by HTTP needs the loop to the end.
-        runtime.block_on(async {
-            match by_http {
-                Some(listening) => listening.serve(termination.wait()).await,
-                None => termination.wait().await,
-            }
-        });
-        bell.end();
+        match http {
+            Some(http) => _ = runtime.block_on(HttpServer::new(handle.clone(), limits).serve(http, termination.wait())),
+            None => runtime.block_on(termination.wait()),
+        }
+        // Only now, because the last HTTP requests need the loop.
+        handle.stop();
     });
-    let place_of = settings.data_dir.as_ref().map_or_else(|| "memory".to_owned(), |path| path.display().to_string());
-    say(&format!(
-        "{}, in {place_of}; {}",
-        size(nodes, engine.facts().copies),
-        urls.into_iter().flatten().collect::<Vec<_>>().join(", ")
-    ));
-    let by_http = if settings.http.is_some() { http::MAX_CONNECTIONS } else { 0 };
-    let max_clients = descriptors::room_for(settings.max_clients + by_http).saturating_sub(by_http).max(1);
+    let place = settings.data_dir.as_ref().map_or_else(|| "memory".to_owned(), |path| path.display().to_string());
+    let size = describe_size(nodes, engine.stats().copies);
+    print(&format!("{size}, in {place}; redis://{}{}", listener.address, http_url.unwrap_or_default()));
+    let for_http = if settings.http.is_some() { HTTP_DESCRIPTORS } else { 0 };
+    let max_clients = raise_fd_limit(settings.max_clients + for_http).saturating_sub(for_http).max(1);
     if max_clients < settings.max_clients {
-        say(&format!("note: the system has file descriptors for {max_clients} clients (see ulimit -n)"));
+        print(&format!("note: the system has file descriptors for {max_clients} clients (see ulimit -n)"));
     }
-    let engine = place.serve(engine, max_clients, settings.max_value)?;
-    say(&engine.end()?);
+    print(&last_line(listener.serve(engine, max_clients, settings.max_value)?));
     Ok(())
 }
 
-/// How many nodes there are, and how many copies of each key: no more than nodes.
-fn size(nodes: usize, wanted: u8) -> String {
+/// Describes the numbers of nodes and replicas. There are no more replicas than nodes.
+fn describe_size(nodes: usize, wanted: u8) -> String {
     let (nodes, wanted) = (nodes as u64, u64::from(wanted));
     let short = if nodes < wanted { format!(" ({wanted} wanted)") } else { String::new() };
     format!("{}, {}{short}", counted(nodes, "node"), counted(nodes.min(wanted), "replica"))
 }
 
-/// The simulated cluster, in memory or in a directory. And how many nodes it has.
-fn realtime(settings: &ServeSettings, say: &mut dyn FnMut(&str)) -> Result<(Box<dyn RedisEngine>, usize), ServeError> {
+fn last_line(synced_logs: Option<usize>) -> String {
+    synced_logs.map_or("ended; what was in memory is gone".to_owned(), |logs| counted(logs as u64, "log") + " synced")
+}
+
+fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<Cluster, Error> {
     let config = ClusterConfig {
         copies: settings.copies.unwrap_or(COPIES),
         vnodes: settings.vnodes.unwrap_or(VNODES),
@@ -163,30 +224,16 @@ fn realtime(settings: &ServeSettings, say: &mut dyn FnMut(&str)) -> Result<(Box<
         latency: settings.latency.clone(),
         ..ClusterConfig::default()
     };
-    let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose().map_err(Error::from)?;
+    let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose()?;
     let ServeSettings { copies, vnodes, .. } = *settings;
     let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies, vnodes });
     let (cluster, opened) = Cluster::open(config, backing)?;
-    opened.notes.iter().for_each(|note| say(note));
-    let nodes = cluster.members().len();
-    Ok((Box::new(RealtimeEngine::new(cluster, WallClock::start(), settings.max_value)), nodes))
+    opened.notes.iter().for_each(|note| print(note));
+    Ok(cluster)
 }
 
-/// The embedded store, in memory or in a directory. And how many nodes it has.
-fn fast(
-    settings: &ServeSettings,
-    bell: &LoopHandle,
-    say: &mut dyn FnMut(&str),
-) -> Result<(Box<dyn RedisEngine>, usize), ServeError> {
-    let store = open(settings)?;
-    store.recovery_notes().iter().for_each(|note| say(note));
-    let nodes = store.server_count();
-    let bell = bell.clone();
-    Ok((Box::new(FastEngine::new(store, settings.max_value, move || bell.ring())), nodes))
-}
-
-/// The embedded store, with its nodes.
-fn open(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
+/// Opens the embedded store, and adds the nodes if it is new.
+fn open_store(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
     let mut builder = KeyValueStore::builder()
         .cache_entries(settings.cache_entries)
         .sync(settings.sync)
@@ -196,8 +243,7 @@ fn open(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
         .recover_prefix(settings.recover_prefix);
     builder = settings.data_dir.iter().fold(builder, |builder, path| builder.directory(path));
     builder = settings.copies.iter().fold(builder, |builder, copies| builder.copies(*copies));
-    builder = builder.tokens(settings.vnodes.unwrap_or(VNODES));
-    let store = builder.build()?;
+    let store = builder.tokens(settings.vnodes.unwrap_or(VNODES)).build()?;
     if store.server_count() == 0 {
         for number in 1..=settings.nodes {
             store.add_server(&format!("node{number}"))?;
@@ -206,9 +252,34 @@ fn open(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
     Ok(store)
 }
 
+/// Raises the limit of open files, often 1,024, so that `clients` connections fit. Returns the number that do.
+fn raise_fd_limit(clients: usize) -> usize {
+    #[cfg(unix)]
+    {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+        // For the logs, the segments being read, the loop itself, and one client that is turned away.
+        const RESERVED: u64 = 256;
+        let wanted = clients as u64 + RESERVED;
+        // `None` means unlimited.
+        let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+        if let Some(soft) = current.filter(|soft| *soft < wanted) {
+            let raised = maximum.map_or(wanted, |hard| wanted.min(hard));
+            let limit =
+                setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }).map_or(soft, |()| raised);
+            return (limit.saturating_sub(RESERVED) as usize).clamp(1, clients);
+        }
+    }
+    clients
+}
+
+/// The limit of `--max-clients`. Most systems give a process no more file descriptors.
+const MAX_CLIENTS: i64 = 10_000;
+/// The file descriptors of HTTP clients: those that are served, and those that are turned away.
+const HTTP_DESCRIPTORS: usize = 320;
 const COPIES: u8 = 3;
 const VNODES: u16 = 128;
-/// A simulated node's log is merged in such pieces: in memory the garbage that they hold is memory.
+/// The size of a simulated node's log segments. Garbage stays until its segment is merged, and in memory that costs memory.
 const SEGMENT_BYTES: u32 = 8 << 20;
-/// A page of keys costs as much as the shard that it is from.
+/// A page of keys costs as much as the shard that it is from, so shards are small.
 const TABLE_SHARDS: usize = 1_024;

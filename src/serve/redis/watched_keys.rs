@@ -1,79 +1,62 @@
-//! Keys that clients `WATCH`, and how often each was written since.
+//! The keys that clients `WATCH`.
 //!
-//! `EXEC` is called off if a watched key has another visible version than before, or if a client wrote it meanwhile. The
-//! versions alone would miss a key that came and went: it is absent before and after. Read repair, and tombstones that are
-//! collected, change neither.
+//! `EXEC` is aborted if a watched key's visible version has changed, or if a client has written the key since. Versions alone
+//! would miss a key that was created and deleted again. Read repair and the collection of tombstones change neither.
 
 use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::types::{ByToken, Key, Version};
 
-/// See the module's page. A key is in it while a client watches it: without one a write costs no more than a look at an
-/// empty table.
+/// A write counter for each key that is being watched. If none is, a write costs only a look at the empty map.
 #[derive(Clone, Default, Debug)]
-pub(super) struct WatchedKeys(Arc<Mutex<HashMap<Key, WatchCounts, ByToken<0>>>>);
+pub struct WatchedKeys(Arc<Mutex<WriteCounters>>);
 
-#[derive(Default, Debug)]
-struct WatchCounts {
-    /// How many [`KeyWatch`]es there are of it.
-    watches: usize,
-    writes: u64,
-}
+type WriteCounters = HashMap<Key, Arc<AtomicU64>, ByToken<0>>;
 
-/// A key, and what it was when `WATCH` looked at it.
+/// A key and its state at the time of `WATCH`.
 #[derive(Debug)]
-pub(super) struct KeyWatch {
-    pub(super) key: Key,
-    /// Of the value that clients could see.
+pub struct KeyWatch {
+    pub key: Key,
     version: Option<Version>,
     writes: u64,
+    counter: Arc<AtomicU64>,
     all: WatchedKeys,
 }
 
 impl WatchedKeys {
     /// Watches a key whose visible value has this version.
-    pub(super) fn watch(&self, key: &Key, version: Option<Version>) -> KeyWatch {
-        let mut keys = self.lock();
-        let watched = keys.entry(key.clone()).or_default();
-        watched.watches += 1;
-        KeyWatch { key: key.clone(), version, writes: watched.writes, all: self.clone() }
+    pub fn watch(&self, key: &Key, version: Option<Version>) -> KeyWatch {
+        let counter = Arc::clone(self.lock().entry(key.clone()).or_default());
+        KeyWatch { key: key.clone(), version, writes: counter.load(Ordering::SeqCst), counter, all: self.clone() }
     }
 
-    /// A client writes these keys.
-    pub(super) fn note_writes<'a>(&self, written: impl IntoIterator<Item = &'a Key>) {
-        let mut keys = self.lock();
-        if keys.is_empty() {
-            return;
-        }
-        for key in written {
-            if let Some(watched) = keys.get_mut(key) {
-                watched.writes += 1;
-            }
+    /// Counts a client's writes to these keys.
+    pub fn note_writes<'a>(&self, written: impl IntoIterator<Item = &'a Key>) {
+        let counters = self.lock();
+        for counter in written.into_iter().take_while(|_| !counters.is_empty()).filter_map(|key| counters.get(key)) {
+            counter.fetch_add(1, Ordering::SeqCst);
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Key, WatchCounts, ByToken<0>>> {
+    fn lock(&self) -> MutexGuard<'_, WriteCounters> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl KeyWatch {
-    /// Whether the key has changed, if its visible value has this version now.
-    pub(super) fn has_changed(&self, version: Option<Version>) -> bool {
-        let writes = self.all.lock().get(&self.key).map_or(0, |watched| watched.writes);
-        version != self.version || writes != self.writes
+    /// Returns true if the key has changed, given the present `version` of its visible value.
+    pub fn has_changed(&self, version: Option<Version>) -> bool {
+        version != self.version || self.counter.load(Ordering::SeqCst) != self.writes
     }
 }
 
 impl Drop for KeyWatch {
     fn drop(&mut self) {
-        if let Entry::Occupied(mut watched) = self.all.lock().entry(self.key.clone()) {
-            watched.get_mut().watches -= 1;
-            if watched.get().watches == 0 {
-                watched.remove();
-            }
+        // The map and this watch hold the last two references. Only the event loop's thread creates and drops watches.
+        if Arc::strong_count(&self.counter) == 2 {
+            self.all.lock().remove(&self.key);
         }
     }
 }

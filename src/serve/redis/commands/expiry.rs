@@ -1,186 +1,98 @@
-//! Commands on when a value goes. Redis counts in milliseconds since 1970, and so do they.
+//! Commands on the expiry of keys. Like Redis, they calculate in milliseconds since 1970.
 
 use bytes::Bytes;
 
-use super::super::working_set::{LiveValue, WorkingSet};
-use super::numbers::integer;
-use super::{SYNTAX, is, key, shown, word};
+use super::{RespResult, command_name, integer, is, parse_key, shown};
+use crate::serve::redis::working_set::{LiveValue, WorkingSet};
 use crate::types::Time;
 use crate::wire::resp::Resp;
 
-/// When a value is to go, as a client says it.
-#[derive(Clone, Copy)]
-pub(super) struct ExpiryArg<'a> {
-    text: &'a [u8],
-    /// In milliseconds.
-    unit: i64,
+/// The way in which a client gives a time: in seconds or milliseconds, from now or since 1970.
+#[derive(Clone, Copy, PartialEq)]
+pub struct ExpiryUnit {
+    millis: i64,
     is_absolute: bool,
 }
 
-impl ExpiryArg<'_> {
-    pub(super) fn seconds(text: &[u8]) -> ExpiryArg<'_> {
-        ExpiryArg { text, unit: 1_000, is_absolute: false }
+pub const EX: ExpiryUnit = ExpiryUnit { millis: 1_000, is_absolute: false };
+pub const PX: ExpiryUnit = ExpiryUnit { millis: 1, is_absolute: false };
+pub const EXAT: ExpiryUnit = ExpiryUnit { millis: 1_000, is_absolute: true };
+pub const PXAT: ExpiryUnit = ExpiryUnit { millis: 1, is_absolute: true };
+
+/// Returns the unit that an option of `SET` or `GETEX` names.
+pub fn expiry_unit(option: &[u8]) -> Option<ExpiryUnit> {
+    let units = [("ex", EX), ("px", PX), ("exat", EXAT), ("pxat", PXAT)];
+    units.into_iter().find_map(|(name, unit)| is(option, name).then_some(unit))
+}
+
+impl ExpiryUnit {
+    /// Parses a positive `number` of this unit into a time on the engine's clock. An error names the command of `args`.
+    pub fn deadline(self, number: &[u8], args: &[Bytes], keys: &WorkingSet) -> Result<Time, String> {
+        let number = integer(number)?;
+        let at = self.to_unix_millis(number, keys).filter(|_| number > 0).ok_or_else(|| invalid_time(args))?;
+        Ok(engine_time(at, keys))
     }
 
-    pub(super) fn milliseconds(text: &[u8]) -> ExpiryArg<'_> {
-        ExpiryArg { text, unit: 1, is_absolute: false }
+    /// Converts a number of this unit to milliseconds since 1970, or returns `None` on overflow.
+    fn to_unix_millis(self, number: i64, keys: &WorkingSet) -> Option<i64> {
+        number.checked_mul(self.millis)?.checked_add(self.origin(keys))
     }
 
-    /// The option at `at` and the word behind it: one of the same kind may have been `said` before.
-    pub(super) fn read<'a>(
-        words: &'a [Bytes],
-        at: usize,
-        said: Option<ExpiryArg<'_>>,
-    ) -> Result<ExpiryArg<'a>, String> {
-        let option = word(words, at);
-        let kinds = [("ex", false), ("px", false), ("exat", true), ("pxat", true)];
-        let kind = kinds.iter().find(|(name, _)| is(option, name));
-        let text = words.get(at + 1).map(Bytes::as_ref);
-        let (Some((name, is_absolute)), Some(text)) = (kind, text) else { return Err(SYNTAX.to_owned()) };
-        let unit = if name.starts_with('e') { 1_000 } else { 1 };
-        let is_other = |said: ExpiryArg<'_>| said.unit != unit || said.is_absolute != *is_absolute;
-        if said.is_some_and(is_other) {
-            return Err(SYNTAX.to_owned());
-        }
-        Ok(ExpiryArg { text, unit, is_absolute: *is_absolute })
-    }
-
-    /// When that is by the engine's clock. `command`: who asks.
-    pub(super) fn time(self, command: &str, view: &WorkingSet) -> Result<Time, String> {
-        let number = integer(self.text)?;
-        let base = if self.is_absolute { 0 } else { now(view) };
-        let at = number.checked_mul(self.unit).filter(|_| number > 0).and_then(|ms| ms.checked_add(base));
-        Ok(time_of(at.ok_or_else(|| invalid(command))?, view))
+    /// Returns the time that the unit counts from, in milliseconds since 1970.
+    fn origin(self, keys: &WorkingSet) -> i64 {
+        if self.is_absolute { 0 } else { unix_millis(keys.now, keys) }
     }
 }
 
-fn invalid(command: &str) -> String {
-    format!("ERR invalid expire time in '{command}' command")
+fn invalid_time(args: &[Bytes]) -> String {
+    format!("ERR invalid expire time in '{}' command", command_name(args))
 }
 
-/// Milliseconds since 1970.
-fn now(view: &WorkingSet) -> i64 {
-    (view.unix_of(view.now()).0 / 1_000) as i64
+fn unix_millis(at: Time, keys: &WorkingSet) -> i64 {
+    (keys.unix_time(at).0 / 1_000) as i64
 }
 
-/// By the engine's clock; what was before 1970 is over, as anything before now.
-fn time_of(ms: i64, view: &WorkingSet) -> Time {
-    view.time_of(Time(ms.max(0).unsigned_abs().saturating_mul(1_000)))
+fn engine_time(unix_millis: i64, keys: &WorkingSet) -> Time {
+    keys.engine_time(Time(unix_millis.max(0).unsigned_abs().saturating_mul(1_000)))
 }
 
-/// When a value goes, in milliseconds since 1970.
-fn goes(held: &LiveValue, view: &WorkingSet) -> Option<i64> {
-    held.expires.map(|at| (view.unix_of(at).0 / 1_000) as i64)
-}
-
-pub(super) fn expire(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    expire_at(words, "expire", 1_000, now(view), view)
-}
-
-pub(super) fn pexpire(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    expire_at(words, "pexpire", 1, now(view), view)
-}
-
-pub(super) fn expireat(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    expire_at(words, "expireat", 1_000, 0, view)
-}
-
-pub(super) fn pexpireat(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    expire_at(words, "pexpireat", 1, 0, view)
-}
-
-/// Under which condition a value's end is moved.
-#[derive(Default)]
-struct ExpireCondition {
-    if_none: bool,
-    if_some: bool,
-    if_later: bool,
-    if_earlier: bool,
-}
-
-impl ExpireCondition {
-    fn read(words: &[Bytes]) -> Result<ExpireCondition, String> {
-        let mut condition = ExpireCondition::default();
-        for option in words.iter().skip(3) {
-            if is(option, "nx") {
-                condition.if_none = true;
-            } else if is(option, "xx") {
-                condition.if_some = true;
-            } else if is(option, "gt") {
-                condition.if_later = true;
-            } else if is(option, "lt") {
-                condition.if_earlier = true;
-            } else {
-                return Err(format!("ERR Unsupported option {}", shown(option, option.len())));
-            }
-        }
-        if condition.if_none && (condition.if_some || condition.if_later || condition.if_earlier) {
-            return Err("ERR NX and XX, GT or LT options at the same time are not compatible".to_owned());
-        }
-        if condition.if_later && condition.if_earlier {
-            return Err("ERR GT and LT options at the same time are not compatible".to_owned());
-        }
-        Ok(condition)
+/// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`.
+pub fn expire(args: &[Bytes], keys: &mut WorkingSet, unit: ExpiryUnit) -> RespResult {
+    const CONDITIONS: [&str; 4] = ["nx", "xx", "gt", "lt"];
+    let options = &args[3..];
+    if let Some(unknown) = options.iter().find(|option| !CONDITIONS.iter().any(|name| is(option, name))) {
+        return Err(format!("ERR Unsupported option {}", shown(unknown)));
     }
-
-    /// Whether it lets `when` take the place of `before`. A value that never goes does so later than any.
-    fn holds(&self, when: i64, before: Option<i64>) -> bool {
-        let fails = (self.if_none && before.is_some())
-            || (self.if_some && before.is_none())
-            || (self.if_later && before.is_none_or(|before| when <= before))
-            || (self.if_earlier && before.is_some_and(|before| when >= before));
-        !fails
+    let [nx, xx, gt, lt] = CONDITIONS.map(|name| options.iter().any(|option| is(option, name)));
+    if nx && (xx || gt || lt) {
+        return Err("ERR NX and XX, GT or LT options at the same time are not compatible".to_owned());
     }
-}
-
-/// Moves a value's end to `base` and so many of `unit`, both in milliseconds. Options are looked at first.
-fn expire_at(words: &[Bytes], command: &str, unit: i64, base: i64, view: &mut WorkingSet) -> Result<Resp, String> {
-    let condition = ExpireCondition::read(words)?;
-    let when = integer(word(words, 2))?.checked_mul(unit).and_then(|ms| ms.checked_add(base));
-    let when = when.ok_or_else(|| invalid(command))?;
-    let key = key(words, 1)?;
-    let Some(held) = view.get(&key)? else { return Ok(Resp::Integer(0)) };
-    if !condition.holds(when, goes(&held, view)) {
-        return Ok(Resp::Integer(0));
+    if gt && lt {
+        return Err("ERR GT and LT options at the same time are not compatible".to_owned());
     }
-    let expires = time_of(when, view);
-    view.put(key, held.value, Some(expires))?;
-    Ok(Resp::Integer(1))
+    let new = unit.to_unix_millis(integer(&args[2])?, keys).ok_or_else(|| invalid_time(args))?;
+    let key = parse_key(&args[1])?;
+    let is_allowed = |live: &LiveValue| match live.expires.map(|at| unix_millis(at, keys)) {
+        Some(old) => !nx && (!gt || new > old) && (!lt || new < old),
+        // No expiry counts as later than any.
+        None => !xx && !gt,
+    };
+    let Some(live) = keys.get(&key)?.filter(is_allowed) else { return Ok(Resp::Integer(0)) };
+    keys.put(key, live.value, Some(engine_time(new, keys))).map(|()| Resp::Integer(1))
 }
 
-pub(super) fn persist(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let key = key(words, 1)?;
-    match view.get(&key)? {
-        Some(LiveValue { value, expires: Some(_) }) => {
-            view.put(key, value, None)?;
-            Ok(Resp::Integer(1))
-        }
-        _ => Ok(Resp::Integer(0)),
-    }
+pub fn persist(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let key = parse_key(&args[1])?;
+    let Some(LiveValue { value, expires: Some(_) }) = keys.get(&key)? else { return Ok(Resp::Integer(0)) };
+    keys.put(key, value, None).map(|()| Resp::Integer(1))
 }
 
-pub(super) fn ttl(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let base = now(view);
-    tell(words, view, |at| ((at - base).max(0) + 500) / 1_000)
-}
-
-pub(super) fn pttl(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let base = now(view);
-    tell(words, view, |at| (at - base).max(0))
-}
-
-pub(super) fn expiretime(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    tell(words, view, |at| (at + 500) / 1_000)
-}
-
-pub(super) fn pexpiretime(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    tell(words, view, |at| at)
-}
-
-fn tell(words: &[Bytes], view: &WorkingSet, shape: impl Fn(i64) -> i64) -> Result<Resp, String> {
-    let Some(held) = view.get(&key(words, 1)?)? else { return Ok(Resp::Integer(NO_KEY)) };
-    Ok(Resp::Integer(goes(&held, view).map_or(NEVER, shape)))
+/// `TTL`, `PTTL`, `EXPIRETIME` and `PEXPIRETIME`. They round to the nearest unit.
+pub fn ttl(args: &[Bytes], keys: &mut WorkingSet, unit: ExpiryUnit) -> RespResult {
+    let rounded = |at| ((unix_millis(at, keys) - unit.origin(keys)).max(0) + unit.millis / 2) / unit.millis;
+    let live = keys.get(&parse_key(&args[1])?)?;
+    Ok(Resp::Integer(live.map_or(NO_KEY, |live| live.expires.map_or(NO_EXPIRY, rounded))))
 }
 
 const NO_KEY: i64 = -2;
-const NEVER: i64 = -1;
+const NO_EXPIRY: i64 = -1;

@@ -1,202 +1,195 @@
-//! Commands on values.
+//! Commands on keys and their values, which are all strings.
 
 use bytes::Bytes;
 
-use super::super::working_set::WorkingSet;
-use super::expiry::ExpiryArg;
-use super::{SYNTAX, all_keys, is, key, stored, word, wrong_number};
+use super::expiry::{ExpiryUnit, expiry_unit};
+use super::{Handler, OK, RedisCommand, RespResult, SYNTAX};
+use super::{command_name, integer, is, parse_key, parse_keys, table, wrong_arity};
+use crate::serve::redis::working_set::WorkingSet;
 use crate::types::{Key, Time, Value};
-use crate::wire::resp::Resp;
+use crate::wire::resp::{DIGITS, Resp, decimal};
 
-pub(super) fn get(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    value_of(&key(words, 1)?, view)
+pub fn get(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    value_reply(&parse_key(&args[1])?, keys)
 }
 
-/// Whether it has to know what is there: any option may ask for it.
-pub(super) fn set_reads(words: &[Bytes]) -> bool {
-    words.len() > 3
+pub fn mget(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    args[1..].iter().map(|arg| value_reply(&parse_key(arg)?, keys)).collect::<Result<_, _>>().map(Resp::Array)
 }
 
-pub(super) fn set(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    if words.len() == 3 {
-        view.put(key(words, 1)?, value(words, 2), None)?;
-        return Ok(Resp::Simple("OK"));
+fn value_reply(key: &Key, keys: &WorkingSet) -> RespResult {
+    Ok(keys.get(key)?.map_or(Resp::Nil, |live| Resp::Value(live.value)))
+}
+
+/// `SET` reads its key only if it has options.
+pub const SET: Handler = Handler::Keys { reads: |args| args.len() > 3, writes: true, run: set };
+
+pub fn set(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    if let [_, key, value] = args {
+        return keys.put(parse_key(key)?, value[..].into(), None).map(|()| OK);
     }
-    let options = SetOptions::read(words)?;
-    let expires = options.expiry.map(|expiry| expiry.time("set", view)).transpose()?;
-    let key = key(words, 1)?;
-    let held = view.get(&key)?;
-    let is_refused = (options.if_absent && held.is_some()) || (options.if_present && held.is_none());
-    let (kept, old) = match held {
-        Some(held) => (held.expires.filter(|_| options.keeps_ttl), Resp::Value(held.value)),
-        None => (None, Resp::Nil),
-    };
-    if !is_refused {
-        view.put(key, value(words, 2), expires.or(kept))?;
+    let options = SetOptions::parse(&args[3..], true)?;
+    let expires = options.deadline(args, keys)?;
+    let key = parse_key(&args[1])?;
+    let old = keys.get(&key)?;
+    let is_allowed = if old.is_some() { !options.if_absent } else { !options.if_present };
+    if is_allowed {
+        let kept = old.as_ref().and_then(|old| old.expires).filter(|_| options.keeps_ttl);
+        keys.put(key, args[2][..].into(), expires.or(kept))?;
     }
-    Ok(match (options.gets, is_refused) {
-        (true, _) => old,
-        (false, true) => Resp::Nil,
-        (false, false) => Resp::Simple("OK"),
-    })
+    let old = old.filter(|_| options.returns_old).map_or(Resp::Nil, |old| Resp::Value(old.value));
+    Ok(if is_allowed && !options.returns_old { OK } else { old })
 }
 
-/// The options of `SET`.
+pub fn getex(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let options = SetOptions::parse(&args[2..], false)?;
+    let key = parse_key(&args[1])?;
+    let Some(live) = keys.get(&key)? else { return Ok(Resp::Nil) };
+    let expires = options.deadline(args, keys)?;
+    if expires.is_some() || (options.persists && live.expires.is_some()) {
+        keys.put(key, live.value.clone(), expires)?;
+    }
+    Ok(Resp::Value(live.value))
+}
+
+/// The options of `SET` and `GETEX`.
 #[derive(Default)]
 struct SetOptions<'a> {
     if_absent: bool,
     if_present: bool,
-    gets: bool,
+    returns_old: bool,
     keeps_ttl: bool,
-    expiry: Option<ExpiryArg<'a>>,
+    persists: bool,
+    /// The number is parsed later, so that errors come in the same order as from Redis.
+    expiry: Option<(ExpiryUnit, &'a Bytes)>,
 }
 
 impl SetOptions<'_> {
-    fn read(words: &[Bytes]) -> Result<SetOptions<'_>, String> {
-        let mut options = SetOptions::default();
-        let mut at = 3;
-        while let Some(option) = words.get(at) {
-            if is(option, "nx") && !options.if_present {
-                options.if_absent = true;
-            } else if is(option, "xx") && !options.if_absent {
-                options.if_present = true;
-            } else if is(option, "get") {
-                options.gets = true;
-            } else if is(option, "keepttl") && options.expiry.is_none() {
-                options.keeps_ttl = true;
-            } else if !options.keeps_ttl {
-                options.expiry = Some(ExpiryArg::read(words, at, options.expiry)?);
-                at += 1;
-            } else {
-                return Err(SYNTAX.to_owned());
+    /// Parses the options of `SET` if `is_set`, else those of `GETEX`. An option may be repeated, but not contradicted.
+    fn parse(args: &[Bytes], is_set: bool) -> Result<SetOptions<'_>, &'static str> {
+        let (mut options, mut args) = (SetOptions::default(), args.iter());
+        while let Some(arg) = args.next() {
+            match arg {
+                _ if is_set && is(arg, "nx") && !options.if_present => options.if_absent = true,
+                _ if is_set && is(arg, "xx") && !options.if_absent => options.if_present = true,
+                _ if is_set && is(arg, "get") => options.returns_old = true,
+                _ if is_set && is(arg, "keepttl") && options.expiry.is_none() => options.keeps_ttl = true,
+                _ if !is_set && is(arg, "persist") && options.expiry.is_none() => options.persists = true,
+                _ if options.keeps_ttl || options.persists => return Err(SYNTAX),
+                _ => {
+                    let unit = expiry_unit(arg).filter(|unit| options.expiry.is_none_or(|(before, _)| before == *unit));
+                    options.expiry = Some(unit.zip(args.next()).ok_or(SYNTAX)?);
+                }
             }
-            at += 1;
         }
         Ok(options)
     }
+
+    fn deadline(&self, args: &[Bytes], keys: &WorkingSet) -> Result<Option<Time>, String> {
+        self.expiry.map(|(unit, number)| unit.deadline(number, args, keys)).transpose()
+    }
 }
 
-pub(super) fn setnx(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let key = key(words, 1)?;
-    if view.get(&key)?.is_some() {
+pub fn setnx(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let key = parse_key(&args[1])?;
+    if keys.get(&key)?.is_some() {
         return Ok(Resp::Integer(0));
     }
-    view.put(key, value(words, 2), None)?;
-    Ok(Resp::Integer(1))
+    keys.put(key, args[2][..].into(), None).map(|()| Resp::Integer(1))
 }
 
-pub(super) fn setex(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    set_for(words, ExpiryArg::seconds(word(words, 2)), "setex", view)
+/// `SETEX` and `PSETEX`.
+pub fn setex(args: &[Bytes], keys: &mut WorkingSet, unit: ExpiryUnit) -> RespResult {
+    let expires = unit.deadline(&args[2], args, keys)?;
+    keys.put(parse_key(&args[1])?, args[3][..].into(), Some(expires)).map(|()| OK)
 }
 
-pub(super) fn psetex(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    set_for(words, ExpiryArg::milliseconds(word(words, 2)), "psetex", view)
+pub fn getdel(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let key = parse_key(&args[1])?;
+    let Some(live) = keys.get(&key)? else { return Ok(Resp::Nil) };
+    keys.delete(key);
+    Ok(Resp::Value(live.value))
 }
 
-fn set_for(words: &[Bytes], expiry: ExpiryArg<'_>, command: &str, view: &mut WorkingSet) -> Result<Resp, String> {
-    let expires = expiry.time(command, view)?;
-    view.put(key(words, 1)?, value(words, 3), Some(expires))?;
-    Ok(Resp::Simple("OK"))
+pub fn getset(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let key = parse_key(&args[1])?;
+    let old = value_reply(&key, keys)?;
+    keys.put(key, args[2][..].into(), None).map(|()| old)
 }
 
-pub(super) fn getdel(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let key = key(words, 1)?;
-    let reply = value_of(&key, view)?;
-    if reply != Resp::Nil {
-        view.delete(key);
-    }
-    Ok(reply)
+pub fn mset(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    parse_pairs(args, keys)?.into_iter().try_for_each(|(key, value)| keys.put(key, value, None)).map(|()| OK)
 }
 
-pub(super) fn getex(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let (mut expiry, mut persists, mut at) = (None, false, 2);
-    while let Some(option) = words.get(at) {
-        if is(option, "persist") && expiry.is_none() {
-            persists = true;
-        } else if !persists {
-            expiry = Some(ExpiryArg::read(words, at, expiry)?);
-            at += 1;
-        } else {
-            return Err(SYNTAX.to_owned());
-        }
-        at += 1;
-    }
-    let key = key(words, 1)?;
-    let Some(held) = view.get(&key)? else { return Ok(Resp::Nil) };
-    let expires = expiry.map(|expiry| expiry.time("getex", view)).transpose()?;
-    if expires.is_some() || (persists && held.expires.is_some()) {
-        view.put(key, held.value.clone(), expires)?;
-    }
-    Ok(Resp::Value(held.value))
-}
-
-pub(super) fn getset(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let key = key(words, 1)?;
-    let reply = value_of(&key, view)?;
-    view.put(key, value(words, 2), None)?;
-    Ok(reply)
-}
-
-pub(super) fn mget(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let keys = words.iter().skip(1).map(|word| stored(word));
-    keys.map(|key| value_of(&key?, view)).collect::<Result<_, _>>().map(Resp::Array)
-}
-
-pub(super) fn mset(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    for (key, value) in pairs(words, "mset", view)? {
-        view.put(key, value, None)?;
-    }
-    Ok(Resp::Simple("OK"))
-}
-
-pub(super) fn msetnx(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let pairs = pairs(words, "msetnx", view)?;
+pub fn msetnx(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let pairs = parse_pairs(args, keys)?;
     for (key, _) in &pairs {
-        if view.get(key)?.is_some() {
+        if keys.get(key)?.is_some() {
             return Ok(Resp::Integer(0));
         }
     }
-    for (key, value) in pairs {
-        view.put(key, value, None)?;
-    }
-    Ok(Resp::Integer(1))
+    pairs.into_iter().try_for_each(|(key, value)| keys.put(key, value, None)).map(|()| Resp::Integer(1))
 }
 
-/// Keys with their values, all of which may be written: nothing of a command is done if some of it cannot be.
-fn pairs(words: &[Bytes], command: &str, view: &WorkingSet) -> Result<Vec<(Key, Value)>, String> {
-    let (pairs, rest) = words.get(1..).unwrap_or_default().as_chunks::<2>();
-    if !rest.is_empty() {
-        return Err(wrong_number(command));
-    }
-    let keys = all_keys(pairs.iter().map(|[key, _]| key))?;
-    pairs.iter().try_for_each(|[_, value]| view.check_length(value.len()))?;
-    Ok(keys.into_iter().zip(pairs).map(|(key, [_, value])| (key, Value::from(value.as_ref()))).collect())
+/// Parses keys with their values and checks them all, so that a command writes either all or none.
+fn parse_pairs(args: &[Bytes], keys: &WorkingSet) -> Result<Vec<(Key, Value)>, String> {
+    let (pairs, []) = args[1..].as_chunks::<2>() else { return Err(wrong_arity(&command_name(args))) };
+    let parsed = pairs.iter().map(|[key, value]| Ok((parse_key(key)?, value[..].into())));
+    let parsed = parsed.collect::<Result<_, String>>()?;
+    pairs.iter().try_for_each(|[_, value]| keys.check_length(value.len())).map(|()| parsed)
 }
 
-pub(super) fn strlen(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let held = view.get(&key(words, 1)?)?;
-    Ok(Resp::Integer(held.map_or(0, |held| held.value.len() as i64)))
+pub fn strlen(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    Ok(Resp::Integer(keys.get(&parse_key(&args[1])?)?.map_or(0, |live| live.value.len() as i64)))
 }
 
-pub(super) fn append(words: &[Bytes], view: &mut WorkingSet) -> Result<Resp, String> {
-    let key = key(words, 1)?;
-    let added = word(words, 2);
-    let (value, expires): (Value, Option<Time>) = match view.get(&key)? {
-        Some(held) => {
-            view.check_length(held.value.len() + added.len())?;
-            ([&held.value, added].concat().into(), held.expires)
+pub fn append(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let key = parse_key(&args[1])?;
+    let old = keys.get(&key)?;
+    let (start, expires) = old.as_ref().map_or((&[][..], None), |old| (&old.value[..], old.expires));
+    let length = start.len() + args[2].len();
+    keys.check_length(length)?;
+    keys.put(key, [start, &args[2]].concat().into(), expires).map(|()| Resp::Integer(length as i64))
+}
+
+pub fn decrby(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    add(args, keys, integer(&args[2])?.checked_neg().ok_or("ERR decrement would overflow")?)
+}
+
+/// Adds to the number under a key, or to 0 if there is none. The key keeps its expiry.
+pub fn add(args: &[Bytes], keys: &mut WorkingSet, increment: i64) -> RespResult {
+    let key = parse_key(&args[1])?;
+    let old = keys.get(&key)?;
+    let number = old.as_ref().map_or(Ok(0), |old| integer(&old.value))?;
+    let sum = number.checked_add(increment).ok_or("ERR increment or decrement would overflow")?;
+    keys.put(key, decimal(sum, &mut [0; DIGITS]).into(), old.and_then(|old| old.expires)).map(|()| Resp::Integer(sum))
+}
+
+pub fn del(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let named = parse_keys(&args[1..])?;
+    // If one key cannot be read, none is deleted.
+    named.iter().try_for_each(|key| keys.get(key).map(drop))?;
+    let mut deleted = 0;
+    for key in named {
+        if keys.get(&key)?.is_some() {
+            keys.delete(key);
+            deleted += 1;
         }
-        None => (added.into(), None),
-    };
-    let length = value.len() as i64;
-    view.put(key, value, expires)?;
-    Ok(Resp::Integer(length))
+    }
+    Ok(Resp::Integer(deleted))
 }
 
-fn value_of(key: &Key, view: &WorkingSet) -> Result<Resp, String> {
-    Ok(view.get(key)?.map_or(Resp::Nil, |held| Resp::Value(held.value)))
+/// Deletes keys without reading them. Clients cannot send it: `FLUSHDB` runs it if other databases have keys too.
+pub static DELETE_ALL: RedisCommand = table::writing("flushdb", -1, &[], table::ALL, |args, keys| {
+    parse_keys(&args[1..])?.into_iter().for_each(|key| keys.delete(key));
+    Ok(OK)
+});
+
+pub fn exists(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    let count = |key: &Key| keys.get(key).map(|live| i64::from(live.is_some()));
+    parse_keys(&args[1..])?.iter().map(count).sum::<Result<_, _>>().map(Resp::Integer)
 }
 
-fn value(words: &[Bytes], at: usize) -> Value {
-    Value::from(word(words, at))
+pub fn type_of(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
+    Ok(Resp::Simple(if keys.get(&parse_key(&args[1])?)?.is_some() { "string" } else { "none" }))
 }

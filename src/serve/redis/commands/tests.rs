@@ -1,10 +1,11 @@
 //! The table, and commands on a view.
 
 use super::docs::DOCS;
+use super::scan::kvsim;
 use super::table::COMMANDS;
 use super::*;
 use crate::serve::redis::engine::{EngineStats, RedisCall};
-use crate::serve::redis::server::RespCounters;
+use crate::serve::redis::event_loop::RespCounters;
 use crate::serve::redis::watched_keys::WatchedKeys;
 use crate::types::{Entry, KeyCounts, Time, Version};
 use crate::wire::resp::MAX_WORDS;
@@ -22,7 +23,7 @@ fn the_table_is_sorted_and_whole_and_told_of_in_words() {
         assert!(COMMANDS.iter().any(|spec| spec.name == name), "{name}");
     }
     let names: Vec<_> = COMMANDS.iter().map(|spec| spec.name).collect();
-    assert_eq!(names, DOCS.iter().map(|doc| doc.name).collect::<Vec<_>>());
+    assert_eq!(names, DOCS.iter().map(|[name, ..]| *name).collect::<Vec<_>>());
     for spec in COMMANDS.iter().filter(|spec| spec.name.contains('|')) {
         let container = spec.name.split('|').next().unwrap();
         assert!(COMMANDS.iter().any(|spec| spec.name == container), "{container}");
@@ -56,7 +57,7 @@ fn a_cursor_is_read_as_by_redis() {
     )
     .store
     {
-        Some(StoreCall::Look(KeyQuery::Scan { cursor, .. })) => Some(cursor),
+        Some(StoreCall::Query(KeyQuery::Scan { cursor, .. })) => Some(cursor),
         _ => None,
     };
     for (word, read) in [("7", 7), ("+7", 7), ("", 0), ("-0", 0), ("-1", u64::MAX), ("18446744073709551615", u64::MAX)]
@@ -92,7 +93,7 @@ fn a_line_for_the_prompt_is_taken_whole_or_put_together() {
     let line = |words: &[&str]| {
         let words: Vec<Bytes> = words.iter().map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
         match kvsim(&words).unwrap() {
-            StoreCall::Prompt { line } => String::from_utf8(line.to_vec()).unwrap(),
+            StoreCall::Prompt(line) => String::from_utf8(line.to_vec()).unwrap(),
             other => panic!("{other:?}"),
         }
     };
@@ -117,11 +118,11 @@ impl Table {
     fn run(&mut self, line: &str) -> Result<Resp, String> {
         let words = words(line);
         let spec = look_up(&words, None)?;
-        for key in spec.keys(&words).filter_map(|word| Key::new(word).ok()) {
-            self.0.expect(&key);
+        for key in RedisCall::new(spec, words.clone()).keys() {
+            self.0.announce(&key);
         }
-        match spec.run {
-            Handler::Keys { apply, .. } => apply(&words, &mut self.0),
+        match spec.handler {
+            Handler::Keys { run, .. } => run(&words, &mut self.0),
             _ => panic!("{line}"),
         }
     }
@@ -142,12 +143,12 @@ fn value(text: &str) -> Resp {
 
 const NOW: Time = Time(1_700_000_000_000_000);
 const MAX_VALUE: usize = 100;
-const OK: Resp = Resp::Simple("OK");
 
 #[test]
 fn set_looks_at_what_is_there_only_when_asked_to() {
-    assert!(!strings::set_reads(&words("set k v")));
-    assert!(strings::set_reads(&words("set k v nx")));
+    let reads = |line| RedisCall::new(look_up(&words(line), None).unwrap(), words(line)).reads();
+    assert!(!reads("set k v"));
+    assert!(reads("set k v nx"));
     let mut table = Table::new();
     table.is("set k 1 xx", Resp::Nil);
     table.is("set k 1 nx", OK);
@@ -182,7 +183,7 @@ fn a_time_that_is_over_deletes() {
     table.is("set k v", OK);
     table.is("getex k pxat 1", value("v"));
     table.is("get k", Resp::Nil);
-    assert!(table.0.writes().iter().all(|write| write.expires.is_none()), "no value is written that nobody sees");
+    assert!(table.0.writes.iter().all(|write| write.expires.is_none()), "no value is written that nobody sees");
 }
 
 #[test]
@@ -237,7 +238,7 @@ fn what_is_too_large_is_refused_and_nothing_is_done() {
     table.is(&format!("set k {}", "v".repeat(MAX_VALUE)), OK);
     table.says("append k v", "ERR KV-E131");
     table.is("exists a k", Resp::Integer(1));
-    assert_eq!(table.0.writes().len(), 1);
+    assert_eq!(table.0.writes.len(), 1);
 }
 
 #[test]
@@ -262,7 +263,7 @@ fn server() -> ServerInfo {
         databases: KeyCounts::default(),
         log_bytes: 0,
         is_on_disk: false,
-        behind: Time(0),
+        lag: Time(0),
     };
     ServerInfo {
         address: (std::net::Ipv4Addr::LOCALHOST, 1).into(),
@@ -287,7 +288,7 @@ fn whether_there_are_files_is_told() {
 
 #[test]
 fn what_a_client_may_have_kept_or_matched_is_bounded() {
-    let call = |line: String| match look_up(&words(&line), None).unwrap().run {
+    let call = |line: String| match look_up(&words(&line), None).unwrap().handler {
         Handler::Store(read) => read(&words(&line)).err().unwrap_or_default(),
         _ => panic!("{line}"),
     };
@@ -295,13 +296,12 @@ fn what_a_client_may_have_kept_or_matched_is_bounded() {
     for line in ["keys", "scan 0 match"] {
         assert_eq!(call(format!("{line} {}", "*".repeat(4_097))), "ERR the pattern is too long");
     }
-    let server = server();
-    let mut session = RespSession::new(1, server.address, server.now);
+    let mut session = RespSession::default();
     let (watched_keys, key) = (WatchedKeys::default(), Key::new("k").unwrap());
-    session.watched = (2..MAX_WORDS).map(|_| watched_keys.watch(&key, None)).collect();
-    assert!(matches!(transactions::watch(&words("watch a"), &mut session, &server), SessionEffect::Watch(_)));
-    let refused = transactions::watch(&words("watch a b"), &mut session, &server);
-    assert!(matches!(refused, SessionEffect::Reply(Resp::Error(_))));
+    session.watched.replace((2..MAX_WORDS).map(|_| watched_keys.watch(&key, None)).collect());
+    assert!(matches!(connection::watch(&words("watch a"), &mut session), Ok(JobKind::Watch { .. })));
+    let refused = connection::watch(&words("watch a b"), &mut session);
+    assert!(refused.is_err());
 }
 
 /// What was read of a key before, and has gone by the time of this turn, is not there.
@@ -309,9 +309,9 @@ fn what_a_client_may_have_kept_or_matched_is_bounded() {
 fn what_has_expired_is_not_there() {
     let mut table = Table::new();
     let key = Key::new("k").unwrap();
-    table.0.expect(&key);
+    table.0.announce(&key);
     let entry = Entry { value: Some("v".as_bytes().into()), version: Version::ZERO, expires: Some(NOW) };
-    table.0.note(&key, Ok(Some(entry)));
+    table.0.load(&key, Ok(Some(entry)));
     table.is("get k", Resp::Nil);
     table.is("append k w", Resp::Integer(1));
     table.is("ttl k", Resp::Integer(-1));

@@ -1,130 +1,201 @@
-//! The operator's way in, with `--fast`: commands of the prompt on the embedded store.
+//! Runs commands of the prompt on the embedded store, for `KVSIM` with `--fast`.
 //!
-//! The answers are the simulation's, as far as they can be known, in the wall clock's time. Kill, restart and partition are
-//! [switches](crate::embedded::inline::InjectedFaults). What needs time is refused (KV-E143), for nothing takes any here; and what is
-//! for terminals (KV-E147).
+//! The responses are those of the simulation as far as they can be known, with times from the wall clock. Kill, restart and
+//! partition set [`InjectedFaults`](crate::embedded::inline::InjectedFaults). Commands that need simulated time are rejected
+//! with KV-E143, and those that need a terminal with KV-E147.
 //!
-//! Caveats: a command runs on the caller's thread until it is over, and may take long. A key that it writes is changed
-//! between two turns of the clients, not within one; an `EXEC` that watches the key is called off.
+//! # Caveats
+//! A command runs on the caller's thread, and may take long. Its writes happen between two batches of the clients, never within
+//! one. They abort an `EXEC` that watches the key.
 
-mod keys;
-mod look;
 mod ring;
-mod switch;
 #[cfg(test)]
 mod tests;
 
 use crate::clock::time::MonotonicClock;
 use crate::cluster::{
-    self, AdminCommand, ChangeUnderWay, HealScope, NodeReport, Placement, RingPlan, RingReport, StatsReport,
-    StatusReport,
+    AdminCommand, ChangeUnderWay, Fault, FaultReport, HealReport, HealScope, NodeReport, OpReport, OperationCounts,
+    Placement, ReadReport, RequestOptions, RestartReport, RingPlan, RingReport, StatsReport, StatusReport, StoredKeys,
+    WriteReport, network_event, stage_name,
 };
 use crate::command::backend::{Backend, BackendReply, BackendRequest};
 use crate::command::parse::FaultCommand;
-use crate::command::{Command, CommandError, Response, execute};
-use crate::embedded::KeyValueStore;
+use crate::command::{Command, CommandError, ParsedCommand, Response, execute};
+use crate::embedded::{KeyValueStore, TraceOptions, TracedRead};
 use crate::error::{Error, reword_for_plan};
+use crate::ring::Member;
 use crate::serve::redis::watched_keys::WatchedKeys;
 use crate::sim::recording::RecordedEvent;
-use crate::types::{Key, Levels, NodeId, Time};
+use crate::storage::StorageError;
+use crate::types::{Key, Levels, NodeId, Partition, Time};
 
-/// Performs the command called `name`. What it changes, and where it is refused, is as the simulation has it.
-pub(super) fn perform(
-    store: &KeyValueStore,
-    watched_keys: &WatchedKeys,
-    name: &'static str,
-    command: Command,
-) -> Result<Response, CommandError> {
-    match instead(&command) {
-        Some(Ok(instead)) => return Err(CommandError::NeedsTime { command: refused(name, &command), instead }),
-        Some(Err(instead)) => {
-            return Err(CommandError::NotLive { command: name, of: "a cluster without delays", instead });
-        }
-        None => {}
-    }
-    let mut operator = StoreBackend { store, watched_keys, clock: MonotonicClock::start() };
-    match execute(&mut operator, command, &mut |_| Ok(()))? {
-        // What is said of these is not of the cluster.
-        answer @ (Response::Help(_) | Response::ClearScreen) => Ok(answer),
-        answer => Ok(Response::Live(Box::new(answer))),
-    }
-}
-
-/// One command at work.
-struct StoreBackend<'a> {
-    store: &'a KeyValueStore,
-    watched_keys: &'a WatchedKeys,
-    /// Since it began.
+/// The embedded store as a [`Backend`] for commands.
+pub struct StoreBackend {
+    store: KeyValueStore,
+    watched_keys: WatchedKeys,
+    /// Runs from the start of the present request.
     clock: MonotonicClock,
 }
 
-/// What to do instead of a command that this cluster does not have. `Err`: it belongs to terminals.
-fn instead(command: &Command) -> Option<Result<&'static str, &'static str>> {
-    Some(match command {
-        Command::Status { seen_by: Some(_) } | Command::Members { .. } | Command::Leader => {
-            Ok("nodes do not gossip or vote here: status and nodes say how they are, kvsim serve --realtime has it")
-        }
-        Command::Kill { power_loss: true, .. } => Ok("kill without it, or kvsim serve --realtime"),
-        Command::Fault(FaultCommand::KillAt { .. }) => Ok("kill without it, or kvsim serve --realtime"),
-        Command::Fault(FaultCommand::Partition { .. } | FaultCommand::Heal { .. }) => return None,
-        Command::Fault(_) => Ok("kvsim serve --realtime has it, here there are kill, restart and partition"),
-        Command::Advance { .. }
-        | Command::Step { .. }
-        | Command::Clock
-        | Command::GoTo { .. }
-        | Command::Back { .. } => Ok("these nodes run in real time: just wait"),
-        Command::ExplainPut { .. } | Command::ExplainGet { .. } | Command::Events { .. } => {
-            Ok("kvsim serve --realtime shows messages, here none are sent")
-        }
-        Command::Metrics => Ok("stats has some figures, kvsim serve --realtime has all"),
-        Command::Check { .. } => Ok("repair compares the replicas, kvsim serve --realtime has check"),
-        Command::Clients(_) => Ok("connect as many as you like: redis-benchmark"),
-        Command::Benchmark { .. } => Ok("it measures clusters of its own: kvsim benchmark"),
-        Command::Query(_) => Ok(crate::command::availability::INSTEAD_OF_QUERY),
-        Command::Demo { .. } => Ok("simulated clusters have it: kvsim --demo"),
-        Command::Lesson { .. } => Ok("kvsim lesson lists them"),
-        Command::Exit => Ok("QUIT closes the connection, Ctrl-C ends the server"),
-        Command::History { .. } => Err("the terminal has the lines that were typed"),
-        Command::Timing { .. } => Err("redis-cli measures it: --latency"),
-        _ => return None,
-    })
-}
+impl StoreBackend {
+    pub fn new(store: KeyValueStore, watched_keys: WatchedKeys) -> StoreBackend {
+        StoreBackend { store, watched_keys, clock: MonotonicClock::start() }
+    }
 
-/// Returns the events that describe the present state of the store.
-pub(super) fn state_events(store: &KeyValueStore, watched_keys: &WatchedKeys) -> Vec<RecordedEvent> {
-    StoreBackend { store, watched_keys, clock: MonotonicClock::start() }.state_events()
-}
+    /// Executes a statement.
+    pub fn run(&mut self, ParsedCommand { spec, command, .. }: ParsedCommand) -> Result<Response, CommandError> {
+        check_available(spec.name, &command)?;
+        Ok(match execute(self, command, &mut |_| Ok(()))? {
+            // These are not about the cluster.
+            response @ (Response::Help(_) | Response::ClearScreen) => response,
+            response => Response::Live(Box::new(response)),
+        })
+    }
 
-/// The command as it is refused: with the flag that is meant.
-fn refused(name: &'static str, command: &Command) -> &'static str {
-    match command {
-        Command::Kill { .. } => "kill --power-loss",
-        Command::Fault(FaultCommand::KillAt { .. }) => "kill --at",
-        _ => name,
+    /// Returns the events that describe the present state of the store.
+    pub fn state_events(&self) -> Vec<RecordedEvent> {
+        let topology = self.store.topology();
+        let faults: Vec<_> = self.store.faults().partitions().iter().map(|partition| self.fault(partition)).collect();
+        let mut events = vec![RecordedEvent::ring(&topology), network_event(&faults)];
+        for Member { id, label: node, .. } in topology.nodes() {
+            events.push(RecordedEvent::Node { node: node.clone(), state: self.state(id), faults: Vec::new() });
+            if let Some(stats) = self.store.replica(id).map(|replica| replica.store().stats()) {
+                events.push(RecordedEvent::Figures { node, keys: stats.keys, log_bytes: stats.log_bytes, hints: None });
+            }
+        }
+        events
+    }
+
+    fn get(&self, key: &[u8], options: &RequestOptions) -> Result<BackendReply, Error> {
+        let TracedRead { quorum, entry, is_visible, repaired } = self.store.traced_get(key, trace_options(options))?;
+        Ok(BackendReply::Operation(OpReport::Read(ReadReport {
+            key: key.to_vec(),
+            version: entry.as_ref().map(|entry| entry.version),
+            expires: entry.as_ref().and_then(|entry| entry.expires),
+            value: entry.filter(|_| is_visible).and_then(|entry| entry.value),
+            replicas: quorum.replicas,
+            acks: quorum.acks,
+            needed: quorum.needed,
+            repaired,
+            missed: None,
+            lost: Vec::new(),
+            took: self.clock.now(),
+        })))
+    }
+
+    /// Puts a value, or deletes the key if there is none.
+    fn write(&self, key: &[u8], value: Option<&[u8]>, options: &RequestOptions) -> Result<BackendReply, Error> {
+        let (existed, traced) = match value {
+            Some(value) => (false, self.store.traced_set(key, value, options.ttl, trace_options(options))?),
+            None => self.store.traced_remove(key, trace_options(options))?,
+        };
+        self.watched_keys.note_writes(value.and(Key::new(key).ok().as_ref()));
+        let (topology, faults, coordinator) = (self.store.topology(), self.store.faults(), traced.coordinator);
+        let unreachable = |label: &String| {
+            let reason = match topology.find(label)?.id {
+                node if faults.is_down(node) => "down".into(),
+                node if faults.are_parted(coordinator, node) => format!("partitioned from {}", self.label(coordinator)),
+                _ => return None,
+            };
+            Some((label.clone(), reason.into()))
+        };
+        Ok(BackendReply::Operation(OpReport::Written(WriteReport {
+            unreachable: traced.quorum.replicas.iter().filter_map(unreachable).collect(),
+            key: key.to_vec(),
+            replicas: traced.quorum.replicas,
+            acks: traced.quorum.acks,
+            needed: traced.quorum.needed,
+            version: traced.version,
+            newer: traced.newer,
+            existed,
+            hinted: Vec::new(),
+            took: self.clock.now(),
+        })))
+    }
+
+    fn admin(&self, command: AdminCommand) -> Result<Response, Error> {
+        match command {
+            AdminCommand::AddNode { label, weight, via } => self.add(label, weight, via.as_deref()),
+            AdminCommand::RemoveNodes { labels, force } => self.remove(&labels, force),
+            AdminCommand::Restart { label } => self.restart(label),
+            AdminCommand::Repair => self.repair(),
+            AdminCommand::ClearData => {
+                let keys = self.store.len() as u64;
+                self.store.try_clear_data().map(|()| Response::Cleared(keys))
+            }
+        }
+    }
+
+    fn restart(&self, node: String) -> Result<Response, Error> {
+        let caught_up = self.store.restart(&node)?;
+        let id = self.store.topology().find(&node).map(|member| member.id);
+        let (records, mut notes) = match caught_up {
+            Ok(moved) => {
+                let received = moved.pairs.iter().filter(|((_, to), _)| Some(*to) == id);
+                (received.map(|(_, pair)| pair.keys).sum(), Vec::new())
+            }
+            Err(error) => (0, vec![error.to_string()]),
+        };
+        if id.is_some_and(|id| self.store.faults().is_returning(id)) {
+            notes.push(format!("{node} answers no reads until it has what it missed: repair gives it that, or heal"));
+        }
+        Ok(Response::Restarted(RestartReport { node, records, notes }))
+    }
+
+    /// Returns the keys on the nodes that are up. It takes O(keys).
+    fn stored_keys(&self) -> StoredKeys {
+        let mut stored = StoredKeys::default();
+        for (key, holders) in self.store.key_holders() {
+            stored.keys.push(key);
+            holders.into_iter().for_each(|holder| *stored.copies.entry(holder).or_default() += 1);
+        }
+        stored
+    }
+
+    /// Returns a node's state in one word. If several apply, it is the worst.
+    fn state(&self, node: NodeId) -> &'static str {
+        let (faults, topology) = (self.store.faults(), self.store.topology());
+        let failure = self.store.replica(node).and_then(|replica| replica.store().failure());
+        let record = topology.record();
+        let next = record.change.as_ref().map_or(&record.members, |(_, members)| members);
+        let is_in = |members: &[Member]| members.iter().any(|member| member.id == node);
+        match failure {
+            _ if faults.is_down(node) => "down",
+            Some(StorageError::DiskFull { .. }) => "read-only",
+            Some(_) => "stopped",
+            None if faults.is_returning(node) => "recovering",
+            None if !is_in(&record.members) => "joining",
+            None if !is_in(next) => "leaving",
+            None => "up",
+        }
+    }
+
+    fn is_down(&self, node: NodeId) -> bool {
+        self.store.faults().is_down(node)
+    }
+
+    /// Returns the name of a node that is a member, or is joining.
+    fn label(&self, node: NodeId) -> String {
+        self.store.topology().label(node).map_or_else(|| "a node that left".to_owned(), |label| label.to_string())
+    }
+
+    fn fault(&self, partition: &Partition) -> Fault {
+        let sides = partition.sides.iter().map(|side| side.iter().map(|node| self.label(*node)).collect());
+        Fault::Partition { sides: sides.collect(), is_one_way: partition.is_one_way }
     }
 }
 
-/// A request has its answer when it has been started: the store works on the caller's thread.
-impl Backend for StoreBackend<'_> {
+/// The store works on the caller's thread, so a request has its result as soon as it is started.
+impl Backend for StoreBackend {
     type Pending = Option<Result<BackendReply, Error>>;
 
     fn start(&mut self, request: BackendRequest<'_>) -> Result<Self::Pending, Error> {
-        let read = |report| BackendReply::Operation(cluster::OpReport::Read(report));
-        let written = |report| BackendReply::Operation(cluster::OpReport::Written(report));
+        self.clock = MonotonicClock::start();
         Ok(Some(match request {
-            BackendRequest::Get(key, options) => self.get(key, options).map(read),
-            BackendRequest::Put(key, value, options) => self.put(key, value, options).map(written),
-            BackendRequest::Delete(key, options) => self.delete(key, options).map(written),
-            BackendRequest::Admin(order) => {
-                let done = match order {
-                    AdminCommand::AddNode { label, weight, via } => self.add(label, weight, via.as_deref()),
-                    AdminCommand::RemoveNodes { labels, force } => self.remove(&labels, force),
-                    AdminCommand::Restart { label } => self.restart(label),
-                    AdminCommand::Repair => self.repair(),
-                    AdminCommand::ClearData => self.clear(),
-                };
-                done.map(BackendReply::Done)
-            }
+            BackendRequest::Get(key, options) => self.get(key, options),
+            BackendRequest::Put(key, value, options) => self.write(key, Some(value), options),
+            BackendRequest::Delete(key, options) => self.write(key, None, options),
+            BackendRequest::Admin(command) => self.admin(command).map(BackendReply::Done),
         }))
     }
 
@@ -132,7 +203,7 @@ impl Backend for StoreBackend<'_> {
         pending.take()
     }
 
-    /// Nobody can: the client that asked waits for the answer.
+    /// Nobody can interrupt a command, since its client waits for the reply.
     fn must_stop(&mut self) -> bool {
         false
     }
@@ -158,7 +229,14 @@ impl Backend for StoreBackend<'_> {
     }
 
     fn key_list(&mut self, node: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        self.list_keys(node)
+        let Some(label) = node else {
+            let mut keys: Vec<Vec<u8>> = self.store.key_holders().map(|(key, _)| key.bytes().to_vec()).collect();
+            keys.sort_unstable();
+            return Ok(keys);
+        };
+        let keys = self.store.keys_for_server(label)?;
+        let is_down = self.store.topology().find(label).is_some_and(|member| self.is_down(member.id));
+        if is_down { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(keys) }
     }
 
     fn key_count(&mut self) -> Result<u64, Error> {
@@ -166,8 +244,7 @@ impl Backend for StoreBackend<'_> {
     }
 
     fn nodes_not_asked(&mut self) -> Vec<String> {
-        let (topology, switches) = (self.store.topology(), self.store.faults());
-        let down = topology.nodes().into_iter().filter(|member| switches.is_down(member.id));
+        let down = self.store.topology().nodes().into_iter().filter(|member| self.is_down(member.id));
         down.map(|member| member.label.to_string()).collect()
     }
 
@@ -176,13 +253,19 @@ impl Backend for StoreBackend<'_> {
     }
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
-        Ok(StoreBackend::stats(self))
+        let topology = self.store.topology();
+        let report = |Member { id, label, vnodes }| {
+            let replica = self.store.replica(id).filter(|_| !self.is_down(id));
+            (id, NodeReport::of(label.to_string(), self.state(id), vnodes, replica.as_deref()))
+        };
+        let nodes = topology.nodes().into_iter().map(report);
+        Ok(StatsReport::of(nodes, &self.stored_keys(), topology.ring(), OperationCounts::default()))
     }
 
     fn status_reports(&mut self, _seen_by: Option<&str>) -> Result<Vec<StatusReport>, Error> {
-        let ring = self.ring_report();
+        let (ring, nodes) = (self.ring_report(), self.stats_report()?.nodes);
         let status = |node: NodeReport| StatusReport::of(self.store.host_id(&node.id), node, &ring);
-        Ok(self.stats().nodes.into_iter().map(status).collect())
+        Ok(nodes.into_iter().map(status).collect())
     }
 
     fn ring_report(&mut self) -> RingReport {
@@ -191,15 +274,28 @@ impl Backend for StoreBackend<'_> {
     }
 
     fn running_change(&mut self) -> Option<ChangeUnderWay> {
-        StoreBackend::change_under_way(self)
+        let (topology, percent) = (self.store.topology(), self.store.ring_change()?);
+        let record = topology.record();
+        let (_, next) = record.change.as_ref()?;
+        let labels = |these: &[Member], but: &[Member]| {
+            let named = these.iter().filter(|member| !but.contains(member)).map(|member| member.label.to_string());
+            named.collect::<Vec<_>>().join(", ")
+        };
+        let (joins, leave) = (labels(next, &record.members), labels(&record.members, next));
+        let what = match (joins.is_empty(), leave.contains(", ")) {
+            (false, _) => format!("{joins} joins"),
+            (true, false) => format!("{leave} leaves"),
+            (true, true) => format!("{leave} leave"),
+        };
+        Some(ChangeUnderWay { stage: stage_name(topology.stage()), percent, what })
     }
 
     fn addition_plan(&mut self, label: &str, weight: f64) -> Result<RingPlan, Error> {
-        self.plan_joining(label, weight).map_err(reword_for_plan)
+        self.plan(|topology| self.addition(topology, label, weight)).map_err(reword_for_plan)
     }
 
     fn removal_plan(&mut self, labels: &[String]) -> Result<RingPlan, Error> {
-        self.plan_leaving(labels).map_err(reword_for_plan)
+        self.plan(|topology| self.removal(topology, labels)).map_err(reword_for_plan)
     }
 
     fn kill_node(&mut self, node: String, _power_loss: bool) -> Result<Response, Error> {
@@ -209,30 +305,65 @@ impl Backend for StoreBackend<'_> {
 
     fn inject_fault(&mut self, fault: FaultCommand) -> Result<Response, CommandError> {
         Ok(match fault {
-            FaultCommand::Partition { sides, is_one_way } => self.partition(&sides, is_one_way)?,
-            FaultCommand::Heal { scope } => self.heal(scope),
-            other => unreachable!("it takes time, and was refused: {other:?}"),
+            FaultCommand::Partition { sides, is_one_way } => {
+                let fault = self.fault(&self.store.partition(&sides, is_one_way)?);
+                let mut bystanders = self.store.servers();
+                bystanders.retain(|label| !sides.iter().any(|side| side.contains(label)));
+                let now = self.store.now();
+                Response::Faulted(FaultReport { fault, is_on: true, bystanders, waited: 0, notes: Vec::new(), now })
+            }
+            FaultCommand::Heal { scope } => {
+                // Partitions are the only faults here.
+                let heals_network = matches!(scope, HealScope::Network | HealScope::All);
+                let (ended, error) = if heals_network { self.store.heal() } else { (Vec::new(), None) };
+                let down = if scope == HealScope::All { self.nodes_not_asked() } else { Vec::new() };
+                let down = down.iter().map(|label| format!("{label} is down: restart {label} brings it back"));
+                let notes = error.map(|error| error.to_string()).into_iter().chain(down).collect();
+                let ended = ended.iter().map(|partition| self.fault(partition)).collect();
+                Response::Healed(HealReport { ended, lost: Vec::new(), notes })
+            }
+            other => unreachable!("check_available rejects it: {other:?}"),
         })
     }
 }
 
-impl StoreBackend<'_> {
-    fn clear(&self) -> Result<Response, Error> {
-        let keys = self.store.len() as u64;
-        self.store.try_clear_data()?;
-        Ok(Response::Cleared(keys))
-    }
+fn trace_options(options: &RequestOptions) -> TraceOptions<'_> {
+    TraceOptions { level: options.level, via: options.via.as_deref() }
+}
 
-    /// The name of a node that is, or is about to be, a member.
-    fn label(&self, node: NodeId) -> String {
-        self.store.topology().label(node).map_or_else(|| "a node that left".to_owned(), |label| label.to_string())
-    }
-
-    /// Partitions are the network's; of the others there are none.
-    fn heal(&self, scope: HealScope) -> Response {
-        match scope {
-            HealScope::Network | HealScope::All => self.heal_network(scope),
-            HealScope::Disk | HealScope::Clock => self.healed(&[], Vec::new()),
+/// Rejects a command that the embedded store does not have, with a hint at what to do instead.
+fn check_available(name: &'static str, command: &Command) -> Result<(), CommandError> {
+    let needs_time = |command, instead| Err(CommandError::NeedsTime { command, instead });
+    let needs_terminal =
+        |instead| Err(CommandError::NotLive { command: name, of: "a cluster without delays", instead });
+    let plain_kill = "kill without it, or kvsim serve --realtime";
+    let instead = match command {
+        Command::History { .. } => return needs_terminal("the terminal has the lines that were typed"),
+        Command::Timing { .. } => return needs_terminal("redis-cli measures it: --latency"),
+        Command::Kill { power_loss: true, .. } => return needs_time("kill --power-loss", plain_kill),
+        Command::Fault(FaultCommand::KillAt { .. }) => return needs_time("kill --at", plain_kill),
+        Command::Fault(FaultCommand::Partition { .. } | FaultCommand::Heal { .. }) => return Ok(()),
+        Command::Status { seen_by: Some(_) } | Command::Members { .. } | Command::Leader => {
+            "nodes do not gossip or vote here: status and nodes say how they are, kvsim serve --realtime has it"
         }
-    }
+        Command::Fault(_) => "kvsim serve --realtime has it, here there are kill, restart and partition",
+        Command::Advance { .. }
+        | Command::Step { .. }
+        | Command::Clock
+        | Command::GoTo { .. }
+        | Command::Back { .. } => "these nodes run in real time: just wait",
+        Command::ExplainPut { .. } | Command::ExplainGet { .. } | Command::Events { .. } => {
+            "kvsim serve --realtime shows messages, here none are sent"
+        }
+        Command::Metrics => "stats has some figures, kvsim serve --realtime has all",
+        Command::Check { .. } => "repair compares the replicas, kvsim serve --realtime has check",
+        Command::Clients(_) => "connect as many as you like: redis-benchmark",
+        Command::Benchmark { .. } => "it measures clusters of its own: kvsim benchmark",
+        Command::Query(_) => crate::command::availability::INSTEAD_OF_QUERY,
+        Command::Demo { .. } => "simulated clusters have it: kvsim --demo",
+        Command::Lesson { .. } => "kvsim lesson lists them",
+        Command::Exit => "QUIT closes the connection, Ctrl-C ends the server",
+        _ => return Ok(()),
+    };
+    needs_time(name, instead)
 }

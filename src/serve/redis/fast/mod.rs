@@ -1,265 +1,230 @@
-//! The engine of `--fast`: the embedded store, without delays. All jobs of a turn are done in the turn.
+//! The engine of `--fast`: the embedded store, without delays. It finishes the jobs of a turn within that turn.
 //!
-//! What is read is read once for all of the turn's jobs, then they run one after the other on what was read and on what the
-//! ones before them wrote, then all is written: each log that is touched is committed once. Nobody else writes the keys
-//! meanwhile. Many reads are shared out among [`ReaderPool`]. A command on the whole store divides the turn: what came before it
-//! is written first. So does a `WATCH` behind writes, whose versions it has to see. A transaction with a command on the
-//! whole store is done step by step.
+//! The jobs form one [`JobBatch`]: their keys are read once, by a [`ReaderPool`], and each log is committed once for all their
+//! writes. Nobody else writes meanwhile. A command on the whole store ends the batch, because it has to see the earlier writes.
+//! So does `WATCH`, which needs their versions. A transaction with a command on the whole store runs step by step.
 //!
-//! A line of the prompt is carried out on a thread of its own, for a node takes its time to come or go; in a transaction it is
-//! one of the steps, and everybody waits.
+//! A `KVSIM` line runs on a thread of its own, because adding or removing a node takes long. In a transaction it is one of the
+//! steps, and all clients wait.
 
 mod admin;
-mod questions;
 mod readers;
 
+use std::collections::BTreeSet;
 use std::mem::take;
 use std::num::NonZero;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
-use std::time::Duration;
 
+use bytes::Bytes;
+
+use self::admin::StoreBackend;
+use self::readers::ReaderPool;
 use super::batch::JobBatch;
-use super::commands::StoreCall;
-use super::engine::{
-    EngineStats, FORGOTTEN, HttpCall, Job, JobKind, JobReply, MAX_COUNTED, RedisCall, RedisEngine, ReplyTo, TxStep,
-    count_keys, has_only, synced,
-};
-use super::error::ServeError;
-use super::keyspace::{Keyspace, stored_keys};
-use super::prompt;
-use super::watched_keys::WatchedKeys;
-use crate::command::ParsedCommand;
-use crate::embedded::{BatchWrite, KeyValueStore};
+use super::commands::{OK, StoreCall};
+use super::engine::{self, EngineStats, HttpCall, Job, JobKind, MAX_COUNTED, RedisCall, RedisEngine, ReplyTo, TxStep};
+use super::watched_keys::{KeyWatch, WatchedKeys};
+use super::{keyspace, prompt};
+use crate::embedded::{BatchWrite, KeyValueStore, QuorumAcks};
 use crate::error::Error;
-use crate::types::{Key, Time, Token};
+use crate::serve::service::{FoundValue, QuorumInfo, WriteResult};
+use crate::types::{Entry, Key, Time};
 use crate::wire::resp::Resp;
-use readers::ReaderPool;
 
-/// See the module's page.
-pub(super) struct FastEngine {
+/// Runs jobs on the embedded store.
+pub struct FastEngine {
     store: KeyValueStore,
-    jobs: Vec<Job>,
-    questions: Vec<HttpCall>,
-    stretch: JobBatch,
+    batch: JobBatch,
     watched_keys: WatchedKeys,
     readers: ReaderPool,
-    /// Lines of the prompt that are being carried out.
-    lines: usize,
-    /// What came of them.
-    told: (Sender<LineReply>, Receiver<LineReply>),
+    /// The number of `KVSIM` lines that run on threads.
+    running_lines: usize,
+    /// The channel for their replies.
+    line_replies: (Sender<LineReply>, Receiver<LineReply>),
     wake: Arc<dyn Fn() + Send + Sync>,
 }
 
-/// The answer to a line of the prompt.
 type LineReply = (ReplyTo, Resp);
 
 impl FastEngine {
-    /// On a store that is open. `wake` is called when there is work though nobody has asked.
-    pub(super) fn new(store: KeyValueStore, max_value: usize, wake: impl Fn() + Send + Sync + 'static) -> FastEngine {
+    /// Returns an engine on `store`. It calls `wake` when a reply becomes ready outside of a turn.
+    pub fn new(store: KeyValueStore, max_value: usize, wake: impl Fn() + Send + Sync + 'static) -> FastEngine {
         let watched_keys = WatchedKeys::default();
-        FastEngine {
-            store,
-            jobs: Vec::new(),
-            questions: Vec::new(),
-            stretch: JobBatch::new(max_value, watched_keys.clone()),
-            watched_keys,
-            readers: ReaderPool::new(thread::available_parallelism().map_or(1, NonZero::get).min(MAX_READERS)),
-            lines: 0,
-            told: channel(),
-            wake: Arc::new(wake),
-        }
+        let batch = JobBatch::new(max_value, watched_keys.clone());
+        let readers = ReaderPool::new(thread::available_parallelism().map_or(1, NonZero::get).min(MAX_READERS));
+        let wake = Arc::new(wake);
+        FastEngine { store, batch, watched_keys, readers, running_lines: 0, line_replies: channel(), wake }
     }
 
-    /// Jobs of which some divide the turn.
-    fn run_divided(&mut self, jobs: Vec<Job>, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
-        let mut together = Vec::new();
-        for job in jobs {
-            if divides(&job) {
-                self.run(take(&mut together), answer);
-            }
-            if let JobKind::One(RedisCall { store: Some(StoreCall::Prompt { line }), .. }) = &job.work {
-                if let Err(refused) = self.begin_line(job.ticket, line.to_vec()) {
-                    answer(job.ticket, JobReply::Reply(Resp::Error(in_redis_words(&refused))));
-                }
-            } else if job.has_store_call() {
-                let answered = self.run_alone(job.ticket, job.work);
-                answer(job.ticket, JobReply::Reply(answered));
-            } else {
-                together.push(job);
-            }
-        }
-        self.run(together, answer);
-    }
-
-    fn run(&mut self, jobs: Vec<Job>, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
+    fn run_batch(&mut self, jobs: Vec<Job>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
         if jobs.is_empty() {
             return;
         }
         let now = self.store.now();
-        let stretch = &mut self.stretch;
-        let keys = stretch.begin(jobs, now, now);
-        let turn = self.store.batch();
-        self.readers.read(&turn, keys, |key, read| stretch.note(key, read.map_err(|error| in_redis_words(&error))));
-        let writes = stretch.run().iter().map(|write| BatchWrite {
-            key: write.key.clone(),
-            value: write.value.clone(),
-            expires: write.expires,
+        let keys = self.batch.begin(jobs, now, now);
+        let access = self.store.batch();
+        self.readers.read(&access, keys, |key, fetched| self.batch.keys.load(key, fetched));
+        let writes = self.batch.run().iter();
+        let writes = writes.map(|it| BatchWrite { key: it.key.clone(), value: it.value.clone(), expires: it.expires });
+        // Persist before replying: `write` returns after the commits.
+        let results = if writes.len() > 0 { access.write(writes) } else { Vec::new() };
+        drop(access);
+        self.batch.finish(results, reply);
+    }
+
+    /// Runs a job on keys as a batch of its own.
+    fn run_on_keys(&mut self, kind: JobKind) -> Resp {
+        let mut result = Resp::Nil;
+        self.run_batch(vec![Job { reply_to: ReplyTo::default(), kind }], &mut |_, reply| result = reply);
+        result
+    }
+
+    /// Runs a transaction that has a command on the whole store, one step after the other.
+    fn run_steps(&mut self, watched: Vec<KeyWatch>, steps: Vec<TxStep>) -> Resp {
+        let checked = self.run_on_keys(JobKind::Transaction { watched, steps: Vec::new() });
+        let Resp::Array(_) = checked else { return checked };
+        let replies = steps.into_iter().map(|step| match step {
+            TxStep::Ready(reply) => reply,
+            TxStep::Call(call) => self.run_call(call),
         });
-        // Persist before replying: all of the turn's answers wait for its commits.
-        let written = if writes.len() > 0 { turn.write(writes) } else { Vec::new() };
-        for (nth, result) in written.iter().enumerate() {
-            if let Err(error) = result {
-                stretch.fail(nth, &in_redis_words(error));
-            }
-        }
-        drop(turn);
-        stretch.end(answer);
+        Resp::Array(replies.collect())
     }
 
-    /// A command on the whole store, or a transaction that has one.
-    fn run_alone(&mut self, ticket: ReplyTo, work: JobKind) -> Resp {
-        match work {
-            JobKind::One(RedisCall { store: Some(call), database, .. }) => self.perform(ticket, &call, database),
-            JobKind::Transaction { watched, steps } => {
-                match self.run_one(ticket, JobKind::Transaction { watched, steps: Vec::new() }) {
-                    JobReply::Reply(Resp::Array(_)) | JobReply::Watched(_) => {}
-                    JobReply::Reply(called_off) => return called_off,
-                }
-                let replies = steps.into_iter().map(|step| match step {
-                    TxStep::Ready(reply) => reply,
-                    TxStep::Call(call) => self.run_alone(ticket, JobKind::One(call)),
-                });
-                Resp::Array(replies.collect())
+    fn run_call(&mut self, mut call: RedisCall) -> Resp {
+        let pager = |from, limit| self.store.page(from, limit);
+        // These counts include the nodes that are down.
+        let is_only_database = |database| engine::is_only_database(database, &self.store.sizes().held, 0, 0);
+        match call.store.take() {
+            None => self.run_on_keys(JobKind::One(call)),
+            Some(StoreCall::Query(query)) => query.answer(&pager, call.database),
+            Some(StoreCall::FlushDatabase) if !is_only_database(call.database) => {
+                let delete = RedisCall::delete_all(keyspace::all_keys(&pager, call.database));
+                self.run_on_keys(JobKind::One(delete))
             }
-            other => match self.run_one(ticket, other) {
-                JobReply::Reply(reply) => reply,
-                JobReply::Watched(_) => Resp::Nil,
-            },
+            Some(StoreCall::FlushAll | StoreCall::FlushDatabase) => {
+                self.store.try_clear_data().map_or_else(|error| Resp::Error(error.to_string()), |()| OK)
+            }
+            Some(StoreCall::Prompt(line)) => run_line(self.backend(), &line),
+            Some(StoreCall::Invalid(error)) => Resp::Error(error),
         }
     }
 
-    fn begin_line(&mut self, ticket: ReplyTo, line: Vec<u8>) -> Result<(), Error> {
-        if self.lines >= MAX_LINES {
-            return Err(Error::Busy { in_flight: self.lines });
-        }
-        let (store, watched_keys) = (self.store.clone(), self.watched_keys.clone());
-        let (tell, wake) = (self.told.0.clone(), Arc::clone(&self.wake));
-        let thread = thread::Builder::new().name("operator".to_owned()).spawn(move || {
-            // Nobody listens any more where the endpoint has ended.
-            let _ = tell.send((ticket, carry_out(&store, &watched_keys, &line)));
+    /// Starts a thread for a `KVSIM` line. Returns false if there are too many.
+    fn spawn_line(&mut self, reply_to: ReplyTo, line: Bytes) -> bool {
+        let (backend, replies, wake) = (self.backend(), self.line_replies.0.clone(), Arc::clone(&self.wake));
+        let run = move || {
+            // This fails only if the server has ended.
+            _ = replies.send((reply_to, run_line(backend, &line)));
             wake();
-        });
-        thread.map_err(|_| Error::Busy { in_flight: self.lines })?;
-        self.lines += 1;
-        Ok(())
+        };
+        let thread = thread::Builder::new().name("operator".to_owned());
+        let is_started = self.running_lines < MAX_LINES && thread.spawn(run).is_ok();
+        self.running_lines += usize::from(is_started);
+        is_started
     }
 
-    fn run_one(&mut self, ticket: ReplyTo, work: JobKind) -> JobReply {
-        let mut answered = JobReply::Reply(Resp::Nil);
-        self.run(vec![Job { ticket, work }], &mut |_, answer| answered = answer);
-        answered
+    fn backend(&self) -> StoreBackend {
+        StoreBackend::new(self.store.clone(), self.watched_keys.clone())
     }
 
-    fn perform(&mut self, ticket: ReplyTo, call: &StoreCall, database: u8) -> Resp {
-        match call {
-            StoreCall::Look(look) => look.answer(self, database),
-            // The nodes that are down are looked at too.
-            StoreCall::FlushDatabase if !has_only(database, &self.store.sizes().held, 0, 0) => {
-                let keys = stored_keys(self, database);
-                self.run_alone(ticket, JobKind::One(RedisCall::delete_all(&keys)))
+    /// Answers HTTP calls. Their reads and writes are batched like those of commands.
+    fn answer_http(&mut self, calls: Vec<HttpCall>) {
+        let (mut keys, mut read_replies, mut writes, mut write_replies) = (vec![], vec![], vec![], vec![]);
+        let now = self.store.now();
+        for call in calls {
+            match call {
+                HttpCall::Read { key, reply } => {
+                    keys.push(key);
+                    read_replies.push(reply);
+                }
+                HttpCall::Write { key, value, ttl, reply } => {
+                    writes.push(BatchWrite { key, value, expires: ttl.map(|ttl| now.plus(ttl)) });
+                    write_replies.push(reply);
+                }
+                HttpCall::List { after, limit, reply } => _ = reply.send(self.store.list(after.as_ref(), limit)),
+                HttpCall::Snapshot { reply } => _ = reply.send(self.backend().state_events()),
+                HttpCall::Execute { statement, reply } => {
+                    // If there is no thread for it, `reply` is dropped, as when the server ends.
+                    let mut backend = self.backend();
+                    _ = thread::Builder::new().spawn(move || _ = reply.send(backend.run(statement)));
+                }
             }
-            StoreCall::FlushAll | StoreCall::FlushDatabase => match self.store.try_clear_data() {
-                Ok(()) => Resp::Simple("OK"),
-                Err(error) => Resp::Error(in_redis_words(&error)),
-            },
-            StoreCall::Prompt { line } => carry_out(&self.store, &self.watched_keys, line),
-            StoreCall::Refused(error) => Resp::Error(error.clone()),
         }
-    }
-}
-
-impl Keyspace for FastEngine {
-    fn page(&mut self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
-        self.store.page(from, limit)
+        let access = self.store.batch();
+        let visible = |entry: Option<Entry>| {
+            let entry = entry?;
+            Some(FoundValue { value: entry.visible(now)?.clone(), version: entry.version, expires: entry.expires })
+        };
+        let quorum = |QuorumAcks { replicas, acks, needed }| QuorumInfo { replicas, acks, needed: needed as u8 };
+        for (result, reply) in access.read_with_acks(&keys).into_iter().zip(read_replies) {
+            _ = reply.send(result.map(|(entry, acks)| (visible(entry), quorum(acks))));
+        }
+        let deletes: Vec<Key> = writes.iter().filter(|it| it.value.is_none()).map(|it| it.key.clone()).collect();
+        let found = access.read_with_acks(&deletes).into_iter().zip(deletes);
+        let found: BTreeSet<Key> = found.filter_map(|(read, key)| visible(read.ok()?.0).map(|_| key)).collect();
+        let existed: Vec<bool> = writes.iter().map(|write| found.contains(&write.key)).collect();
+        // Deleting a key that is absent is no change. Any other delete changes the version.
+        self.watched_keys.note_writes(writes.iter().filter(|write| write.value.is_some()).map(|write| &write.key));
+        // Persist before replying: `write_with_acks` returns after the commits.
+        for ((result, existed), reply) in access.write_with_acks(writes).into_iter().zip(existed).zip(write_replies) {
+            _ = reply.send(result.map(|(version, acks)| (WriteResult { version, existed }, quorum(acks))));
+        }
     }
 }
 
 impl RedisEngine for FastEngine {
-    fn begin(&mut self, job: Job) {
-        self.jobs.push(job);
-    }
-
-    fn ask(&mut self, question: HttpCall) {
-        self.questions.push(question);
-    }
-
-    /// Whatever was begun is brought to its end.
-    fn forget(&mut self, _client: u64) {}
-
-    fn work(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
-        while let Ok((ticket, reply)) = self.told.1.try_recv() {
-            self.lines -= 1;
-            answer(ticket, JobReply::Reply(reply));
+    fn work(&mut self, jobs: Vec<Job>, calls: Vec<HttpCall>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
+        for (reply_to, result) in self.line_replies.1.try_iter() {
+            self.running_lines -= 1;
+            reply(reply_to, result);
         }
-        self.answer_questions();
-        let jobs = take(&mut self.jobs);
-        if jobs.iter().any(divides) {
-            self.run_divided(jobs, answer);
-        } else {
-            self.run(jobs, answer);
+        if !calls.is_empty() {
+            self.answer_http(calls);
         }
+        let ends_batch = |kind: &JobKind| matches!(kind, JobKind::Watch { .. }) || kind.has_store_call();
+        if !jobs.iter().any(|job| ends_batch(&job.kind)) {
+            return self.run_batch(jobs, reply);
+        }
+        let mut batch = Vec::new();
+        for Job { reply_to, kind } in jobs {
+            if ends_batch(&kind) {
+                self.run_batch(take(&mut batch), reply);
+            }
+            let is_alone = kind.has_store_call();
+            match kind {
+                JobKind::One(RedisCall { store: Some(StoreCall::Prompt(line)), .. }) => {
+                    if !self.spawn_line(reply_to, line) {
+                        reply(reply_to, Resp::Error(Error::Busy { in_flight: self.running_lines }.to_string()));
+                    }
+                }
+                JobKind::One(call) if is_alone => reply(reply_to, self.run_call(call)),
+                JobKind::Transaction { watched, steps } if is_alone => reply(reply_to, self.run_steps(watched, steps)),
+                kind => batch.push(Job { reply_to, kind }),
+            }
+        }
+        self.run_batch(batch, reply);
     }
 
-    fn idles(&mut self) -> Option<Duration> {
-        None
+    fn stats(&self) -> EngineStats {
+        let (sizes, first) = (self.store.sizes(), self.store.list(None, MAX_COUNTED));
+        let (nodes, nodes_up, copies) = (sizes.nodes, sizes.up, sizes.copies);
+        let (log_bytes, is_on_disk) = (sizes.log_bytes, sizes.is_on_disk);
+        let databases = engine::count_keys(first, &sizes.served, copies, nodes, nodes_up);
+        EngineStats { mode: "fast", nodes, nodes_up, copies, databases, log_bytes, is_on_disk, lag: Time(0) }
     }
 
-    fn facts(&self) -> EngineStats {
-        let sizes = self.store.sizes();
-        let first = self.store.list(None, MAX_COUNTED);
-        EngineStats {
-            mode: "fast",
-            nodes: sizes.nodes,
-            nodes_up: sizes.up,
-            copies: sizes.copies,
-            databases: count_keys(first, &sizes.served, sizes.copies, sizes.nodes, sizes.up),
-            log_bytes: sizes.log_bytes,
-            is_on_disk: sizes.is_on_disk,
-            behind: Time(0),
-        }
-    }
-
-    fn end(self: Box<Self>) -> Result<String, ServeError> {
-        if !self.store.sizes().is_on_disk {
-            return Ok(FORGOTTEN.to_owned());
-        }
-        self.store.sync().map_err(Error::from)?;
-        Ok(synced(self.store.server_count()))
+    fn shut_down(self: Box<Self>) -> Result<Option<usize>, Error> {
+        let synced = self.store.sizes().is_on_disk.then(|| self.store.sync()).transpose()?;
+        Ok(synced.map(|()| self.store.server_count()))
     }
 }
 
-/// Carries out a line of the prompt.
-fn carry_out(store: &KeyValueStore, watched_keys: &WatchedKeys, line: &[u8]) -> Resp {
-    let each = prompt::statements(line).into_iter().map(|statement| {
-        let ParsedCommand { spec, command, .. } = statement?;
-        admin::perform(store, watched_keys, spec.name, command)
-    });
-    prompt::reply(each.collect())
+fn run_line(mut backend: StoreBackend, line: &[u8]) -> Resp {
+    prompt::reply(&prompt::statements(line).into_iter().map(|statement| backend.run(statement?)).collect::<Vec<_>>())
 }
 
-/// Whether what came before has to be written before this is run.
-fn divides(job: &Job) -> bool {
-    matches!(job.work, JobKind::Watch(_)) || job.has_store_call()
-}
-
-/// An error of the cluster, its code first.
-fn in_redis_words(error: &Error) -> String {
-    error.to_string()
-}
-
-/// Threads that read: more do not find work, unless there are many more nodes than is usual here.
+/// The most threads that read. More would find work only with unusually many nodes.
 const MAX_READERS: usize = 8;
-/// Lines of the prompt at once, each of which has a thread: more than operators type.
+/// The most `KVSIM` lines that run at once, each on its own thread.
 const MAX_LINES: usize = 64;

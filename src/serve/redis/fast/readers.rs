@@ -1,11 +1,11 @@
-//! Who reads what a turn asks for: many keys are shared out among threads, one a core.
+//! Spreads the reads of a batch over threads, one for each core.
 //!
-//! A key's first replica gives its value, and that value goes through the replica's cache and out of its log. So the keys of
-//! one first replica are all read by the same thread: two that use the same cache and the same file wait for each other's
-//! memory longer than they help each other.
+//! A key's value comes from its first replica, through that replica's cache and log. So all keys with the same first replica go
+//! to one thread: two threads on one cache and one file would contend for memory more than they help each other.
 //!
-//! Caveats: more threads than nodes have nothing to do. Where a first replica is down, another one is asked by more than
-//! one thread, which is slower and as right.
+//! # Caveats
+//! Threads beyond the number of nodes stay idle. If a first replica is down, several threads may ask the same other one, which
+//! is slower but correct.
 
 use std::cmp::Reverse;
 
@@ -18,16 +18,15 @@ use crate::types::{Entry, Key};
 #[cfg(test)]
 mod tests;
 
-/// See the module's page.
-pub(super) struct ReaderPool {
-    /// The threads beside the caller's own, if there are any.
+/// The threads that read.
+pub struct ReaderPool {
+    /// The threads besides the caller's, if there are any.
     others: Option<ThreadPool>,
 }
 
-/// What came of a read.
 type KeyRead = Result<Option<Entry>, Error>;
 
-/// What one thread reads.
+/// The keys that one thread reads, and the results.
 #[derive(Default)]
 struct ReaderShare {
     keys: Vec<Key>,
@@ -35,50 +34,45 @@ struct ReaderShare {
 }
 
 impl ReaderPool {
-    /// The caller's thread and as many others as make `threads`; fewer if the system has none to give.
-    pub(super) fn new(threads: usize) -> ReaderPool {
+    /// Returns a pool of `threads`, counting the caller's. If the system refuses threads, the caller reads alone.
+    pub fn new(threads: usize) -> ReaderPool {
         let others = threads.saturating_sub(1);
         let named = ThreadPoolBuilder::new().num_threads(others).thread_name(|nth| format!("reader{nth}"));
         ReaderPool { others: if others > 0 { named.build().ok() } else { None } }
     }
 
-    /// Reads each key, and tells `note` what came of it. In which order the keys come is not said.
-    pub(super) fn read(&self, turn: &ExclusiveBatch<'_>, keys: Vec<Key>, mut note: impl FnMut(&Key, KeyRead)) {
-        let mut shares = self.share_out(turn, keys);
+    /// Reads each key, and passes the results to `load` in any order.
+    pub fn read(&self, batch: &ExclusiveBatch<'_>, keys: Vec<Key>, mut load: impl FnMut(&Key, KeyRead)) {
+        let mut shares = self.share_out(batch, keys);
+        let read = |share: &mut ReaderShare| share.reads = batch.read(&share.keys);
         match (&self.others, &mut shares[..]) {
             (Some(others), [own, rest @ ..]) if !rest.is_empty() => others.in_place_scope(|scope| {
-                rest.iter_mut().for_each(|share| scope.spawn(|_| share.read(turn)));
-                own.read(turn);
+                rest.iter_mut().for_each(|share| scope.spawn(|_| read(share)));
+                read(own);
             }),
-            (_, shares) => shares.iter_mut().for_each(|share| share.read(turn)),
+            (_, shares) => shares.iter_mut().for_each(read),
         }
         for ReaderShare { keys, reads } in shares {
-            keys.iter().zip(reads).for_each(|(key, read)| note(key, read));
+            keys.iter().zip(reads).for_each(|(key, read)| load(key, read));
         }
     }
 
-    fn share_out(&self, turn: &ExclusiveBatch<'_>, keys: Vec<Key>) -> Vec<ReaderShare> {
+    fn share_out(&self, batch: &ExclusiveBatch<'_>, keys: Vec<Key>) -> Vec<ReaderShare> {
         let threads = 1 + self.others.as_ref().map_or(0, ThreadPool::current_num_threads);
-        let count = threads.min(keys.len() / LEAST_SHARE);
+        let count = threads.min(keys.len() / MIN_SHARE);
         if count <= 1 {
             return vec![ReaderShare { keys, reads: Vec::new() }];
         }
         let mut shares: Vec<ReaderShare> = (0..count).map(|_| ReaderShare::default()).collect();
         for key in keys {
-            let node = turn.first_replica(&key).map_or(0, |node| node.0 as usize);
+            let node = batch.first_replica(&key).map_or(0, |node| node.0 as usize);
             shares[node % count].keys.push(key);
         }
-        // The first is the caller's, who need not wake up before.
+        // The largest share is the caller's, since that thread is awake already.
         shares.sort_by_key(|share| Reverse(share.keys.len()));
         shares
     }
 }
 
-impl ReaderShare {
-    fn read(&mut self, turn: &ExclusiveBatch<'_>) {
-        self.reads = turn.read(&self.keys);
-    }
-}
-
-/// Keys that are worth another thread: they take it some times as long to read as it takes to wake up.
-const LEAST_SHARE: usize = 64;
+/// The fewest keys for another thread. Reading them takes several times as long as waking it.
+const MIN_SHARE: usize = 64;

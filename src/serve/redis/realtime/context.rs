@@ -1,6 +1,6 @@
-//! What jobs share, and what they wait for: locks, answers of the cluster, and whatever else comes about in it.
+//! The things that a task can wait for: locks, the results of operations, and conditions of the cluster.
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -13,175 +13,148 @@ use crate::serve::redis::watched_keys::WatchedKeys;
 use crate::types::{Key, Time, Value};
 
 /// An operation on the cluster.
-#[derive(Debug)]
-pub(super) enum KeyOp {
+pub enum KeyOp {
     Read(Key),
-    /// Writes a value, or nothing for a delete, which expires then.
+    /// Writes a value with its expiry time, or a tombstone.
     Write(Key, Option<Value>, Option<Time>),
-    /// Reads before it deletes, to tell whether there was a value.
+    /// Deletes a key, and reads it first to report if it had a value.
     Delete(Key),
 }
 
-/// The cluster, and who waits for what.
-pub(super) struct Reactor {
-    pub(super) cluster: Cluster,
-    /// Microseconds since 1970.
-    pub(super) unix: Time,
-    pub(super) locks: LockTable,
-    /// How many locks a job still waits for.
+/// The state that all tasks share.
+pub struct Reactor {
+    pub cluster: Cluster,
+    /// The present time in microseconds since 1970.
+    pub unix: Time,
+    pub max_value: usize,
+    pub watched_keys: WatchedKeys,
+    pub waits: WaitLists,
+}
+
+/// The tasks, by what they wait for. A task is known by its ID.
+#[derive(Default)]
+pub struct WaitLists {
+    pub locks: LockTable,
+    /// The number of locks or results that each blocked task still needs.
     missing: BTreeMap<u64, usize>,
-    waiting: VecDeque<(AnswerSlot, KeyOp)>,
-    begun: BTreeMap<OperationId, AnswerSlot>,
-    /// Jobs that can go on.
-    pub(super) ready: VecDeque<u64>,
-    /// Jobs that look at the cluster in every turn, in the order in which they came.
-    pub(super) looking: BTreeSet<u64>,
+    /// The operations that have not been started, oldest first.
+    pub queued: VecDeque<(ResultSlot, KeyOp)>,
+    pub running: BTreeMap<OperationId, ResultSlot>,
+    results: BTreeMap<ResultSlot, Result<OpReport, Error>>,
+    /// The tasks that can continue.
+    pub ready: VecDeque<u64>,
+    /// The tasks that check a condition in every turn.
+    pub polling: BTreeSet<u64>,
+    /// The tasks whose client has disconnected.
+    pub cancelled: BTreeSet<u64>,
 }
 
-/// The answers to operations that were begun together, as far as they are there.
-type Answers = Vec<Option<Result<OpReport, Error>>>;
-
-/// Where the answer to an operation goes.
-struct AnswerSlot {
-    job: u64,
-    nth: usize,
-    answers: Rc<RefCell<Answers>>,
-}
+/// A task's ID, and the index of an operation among those that the task started together.
+type ResultSlot = (u64, usize);
 
 impl Reactor {
-    pub(super) fn new(cluster: Cluster) -> Reactor {
-        Reactor {
-            cluster,
-            unix: Time(0),
-            locks: LockTable::default(),
-            missing: BTreeMap::new(),
-            waiting: VecDeque::new(),
-            begun: BTreeMap::new(),
-            ready: VecDeque::new(),
-            looking: BTreeSet::new(),
-        }
-    }
-
-    /// Begins operations, as many as there may be at once. The others wait in the order in which they were wanted.
-    pub(super) fn begin_operations(&mut self) {
-        while self.begun.len() < MAX_AT_ONCE
-            && let Some((slot, operation)) = self.waiting.pop_front()
+    /// Starts queued operations, as long as fewer than [`MAX_RUNNING`] run.
+    pub fn start_operations(&mut self) {
+        let options = RequestOptions::default();
+        while self.waits.running.len() < MAX_RUNNING
+            && let Some((slot, operation)) = self.waits.queued.pop_front()
         {
-            match operation.start(&mut self.cluster) {
-                Ok(id) => drop(self.begun.insert(id, slot)),
-                Err(error) => self.deliver(slot, Err(error)),
+            let started = match operation {
+                KeyOp::Read(key) => self.cluster.start_get(key.bytes(), &options),
+                KeyOp::Write(key, value, expires) => self.cluster.start_put_until(&key, value.as_ref(), expires),
+                KeyOp::Delete(key) => self.cluster.start_delete(key.bytes(), &options),
+            };
+            match started {
+                Ok(id) => _ = self.waits.running.insert(id, slot),
+                Err(error) => self.waits.deliver(slot, Err(error)),
             }
         }
     }
 
-    /// Hands on what the cluster has answered since this was last called.
-    pub(super) fn deliver_answers(&mut self) {
-        for (id, answer) in self.cluster.take_answers(|id| self.begun.contains_key(&id)) {
-            if let Some(slot) = self.begun.remove(&id) {
-                self.deliver(slot, answer);
+    /// Passes the results of finished operations to their tasks.
+    pub fn collect_results(&mut self) {
+        for (id, result) in self.cluster.take_answers(|id| self.waits.running.contains_key(&id)) {
+            if let Some(slot) = self.waits.running.remove(&id) {
+                self.waits.deliver(slot, result);
             }
         }
     }
-
-    fn deliver(&mut self, AnswerSlot { job, nth, answers }: AnswerSlot, answer: Result<OpReport, Error>) {
-        let mut answers = answers.borrow_mut();
-        if let Some(place) = answers.get_mut(nth) {
-            *place = Some(answer);
-        }
-        if answers.iter().all(Option::is_some) {
-            self.ready.push_back(job);
-        }
-    }
-
-    /// Operations at the cluster, and those that wait.
-    #[cfg(test)]
-    pub(super) fn operations(&self) -> (usize, usize) {
-        (self.begun.len(), self.waiting.len())
-    }
 }
 
-impl KeyOp {
-    fn start(self, cluster: &mut Cluster) -> Result<OperationId, Error> {
-        let usual = RequestOptions::default();
-        match self {
-            KeyOp::Read(key) => cluster.start_get(key.bytes(), &usual),
-            KeyOp::Write(key, value, expires) => cluster.start_put_until(&key, value.as_ref(), expires),
-            KeyOp::Delete(key) => cluster.start_delete(key.bytes(), &usual),
+impl WaitLists {
+    fn deliver(&mut self, slot @ (task, _): ResultSlot, result: Result<OpReport, Error>) {
+        self.results.insert(slot, result);
+        self.count_down(task);
+    }
+
+    /// Notes that a task has got one thing that it waits for, and makes it ready if that was the last.
+    fn count_down(&mut self, task: u64) {
+        match self.missing.get_mut(&task) {
+            Some(missing @ 2..) => *missing -= 1,
+            _ => self.ready.extend(self.missing.remove(&task).map(|_| task)),
         }
     }
 }
 
-/// A job's way to the cluster. Nothing is borrowed while it waits.
-pub(super) struct TaskContext {
-    pub(super) job: u64,
-    pub(super) shared: Rc<RefCell<Reactor>>,
-    pub(super) max_value: usize,
-    pub(super) watched_keys: WatchedKeys,
-    /// Whether nobody hears the answer any more.
-    pub(super) is_forgotten: Rc<Cell<bool>>,
+/// A task's access to the reactor. A task must not hold a borrow of the reactor while it waits.
+pub struct TaskContext {
+    pub id: u64,
+    pub reactor: Rc<RefCell<Reactor>>,
 }
 
 impl TaskContext {
-    pub(super) fn shared(&self) -> RefMut<'_, Reactor> {
-        self.shared.borrow_mut()
+    pub fn reactor(&self) -> RefMut<'_, Reactor> {
+        self.reactor.borrow_mut()
     }
 
-    /// Waits until the job has all of these to itself, as far as it wants.
-    pub(super) async fn lock(&self, wants: Vec<LockRequest>) -> LockGuard {
-        {
-            let mut shared = self.shared();
-            let missing = shared.locks.take(self.job, &wants);
-            if missing > 0 {
-                shared.missing.insert(self.job, missing);
-            }
-        }
-        poll_fn(|_| if self.shared().missing.contains_key(&self.job) { Poll::Pending } else { Poll::Ready(()) }).await;
-        LockGuard { wants, shared: Rc::clone(&self.shared) }
+    /// Returns true if the task's client has disconnected.
+    pub fn is_cancelled(&self) -> bool {
+        self.reactor().waits.cancelled.contains(&self.id)
     }
 
-    /// Has operations done at once, and waits for all answers.
-    pub(super) async fn perform(&self, operations: Vec<KeyOp>) -> Vec<Result<OpReport, Error>> {
-        let answers = Rc::new(RefCell::new(operations.iter().map(|_| None).collect::<Answers>()));
-        let slots = operations.into_iter().enumerate().map(|(nth, operation)| {
-            let slot = AnswerSlot { job: self.job, nth, answers: Rc::clone(&answers) };
-            (slot, operation)
-        });
-        self.shared().waiting.extend(slots);
-        poll_fn(|_| {
-            let is_done = answers.borrow().iter().all(Option::is_some);
-            if is_done { Poll::Ready(answers.take().into_iter().flatten().collect()) } else { Poll::Pending }
-        })
-        .await
+    /// Waits until the task holds all of these locks.
+    pub async fn lock(&self, requests: Vec<LockRequest>) -> LockGuard<'_> {
+        let missing = self.reactor().waits.locks.acquire(self.id, &requests);
+        self.wait_for(missing).await;
+        LockGuard { requests, context: self }
     }
 
-    /// Waits until something has come about in the cluster.
-    pub(super) async fn until<T>(&self, mut look: impl FnMut(&mut Cluster) -> Option<T>) -> T {
-        self.shared().looking.insert(self.job);
-        let found = poll_fn(|_| look(&mut self.shared().cluster).map_or(Poll::Pending, Poll::Ready)).await;
-        self.shared().looking.remove(&self.job);
-        found
+    /// Runs operations concurrently, and returns their results in order.
+    pub async fn perform(&self, operations: Vec<KeyOp>) -> Vec<Result<OpReport, Error>> {
+        let slots = (0..operations.len()).map(|index| (self.id, index));
+        self.reactor().waits.queued.extend(slots.clone().zip(operations));
+        self.wait_for(slots.len()).await;
+        slots.filter_map(|slot| self.reactor().waits.results.remove(&slot)).collect()
+    }
+
+    /// Waits until `count` locks or results have been given to the task.
+    async fn wait_for(&self, count: usize) {
+        self.reactor().waits.missing.extend((count > 0).then_some((self.id, count)));
+        let is_blocked = || self.reactor().waits.missing.contains_key(&self.id);
+        poll_fn(|_| if is_blocked() { Poll::Pending } else { Poll::Ready(()) }).await;
+    }
+
+    /// Calls `check` in every turn until it returns a result.
+    pub async fn until<T>(&self, mut check: impl FnMut(&mut Reactor) -> Option<T>) -> T {
+        self.reactor().waits.polling.insert(self.id);
+        let result = poll_fn(|_| check(&mut self.reactor()).map_or(Poll::Pending, Poll::Ready)).await;
+        self.reactor().waits.polling.remove(&self.id);
+        result
     }
 }
 
-/// What a job has locked. Dropped, it goes to those who have waited for it.
-pub(super) struct LockGuard {
-    wants: Vec<LockRequest>,
-    shared: Rc<RefCell<Reactor>>,
+/// The locks that a task holds. Dropping the guard passes them to the tasks that wait.
+pub struct LockGuard<'a> {
+    requests: Vec<LockRequest>,
+    context: &'a TaskContext,
 }
 
-impl Drop for LockGuard {
+impl Drop for LockGuard<'_> {
     fn drop(&mut self) {
-        let Reactor { locks, missing, ready, .. } = &mut *self.shared.borrow_mut();
-        locks.release(&self.wants, &mut |job| {
-            let Some(left) = missing.get_mut(&job) else { return };
-            *left -= 1;
-            if *left == 0 {
-                missing.remove(&job);
-                ready.push_back(job);
-            }
-        });
+        let waits = &mut self.context.reactor().waits;
+        waits.locks.release(&self.requests).into_iter().for_each(|task| waits.count_down(task));
     }
 }
 
-/// Operations of all clients at the cluster at one time. It takes more: the rest is for its own simulated clients.
-pub(super) const MAX_AT_ONCE: usize = 1_024;
+/// The most operations of all clients that run at once. The cluster takes more, and keeps the rest for its simulated clients.
+pub const MAX_RUNNING: usize = 1_024;

@@ -1,273 +1,213 @@
-//! What clients want, each as one async function from its beginning to its answer.
+//! Each kind of job as one async function, from its arrival to its reply.
 //!
-//! A job on keys reads, decides and writes. `KVSIM` carries out a line of the prompt, one statement after the other: what
-//! returns at once at the prompt does so here, and nothing else waits for a statement but its own client. A statement on keys has
-//! them to itself, as a command of Redis has. Between two statements others write the same keys.
+//! A job on keys reads, decides and writes. `KVSIM` runs the statements of a line one after the other, and only its own client
+//! waits for it. A statement locks its keys like a Redis command; between two statements other clients may write them.
 //!
 //! # Caveats
-//! - Time cannot be moved, and what belongs to a terminal is not there: E147.
-//! - In a transaction all clients wait for a line, so that it has no simulated clients at work.
+//! - Commands that move time or need a terminal are rejected with E147.
+//! - In a transaction all clients wait for a line, so it may not start simulated clients.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use super::context::{KeyOp, TaskContext};
+use super::context::{KeyOp, Reactor, TaskContext};
 use super::locks::{LockMode, LockRequest};
-use crate::cluster::{self, AdminCommand, AdminResult, Cluster, ReadReport, WriteReport};
+use crate::cluster::{AdminCommand, Cluster, OpReport, ReadReport, WriteReport};
 use crate::command::backend::BackendRequest;
 use crate::command::execute::request;
 use crate::command::{Command, CommandError, Execution, ParsedCommand, Response};
 use crate::error::Error;
 use crate::serve::redis::batch::JobBatch;
-use crate::serve::redis::commands::StoreCall;
-use crate::serve::redis::engine::{self, HttpCall, Job, JobKind, JobReply, RedisCall, ReplyTo, TxStep};
-use crate::serve::redis::keyspace::{Keyspace, stored_keys};
-use crate::serve::redis::prompt;
+use crate::serve::redis::commands::{OK, StoreCall};
+use crate::serve::redis::engine::{self, HttpCall, Job, JobKind, RedisCall, ReplyTo, TxStep};
+use crate::serve::redis::{keyspace, prompt};
 use crate::serve::service::{FoundValue, QuorumInfo, WriteResult};
-use crate::types::{Entry, Key, Token};
+use crate::types::{Entry, Key};
 use crate::wire::resp::Resp;
 
-/// A line of the prompt, cut into statements.
-type ParsedLine = VecDeque<Result<ParsedCommand, CommandError>>;
+type StatementResult = Result<Response, CommandError>;
 
-/// Does a job of a client.
-pub(super) async fn run(context: TaskContext, job: Job) -> JobReply {
-    let ticket = job.ticket;
-    if let JobKind::One(RedisCall { store: Some(StoreCall::Prompt { line }), .. }) = &job.work {
-        return JobReply::Reply(prompt::reply(run_line(&context, prompt::statements(line), false).await));
-    }
-    let _locked = context.lock(wants(&job)).await;
-    if !job.has_store_call() {
-        return run_on_keys(&context, job).await;
-    }
-    match job.work {
-        JobKind::One(call) => JobReply::Reply(run_call(&context, ticket, call).await),
-        JobKind::Transaction { watched, steps } => {
-            if !watched.is_empty() {
-                let work = JobKind::Transaction { watched, steps: Vec::new() };
-                match run_on_keys(&context, Job { ticket, work }).await {
-                    JobReply::Reply(Resp::Array(_)) => {}
-                    called_off => return called_off,
-                }
-            }
-            let mut replies = Vec::new();
+/// Runs a client's job.
+pub async fn run(context: &TaskContext, kind: JobKind) -> Resp {
+    let _locked = context.lock(job_locks(&kind)).await;
+    let has_store_call = kind.has_store_call();
+    match kind {
+        JobKind::One(call) => run_call(context, call, false).await,
+        JobKind::Transaction { watched, steps } if has_store_call => {
+            let checked = run_on_keys(context, JobKind::Transaction { watched, steps: Vec::new() }).await;
+            let Resp::Array(mut replies) = checked else { return checked };
             for step in steps {
                 replies.push(match step {
                     TxStep::Ready(reply) => reply,
-                    TxStep::Call(call) => run_call(&context, ticket, call).await,
+                    TxStep::Call(call) => run_call(context, call, true).await,
                 });
             }
-            JobReply::Reply(Resp::Array(replies))
+            Resp::Array(replies)
         }
-        JobKind::Watch(_) => unreachable!("who watches looks at keys alone"),
+        kind => run_on_keys(context, kind).await,
     }
 }
 
-/// Reads, decides and writes.
-async fn run_on_keys(context: &TaskContext, job: Job) -> JobReply {
-    let mut stretch = JobBatch::new(context.max_value, context.watched_keys.clone());
-    let read = {
-        let shared = context.shared();
-        stretch.begin(vec![job], shared.cluster.now(), shared.unix)
+/// Runs a job on keys as a batch of its own.
+async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
+    let (mut batch, keys) = {
+        let Reactor { cluster, unix, max_value, watched_keys, .. } = &*context.reactor();
+        let mut batch = JobBatch::new(*max_value, watched_keys.clone());
+        let keys = batch.begin(vec![Job { reply_to: ReplyTo::default(), kind }], cluster.now(), *unix);
+        (batch, keys)
     };
-    let found = context.perform(read.iter().cloned().map(KeyOp::Read).collect()).await;
-    for (key, found) in read.iter().zip(found) {
-        stretch.note(key, found.map(entry).map_err(|error| error.to_string()));
+    let entry = |ReadReport { value, version, expires, .. }| version.map(|version| Entry { value, version, expires });
+    for (key, result) in keys.iter().zip(context.perform(keys.iter().cloned().map(KeyOp::Read).collect()).await) {
+        batch.keys.load(key, result.map(read_report).map(entry));
     }
-    let writes = stretch.run().iter().map(|write| {
-        // A transaction may write a key more than once: its writes begin in order.
-        KeyOp::Write(write.key.clone(), write.value.clone(), write.expires)
-    });
-    for (nth, written) in context.perform(writes.collect()).await.into_iter().enumerate() {
-        written.err().into_iter().for_each(|error| stretch.fail(nth, &error.to_string()));
-    }
-    let mut answer = JobReply::Reply(Resp::Nil);
-    stretch.end(&mut |_, given| answer = given);
-    answer
+    // A transaction may write a key more than once. Its writes start in order, so the last one wins.
+    let writes = batch.run().iter().map(|write| KeyOp::Write(write.key.clone(), write.value.clone(), write.expires));
+    let (results, mut result) = (context.perform(writes.collect()).await, Resp::Nil);
+    batch.finish(results, &mut |_, reply| result = reply);
+    result
 }
 
-/// One command, which may be about the whole store.
-async fn run_call(context: &TaskContext, ticket: ReplyTo, mut call: RedisCall) -> Resp {
-    let call = match call.store.take() {
-        Some(StoreCall::FlushDatabase) if !has_only(&context.shared().cluster, call.database) => {
-            RedisCall::delete_all(&stored_keys(&mut AllKeys(&context.shared().cluster), call.database))
+/// Runs one command. A transaction that has a command on the whole store holds the store's lock.
+async fn run_call(context: &TaskContext, mut call: RedisCall, in_transaction: bool) -> Resp {
+    let pager = |from, limit| context.reactor().cluster.keys_from(from, limit);
+    match call.store.take() {
+        None => run_on_keys(context, JobKind::One(call)).await,
+        Some(StoreCall::Query(query)) => query.answer(&pager, call.database),
+        Some(StoreCall::FlushDatabase) if !is_only_database(&context.reactor().cluster, call.database) => {
+            run_on_keys(context, JobKind::One(RedisCall::delete_all(keyspace::all_keys(&pager, call.database)))).await
         }
         Some(StoreCall::FlushAll | StoreCall::FlushDatabase) => {
-            let begun = context.shared().cluster.start_admin(AdminCommand::ClearData);
-            let done = match begun {
-                Ok(mut undertaking) => context.until(|cluster| cluster.poll_admin(&mut undertaking)).await,
-                Err(error) => Err(error),
-            };
-            return match done {
-                Ok(AdminResult::Cleared(_)) => Resp::Simple("OK"),
-                Ok(done) => unreachable!("a clearing ends with a number of keys: {done:?}"),
-                Err(error) => Resp::Error(error.to_string()),
-            };
+            clear(context).await.unwrap_or_else(|error| Resp::Error(error.to_string()))
         }
-        Some(StoreCall::Prompt { line }) => {
-            return prompt::reply(run_line(context, prompt::statements(&line), true).await);
+        Some(StoreCall::Prompt(line)) => {
+            let mut results = Vec::new();
+            for statement in prompt::statements(&line) {
+                let Some(result) = run_statement(context, statement, in_transaction).await else { break };
+                results.push(result);
+            }
+            prompt::reply(&results)
         }
-        Some(StoreCall::Look(look)) => return look.answer(&mut AllKeys(&context.shared().cluster), call.database),
-        Some(StoreCall::Refused(error)) => return Resp::Error(error),
-        None => call,
-    };
-    match run_on_keys(context, Job { ticket, work: JobKind::One(call) }).await {
-        JobReply::Reply(reply) => reply,
-        // Nobody watches within a transaction.
-        JobReply::Watched(_) => Resp::Nil,
+        Some(StoreCall::Invalid(error)) => Resp::Error(error),
     }
 }
 
-/// Carries out the statements of a line, each with its own locks unless it `has_store`.
-async fn run_line(
-    context: &TaskContext,
-    statements: ParsedLine,
-    has_store: bool,
-) -> Vec<Result<Response, CommandError>> {
-    let mut results = Vec::new();
-    for statement in statements {
-        let wants = if has_store { Vec::new() } else { wants_of(&statement) };
-        let _locked = context.lock(wants).await;
-        if context.is_forgotten.get() {
-            break;
-        }
-        results.push(match statement {
-            Ok(parsed) => run_statement(context, parsed, has_store).await,
-            Err(error) => Err(error),
-        });
-    }
-    results
+async fn clear(context: &TaskContext) -> Result<Resp, Error> {
+    let mut job = context.reactor().cluster.start_admin(AdminCommand::ClearData)?;
+    context.until(|reactor| reactor.cluster.poll_admin(&mut job)).await.map(|_| OK)
 }
 
+/// Locks the keys of a statement, unless its transaction holds the store, and executes it. Returns `None` if the client has
+/// disconnected by then.
 async fn run_statement(
     context: &TaskContext,
-    parsed: ParsedCommand,
-    has_store: bool,
-) -> Result<Response, CommandError> {
-    let ParsedCommand { spec, command, .. } = parsed;
-    let refused = |of, instead| Err(CommandError::NotLive { command: spec.name, of, instead });
-    if let Some(instead) = instead(&command) {
-        return refused("a cluster in real time", instead);
+    statement: Result<ParsedCommand, CommandError>,
+    in_transaction: bool,
+) -> Option<StatementResult> {
+    let locks = statement.as_ref().ok().filter(|_| !in_transaction).map(|parsed| statement_locks(&parsed.command));
+    let _locked = context.lock(locks.unwrap_or_default()).await;
+    if context.is_cancelled() { None } else { Some(async { execute(context, statement?, in_transaction).await }.await) }
+}
+
+async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction: bool) -> StatementResult {
+    let ParsedCommand { spec, command, .. } = statement;
+    let unavailable = |of, instead| Err(CommandError::NotLive { command: spec.name, of, instead });
+    if let Some(instead) = alternative(&command) {
+        return unavailable("a cluster in real time", instead);
     }
     if let Command::Clients(options) = command {
-        if has_store {
+        if in_transaction {
             let instead = "all other clients would wait for it: run it before MULTI or after EXEC";
-            return refused("a transaction", instead);
+            return unavailable("a transaction", instead);
         }
-        context.shared().cluster.start_clients(options)?;
-        let report = context.until(|cluster| {
-            if context.is_forgotten.get() {
+        context.reactor().cluster.start_clients(options)?;
+        let report = context.until(|Reactor { cluster, waits, .. }| {
+            if waits.cancelled.contains(&context.id) {
                 cluster.stop_clients();
             }
             cluster.take_clients()
         });
         return Ok(Response::ClientsEnded(report.await));
     }
-    for (key, _) in keys(&command).filter(|(_, is_put)| *is_put) {
-        context.watched_keys.note_writes(&Key::new(key));
+    for (key, _) in statement_keys(&command).filter(|(_, is_put)| *is_put) {
+        context.reactor().watched_keys.note_writes(&Key::new(key));
     }
     let mut execution = Execution::new(command);
-    context.until(|cluster| execution.poll(cluster)).await
+    context.until(|reactor| execution.poll(&mut reactor.cluster)).await
 }
 
-/// Answers what was asked by HTTP. Who asks may be gone by then.
-pub(super) async fn answer(context: TaskContext, question: HttpCall) {
-    match question {
+/// Answers an HTTP call.
+pub async fn answer_http(context: &TaskContext, call: HttpCall) {
+    let perform = async |operation| context.perform(vec![operation]).await.remove(0);
+    let quorum =
+        |replicas, acks, needed| QuorumInfo { replicas, acks, needed: u8::try_from(needed).unwrap_or(u8::MAX) };
+    match call {
         HttpCall::Read { key, reply } => {
-            let _locked = context.lock(vec![(None, LockMode::Share), (Some(key.clone()), LockMode::Share)]).await;
-            let found = context.perform(vec![KeyOp::Read(key)]).await.pop().unwrap_or(Err(Error::NoNodes));
-            drop(reply.send(found.map(|found| match found {
-                cluster::OpReport::Read(ReadReport { value, version, expires, replicas, acks, needed, .. }) => {
-                    let read = value.zip(version).map(|(value, version)| FoundValue { value, version, expires });
-                    (read, votes(replicas, acks, needed))
-                }
-                cluster::OpReport::Written(_) => unreachable!("a get is answered by what was read"),
-            })));
+            let _locked = context.lock(key_locks([(key.clone(), LockMode::Shared)])).await;
+            _ = reply.send(perform(KeyOp::Read(key)).await.map(|report| {
+                let ReadReport { value, version, expires, replicas, acks, needed, .. } = read_report(report);
+                let found = value.zip(version).map(|(value, version)| FoundValue { value, version, expires });
+                (found, quorum(replicas, acks, needed))
+            }));
         }
         HttpCall::Write { key, value, ttl, reply } => {
-            let _locked = context.lock(vec![(None, LockMode::Share), (Some(key.clone()), LockMode::Alone)]).await;
-            // To delete what may not be there is no change.
-            context.watched_keys.note_writes(value.as_ref().map(|_| &key));
-            let now = context.shared().cluster.now();
-            let operation = match value {
-                Some(_) => KeyOp::Write(key, value, ttl.map(|ttl| now.plus(ttl))),
-                None => KeyOp::Delete(key),
-            };
-            let written = context.perform(vec![operation]).await.pop().unwrap_or(Err(Error::NoNodes));
-            drop(reply.send(written.map(|written| match written {
-                cluster::OpReport::Written(WriteReport { replicas, acks, needed, version, existed, .. }) => {
-                    (WriteResult { version, existed }, votes(replicas, acks, needed))
-                }
-                cluster::OpReport::Read(_) => unreachable!("a put is answered by what was written"),
-            })));
+            let _locked = context.lock(key_locks([(key.clone(), LockMode::Exclusive)])).await;
+            // Deleting a key that is absent is no change. Any other delete changes the version.
+            context.reactor().watched_keys.note_writes(value.as_ref().map(|_| &key));
+            let expires = ttl.map(|ttl| context.reactor().cluster.now().plus(ttl));
+            let operation = if value.is_some() { KeyOp::Write(key, value, expires) } else { KeyOp::Delete(key) };
+            _ = reply.send(perform(operation).await.map(|report| {
+                let OpReport::Written(report) = report else { unreachable!("a put is answered by a write report") };
+                let WriteReport { replicas, acks, needed, version, existed, .. } = report;
+                (WriteResult { version, existed }, quorum(replicas, acks, needed))
+            }));
         }
         HttpCall::List { after, limit, reply } => {
-            let _locked = context.lock(vec![(None, LockMode::Look)]).await;
-            drop(reply.send(context.shared().cluster.list(after.as_ref(), limit)));
+            let _locked = context.lock(vec![(None, LockMode::Scan)]).await;
+            _ = reply.send(context.reactor().cluster.list(after.as_ref(), limit));
         }
-        HttpCall::Picture { reply } => drop(reply.send(context.shared().cluster.state_events())),
-        HttpCall::Operate { statement, reply } => {
-            if let Some(result) = run_line(&context, [Ok(statement)].into(), false).await.pop() {
-                drop(reply.send(result));
-            }
+        HttpCall::Snapshot { reply } => _ = reply.send(context.reactor().cluster.state_events()),
+        HttpCall::Execute { statement, reply } => {
+            _ = run_statement(context, Ok(statement), false).await.map(|result| reply.send(result));
         }
     }
 }
 
-fn votes(replicas: Vec<String>, acks: Vec<String>, needed: usize) -> QuorumInfo {
-    QuorumInfo { replicas, acks, needed: u8::try_from(needed).unwrap_or(u8::MAX) }
+fn read_report(report: OpReport) -> ReadReport {
+    if let OpReport::Read(report) = report { report } else { unreachable!("a get is answered by a read report") }
 }
 
-/// What was read.
-fn entry(answer: cluster::OpReport) -> Option<Entry> {
-    match answer {
-        cluster::OpReport::Read(read) => {
-            read.version.map(|version| Entry { value: read.value, version, expires: read.expires })
+/// Returns the locks that a job needs. A `KVSIM` line takes them statement by statement instead.
+fn job_locks(kind: &JobKind) -> Vec<LockRequest> {
+    match kind {
+        JobKind::One(RedisCall { store: Some(StoreCall::Query(_)), .. }) => vec![(None, LockMode::Scan)],
+        JobKind::One(RedisCall { store: Some(StoreCall::Prompt(_) | StoreCall::Invalid(_)), .. }) => Vec::new(),
+        _ if kind.has_store_call() => vec![(None, LockMode::Exclusive)],
+        _ => {
+            let used = kind.calls().flat_map(RedisCall::keys).chain(kind.watched_keys());
+            let written = kind.calls().filter(|call| call.command.is_write()).flat_map(RedisCall::keys);
+            key_locks(used.map(|key| (key, LockMode::Shared)).chain(written.map(|key| (key, LockMode::Exclusive))))
         }
-        cluster::OpReport::Written(_) => None,
     }
 }
 
-/// What a job has to have before it begins.
-fn wants(job: &Job) -> Vec<LockRequest> {
-    if let JobKind::One(RedisCall { store: Some(store), .. }) = &job.work {
-        return match store {
-            StoreCall::FlushAll | StoreCall::FlushDatabase => vec![(None, LockMode::Alone)],
-            StoreCall::Look(_) => vec![(None, LockMode::Look)],
-            StoreCall::Prompt { .. } | StoreCall::Refused(_) => Vec::new(),
-        };
-    }
-    if job.has_store_call() {
-        return vec![(None, LockMode::Alone)];
-    }
-    let mut keys: BTreeMap<Key, LockMode> = BTreeMap::new();
-    job.for_each_key(&mut |key, is_written| {
-        let mode = keys.entry(key).or_insert(LockMode::Share);
-        *mode = (*mode).max(if is_written { LockMode::Alone } else { LockMode::Share });
-    });
-    with_store(keys)
-}
-
-/// What a statement has to have to itself.
-fn wants_of(statement: &Result<ParsedCommand, CommandError>) -> Vec<LockRequest> {
-    match statement {
-        Ok(ParsedCommand { command: Command::ClearData { confirmed: true }, .. }) => vec![(None, LockMode::Alone)],
-        Ok(ParsedCommand { command, .. }) => {
-            with_store(keys(command).filter_map(|(key, _)| Some((Key::new(key).ok()?, LockMode::Alone))).collect())
-        }
-        Err(_) => Vec::new(),
+fn statement_locks(command: &Command) -> Vec<LockRequest> {
+    match command {
+        Command::ClearData { confirmed: true } => vec![(None, LockMode::Exclusive)],
+        _ => key_locks(statement_keys(command).filter_map(|(key, _)| Some((Key::new(key).ok()?, LockMode::Exclusive)))),
     }
 }
 
-/// Who writes several keys keeps out who looks at all.
-fn with_store(keys: BTreeMap<Key, LockMode>) -> Vec<LockRequest> {
-    let written = keys.values().filter(|mode| **mode == LockMode::Alone).count();
-    let store = if written > 1 { LockMode::Several } else { LockMode::Share };
-    let store = (!keys.is_empty()).then_some((None, store));
-    store.into_iter().chain(keys.into_iter().map(|(key, mode)| (Some(key), mode))).collect()
+/// Returns the locks on these keys, and the lock on the store that goes with them. If a key is repeated, its last mode counts.
+fn key_locks(keys: impl IntoIterator<Item = (Key, LockMode)>) -> Vec<LockRequest> {
+    let mut modes = BTreeMap::new();
+    modes.extend(keys);
+    let written = modes.values().filter(|mode| **mode == LockMode::Exclusive).count();
+    let store =
+        (!modes.is_empty()).then_some((None, if written > 1 { LockMode::MultiWrite } else { LockMode::Shared }));
+    store.into_iter().chain(modes.into_iter().map(|(key, mode)| (Some(key), mode))).collect()
 }
 
-/// The keys of a command, and whether each is put.
-fn keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
+/// Returns the keys of a statement, each with true if the statement puts it.
+fn statement_keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
     (0..).map_while(|nth| request(command, nth)).filter_map(|request| match request {
         BackendRequest::Get(key, _) | BackendRequest::Delete(key, _) => Some((key, false)),
         BackendRequest::Put(key, ..) => Some((key, true)),
@@ -275,22 +215,13 @@ fn keys(command: &Command) -> impl Iterator<Item = (&[u8], bool)> {
     })
 }
 
-fn has_only(cluster: &Cluster, database: u8) -> bool {
-    let glance = cluster.quick_stats();
-    engine::has_only(database, &glance.held, cluster.config().copies, glance.nodes - glance.nodes_up)
+fn is_only_database(cluster: &Cluster, database: u8) -> bool {
+    let stats = cluster.quick_stats();
+    engine::is_only_database(database, &stats.held, cluster.config().copies, stats.nodes - stats.nodes_up)
 }
 
-/// All keys of the nodes that are up.
-struct AllKeys<'a>(&'a Cluster);
-
-impl Keyspace for AllKeys<'_> {
-    fn page(&mut self, from: Token, limit: usize) -> (Vec<Key>, Option<Token>) {
-        self.0.keys_from(from, limit)
-    }
-}
-
-/// What to do instead of a command that is not for a cluster in real time.
-fn instead(command: &Command) -> Option<&'static str> {
+/// Returns the hint for a command that a cluster in real time does not have.
+fn alternative(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Advance { .. } | Command::Step { .. } => "these nodes run in real time: just wait",
         Command::GoTo { .. } | Command::Back { .. } => "its time is that of this machine: the prompt (kvsim) goes back",

@@ -1,134 +1,108 @@
-//! Who may run: jobs take what they are about in the order in which they come, all of it at once, and keep it until they are
-//! answered. So they have their effects as if they ran one after the other, in an order that every client's own is part of.
+//! Locks that make jobs take effect as if they ran one after the other, with each client's in its own order.
 //!
-//! A job waits for those before it that are about the same key, unless both only read it. Besides the keys there is the
-//! store as a whole: who looks at all keys is not to see half of what a job writes to several, and a few jobs have the store
-//! to themselves. None overtakes another that it would have to wait for, so nobody waits for ever.
+//! A job requests all its locks at once when it arrives, and holds them until it is answered. It waits for earlier jobs on the
+//! same key, unless both only read. The store as a whole has a lock too, so that a scan does not see half of a write to several
+//! keys. No job overtakes one that it conflicts with, so there is neither deadlock nor starvation.
 
 use std::collections::{HashMap, VecDeque};
 
 use crate::types::{ByToken, Key};
 
-/// What a job is about: a key, or, of none, the store; and how it takes it.
-pub(super) type LockRequest = (Option<Key>, LockMode);
+/// A key, or `None` for the whole store, and the mode to lock it in.
+pub type LockRequest = (Option<Key>, LockMode);
 
-/// How something is taken.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum LockMode {
-    /// To read a key; of the store, to read keys or to write one.
-    Share,
-    /// To write several keys.
-    Several,
-    /// To look at all keys.
-    Look,
-    /// For itself.
-    Alone,
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum LockMode {
+    /// On a key: to read it. On the store: to read keys, or to write one.
+    Shared,
+    /// On the store: to write several keys.
+    MultiWrite,
+    /// On the store: to look at all keys.
+    Scan,
+    Exclusive,
 }
 
-const MODES: [LockMode; 4] = [LockMode::Share, LockMode::Several, LockMode::Look, LockMode::Alone];
+/// The number of jobs in each mode.
+type ModeCounts = [usize; 4];
 
 impl LockMode {
-    fn goes_with(self, other: LockMode) -> bool {
-        let clash = |one: LockMode, two: LockMode| {
-            one == LockMode::Alone || (one == LockMode::Several && two == LockMode::Look)
+    fn is_compatible(self, [shared, multi_write, scan, exclusive]: ModeCounts) -> bool {
+        let conflicting = match self {
+            LockMode::Shared => 0,
+            LockMode::MultiWrite => scan,
+            LockMode::Scan => multi_write,
+            LockMode::Exclusive => shared + multi_write + scan,
         };
-        !clash(self, other) && !clash(other, self)
+        conflicting + exclusive == 0
     }
 }
 
-/// See the module's page.
+/// The lock of the store, and those of the keys that are held.
 #[derive(Debug, Default)]
-pub(super) struct LockTable {
+pub struct LockTable {
     store: LockQueue,
-    /// Of those that anybody wants.
-    keys: HashMap<Key, LockQueue, ByToken<0>>,
+    pub keys: HashMap<Key, LockQueue, ByToken<0>>,
 }
 
-/// Who has something, and who waits for it.
+/// The holders of one lock, and the jobs that wait for it.
 #[derive(Debug, Default)]
-struct LockQueue {
-    had: ModeCounts,
-    waited: ModeCounts,
-    waiting: VecDeque<(u64, LockMode)>,
-}
-
-/// How many, by mode.
-#[derive(Clone, Copy, Debug, Default)]
-struct ModeCounts([usize; MODES.len()]);
-
-impl ModeCounts {
-    fn of(&mut self, mode: LockMode) -> &mut usize {
-        &mut self.0[mode as usize]
-    }
-
-    fn go_with(&self, mode: LockMode) -> bool {
-        self.0.iter().zip(MODES).all(|(count, other)| *count == 0 || mode.goes_with(other))
-    }
+pub struct LockQueue {
+    holders: ModeCounts,
+    waiters: ModeCounts,
+    queue: VecDeque<(u64, LockMode)>,
 }
 
 impl LockTable {
-    /// A job comes and wants this, each once. How much of it it has to wait for.
-    pub(super) fn take(&mut self, job: u64, wants: &[LockRequest]) -> usize {
-        let mut missing = 0;
-        for (key, mode) in wants {
-            let line = match key {
-                Some(key) => self.keys.entry(key.clone()).or_default(),
-                None => &mut self.store,
-            };
-            missing += usize::from(!line.take(job, *mode));
-        }
-        missing
+    /// Requests locks for a job, each at most once. Returns the number that it has to wait for.
+    pub fn acquire(&mut self, job: u64, requests: &[LockRequest]) -> usize {
+        requests.iter().map(|(key, mode)| usize::from(!self.lock(key.as_ref()).acquire(job, *mode))).sum()
     }
 
-    /// A job that had all it wanted is over. For each thing that another had to wait for and has now, `told` hears of it.
-    pub(super) fn release(&mut self, wants: &[LockRequest], told: &mut dyn FnMut(u64)) {
-        for (key, mode) in wants {
-            match key {
-                None => self.store.release(*mode, told),
-                Some(key) => {
-                    let Some(line) = self.keys.get_mut(key) else { continue };
-                    line.release(*mode, told);
-                    if line.had.0 == [0; MODES.len()] {
-                        self.keys.remove(key);
-                    }
-                }
+    /// Releases a job's locks. Returns the jobs that get them, once for each lock.
+    pub fn release(&mut self, requests: &[LockRequest]) -> Vec<u64> {
+        let mut granted = Vec::new();
+        for (key, mode) in requests {
+            let lock = self.lock(key.as_ref());
+            lock.release(*mode, &mut granted);
+            if let Some(key) = key.as_ref().filter(|_| lock.holders == [0; 4]) {
+                self.keys.remove(key);
             }
         }
+        granted
     }
 
-    /// Keys that somebody has or waits for.
-    #[cfg(test)]
-    pub(super) fn len(&self) -> usize {
-        self.keys.len()
+    fn lock(&mut self, key: Option<&Key>) -> &mut LockQueue {
+        key.map_or(&mut self.store, |key| self.keys.entry(key.clone()).or_default())
     }
 }
 
 impl LockQueue {
-    fn take(&mut self, job: u64, mode: LockMode) -> bool {
-        let is_free = self.had.go_with(mode) && self.waited.go_with(mode);
+    /// Grants the lock and returns true, or queues the job.
+    fn acquire(&mut self, job: u64, mode: LockMode) -> bool {
+        let is_free = mode.is_compatible(self.holders) && mode.is_compatible(self.waiters);
         if is_free {
-            *self.had.of(mode) += 1;
+            self.holders[mode as usize] += 1;
         } else {
-            *self.waited.of(mode) += 1;
-            self.waiting.push_back((job, mode));
+            self.waiters[mode as usize] += 1;
+            self.queue.push_back((job, mode));
         }
         is_free
     }
 
-    fn release(&mut self, mode: LockMode, told: &mut dyn FnMut(u64)) {
-        *self.had.of(mode) -= 1;
-        let (mut at, mut passed) = (0, ModeCounts::default());
-        while let Some((job, mode)) = self.waiting.get(at).copied() {
-            if self.had.go_with(mode) && passed.go_with(mode) {
-                self.waiting.remove(at);
-                *self.waited.of(mode) -= 1;
-                *self.had.of(mode) += 1;
-                told(job);
-            } else if mode == LockMode::Alone {
+    fn release(&mut self, mode: LockMode, granted: &mut Vec<u64>) {
+        self.holders[mode as usize] -= 1;
+        let (mut index, mut skipped) = (0, ModeCounts::default());
+        while let Some(&(job, mode)) = self.queue.get(index) {
+            if mode.is_compatible(self.holders) && mode.is_compatible(skipped) {
+                self.queue.remove(index);
+                self.waiters[mode as usize] -= 1;
+                self.holders[mode as usize] += 1;
+                granted.push(job);
+            } else if mode == LockMode::Exclusive {
                 return;
             } else {
-                *passed.of(mode) += 1;
-                at += 1;
+                skipped[mode as usize] += 1;
+                index += 1;
             }
         }
     }

@@ -1,62 +1,52 @@
-//! The engine of `--realtime`: the simulated cluster, paced by the wall clock. Injected latencies delay answers, faults bite.
+//! The engine of `--realtime`: the simulated cluster, paced by the wall clock. Latencies delay the replies, and faults apply.
 //!
 //! # Promise
-//! Virtual time is that of the wall clock since the start, counted on from where a data directory was left. What falls due is
-//! played when it does; where this machine cannot keep up, virtual time lags behind, is never moved over anything, and by how
-//! much is told ([`EngineStats::behind`]). What clients want waits then: they cannot make it lag by much. Logs are synced as the
-//! policy says, by the wall clock.
+//! Virtual time follows the wall clock, continuing from where a data directory was left. Events are played when they fall due.
+//! If the machine cannot keep up, virtual time lags ([`EngineStats::lag`]) but skips nothing, and clients' operations wait so
+//! that they do not add to the lag. Logs are synced by the wall clock, as the policy says.
 //!
-//! Jobs of all clients are under way at once, each an [async function](jobs), and have their effects [one after the
-//! other](locks). One is polled when something that it waits for has come about.
+//! Each job is an [async function](jobs), run by a small executor on the event loop's thread. All are in progress at once, and
+//! [locks] make them take effect as if one ran after the other.
 //!
 //! # Caveats
-//! - What is done by hand at a node (its clock set wrong, its disk slow) is simulated; its files are real.
-//! - While the process is not running, virtual time stands still: so do the lifetimes of keys in a data directory.
+//! - Faults such as a wrong clock or a slow disk are simulated, but the files are real.
+//! - Virtual time stands still while the process is not running, so keys in a data directory do not expire meanwhile.
 
 mod context;
 mod jobs;
 mod locks;
+#[cfg(test)]
+mod tests;
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use self::context::{Reactor, TaskContext};
-use super::engine::{
-    EngineStats, FORGOTTEN, HttpCall, Job, JobReply, MAX_COUNTED, RedisEngine, ReplyTo, count_keys, synced,
-};
-use super::error::ServeError;
+use self::context::{Reactor, TaskContext, WaitLists};
+use super::engine::{EngineStats, HttpCall, Job, MAX_COUNTED, RedisEngine, ReplyTo, count_keys};
 use super::watched_keys::WatchedKeys;
 use crate::clock::time::{MonotonicClock, ProcessClock};
 use crate::cluster::Cluster;
+use crate::error::Error;
 use crate::storage::log::SyncPolicy;
 use crate::types::Time;
+use crate::wire::resp::Resp;
 
-/// Where the engine has the time from.
-pub(super) trait TimeSource {
-    /// Since the start.
+/// The engine's clocks. Tests replace them.
+pub trait TimeSource {
+    /// Returns the time since the start.
     fn elapsed(&self) -> Time;
 
-    /// Microseconds since 1970.
+    /// Returns the microseconds since 1970.
     fn unix(&self) -> Time;
 }
 
-/// The clocks of this machine.
-pub(super) struct WallClock(MonotonicClock);
-
-impl WallClock {
-    /// From now on.
-    pub(super) fn start() -> WallClock {
-        WallClock(MonotonicClock::start())
-    }
-}
-
-impl TimeSource for WallClock {
+impl TimeSource for MonotonicClock {
     fn elapsed(&self) -> Time {
-        self.0.now()
+        self.now()
     }
 
     fn unix(&self) -> Time {
@@ -64,214 +54,158 @@ impl TimeSource for WallClock {
     }
 }
 
-/// See the module's page.
-pub(super) struct RealtimeEngine<P> {
-    shared: Rc<RefCell<Reactor>>,
-    pace: P,
-    /// Virtual time at the start.
+/// Runs jobs on the simulated cluster.
+pub struct RealtimeEngine<C> {
+    reactor: Rc<RefCell<Reactor>>,
+    clock: C,
+    /// The virtual time at the start.
     started: Time,
-    max_value: usize,
-    new: Vec<Job>,
-    questions: Vec<HttpCall>,
-    tasks: BTreeMap<u64, LocalTask>,
+    /// The unfinished tasks by ID, each with the request that it answers, unless it is an HTTP call.
+    tasks: BTreeMap<u64, (Option<ReplyTo>, TaskFuture)>,
     next_task: u64,
-    watched_keys: WatchedKeys,
-    synced: LastSync,
+    /// The elapsed time at the last sync of the host's files, and the cluster's count of disk work then.
+    last_sync: (Time, u64),
 }
 
-/// When the host's files were synced last, and what had been done with them by then.
-#[derive(Debug)]
-struct LastSync {
-    at: Time,
-    work: u64,
-}
+type TaskFuture = Pin<Box<dyn Future<Output = Option<Resp>>>>;
 
-/// The answer to a client, and which one; nothing where a question has answered by itself.
-type TaskOutput = Option<(ReplyTo, JobReply)>;
-
-/// A job that was not answered yet, or a question.
-struct LocalTask {
-    client: Option<u64>,
-    is_forgotten: Rc<Cell<bool>>,
-    future: Pin<Box<dyn Future<Output = TaskOutput>>>,
-}
-
-impl<P: TimeSource> RealtimeEngine<P> {
-    /// On a cluster that is open.
-    pub(super) fn new(mut cluster: Cluster, pace: P, max_value: usize) -> RealtimeEngine<P> {
+impl<C: TimeSource> RealtimeEngine<C> {
+    pub fn new(mut cluster: Cluster, clock: C, max_value: usize) -> RealtimeEngine<C> {
         cluster.serve_exclusively();
-        RealtimeEngine {
-            started: Time(cluster.now().0.saturating_sub(pace.elapsed().0)),
-            shared: Rc::new(RefCell::new(Reactor::new(cluster))),
-            pace,
-            max_value,
-            new: Vec::new(),
-            questions: Vec::new(),
-            tasks: BTreeMap::new(),
-            next_task: 0,
-            watched_keys: WatchedKeys::default(),
-            synced: LastSync { at: Time(0), work: 0 },
-        }
+        let started = cluster.now().since(clock.elapsed());
+        let (watched_keys, waits) = (WatchedKeys::default(), WaitLists::default());
+        let reactor = Rc::new(RefCell::new(Reactor { cluster, unix: Time(0), max_value, watched_keys, waits }));
+        RealtimeEngine { reactor, clock, started, tasks: BTreeMap::new(), next_task: 0, last_sync: (Time(0), 0) }
     }
 
-    fn shared(&self) -> RefMut<'_, Reactor> {
-        self.shared.borrow_mut()
+    fn reactor(&self) -> RefMut<'_, Reactor> {
+        self.reactor.borrow_mut()
     }
 
-    /// What virtual time is to be.
+    /// Returns the virtual time that corresponds to the wall clock.
     fn due(&self) -> Time {
-        self.started.plus(self.pace.elapsed())
+        self.started.plus(self.clock.elapsed())
     }
 
-    /// Plays what falls due until now, or as much as there is time for in a turn.
-    fn play(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
-        let (until, began) = (self.due(), self.pace.elapsed());
+    /// Plays the events that are due, for at most [`MAX_TURN`].
+    fn play(&mut self, reply: &mut dyn FnMut(ReplyTo, Resp)) {
+        let (until, began) = (self.due(), self.clock.elapsed());
         for played in 1_u64.. {
-            if !self.shared().cluster.play_next(until) {
-                return self.go_on(answer);
+            if !self.reactor().cluster.play_next(until) {
+                return self.run_ready(reply);
             }
-            self.shared().deliver_answers();
-            self.go_on(answer);
-            if played.is_multiple_of(LOOKS_EVERY) && self.pace.elapsed().since(began) > LONGEST_TURN {
+            self.reactor().collect_results();
+            self.run_ready(reply);
+            if played.is_multiple_of(EVENTS_PER_CHECK) && self.clock.elapsed().since(began) > MAX_TURN {
                 return;
             }
         }
     }
 
-    /// Begins a task, which goes on until it has to wait.
-    fn spawn<F: Future<Output = TaskOutput> + 'static>(
+    /// Starts a task, and runs it until it has to wait.
+    fn spawn(
         &mut self,
-        client: Option<u64>,
-        task: impl FnOnce(TaskContext) -> F,
-        answer: &mut dyn FnMut(ReplyTo, JobReply),
+        reply_to: Option<ReplyTo>,
+        task: impl AsyncFnOnce(TaskContext) -> Option<Resp> + 'static,
+        reply: &mut dyn FnMut(ReplyTo, Resp),
     ) {
-        let (id, is_forgotten) = (self.next_task, Rc::new(Cell::new(false)));
+        let id = self.next_task;
         self.next_task += 1;
-        let context = TaskContext {
-            job: id,
-            shared: Rc::clone(&self.shared),
-            max_value: self.max_value,
-            watched_keys: self.watched_keys.clone(),
-            is_forgotten: Rc::clone(&is_forgotten),
-        };
-        self.tasks.insert(id, LocalTask { client, is_forgotten, future: Box::pin(task(context)) });
-        self.shared().ready.push_back(id);
-        self.go_on(answer);
+        self.tasks.insert(id, (reply_to, Box::pin(task(TaskContext { id, reactor: Rc::clone(&self.reactor) }))));
+        self.reactor().waits.ready.push_back(id);
+        self.run_ready(reply);
     }
 
-    /// Has tasks go on until all of them wait.
-    fn go_on(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
+    /// Polls the tasks that are ready, until all wait.
+    fn run_ready(&mut self, reply: &mut dyn FnMut(ReplyTo, Resp)) {
         loop {
-            let (due, unix) = (self.due(), self.pace.unix());
-            let next = {
-                let mut shared = self.shared();
-                shared.unix = unix;
-                if due.since(shared.cluster.now()) <= MAX_BEHIND {
-                    shared.begin_operations();
-                }
-                shared.ready.pop_front()
-            };
-            let Some(id) = next else { return };
-            self.poll(id, answer);
+            let mut reactor = self.reactor();
+            let lag = self.due().since(reactor.cluster.now());
+            reactor.unix = self.clock.unix();
+            if lag <= MAX_LAG {
+                reactor.start_operations();
+            }
+            let Some(id) = reactor.waits.ready.pop_front() else { return };
+            drop(reactor);
+            self.poll(id, reply);
         }
     }
 
-    fn poll(&mut self, id: u64, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
-        let Some(task) = self.tasks.get_mut(&id) else { return };
-        let polled = task.future.as_mut().poll(&mut std::task::Context::from_waker(Waker::noop()));
-        if let Poll::Ready(answered) = polled {
+    fn poll(&mut self, id: u64, reply: &mut dyn FnMut(ReplyTo, Resp)) {
+        let Some((reply_to, future)) = self.tasks.get_mut(&id) else { return };
+        // No waker is needed: the reactor lists the tasks that can continue.
+        if let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            reply_to.zip(result).into_iter().for_each(|(reply_to, result)| reply(reply_to, result));
             self.tasks.remove(&id);
-            answered.into_iter().for_each(|(ticket, given)| answer(ticket, given));
+            self.reactor().waits.cancelled.remove(&id);
         }
     }
 
-    /// The nodes sync in their own time, which may lag behind. What fails stops the log that it is of.
+    /// Syncs the host's files by the wall clock, because the nodes' own syncs follow virtual time, which may lag.
     fn sync(&mut self) {
-        let (now, work) = (self.pace.elapsed(), self.shared().cluster.disk_work());
-        let is_due = now.since(self.synced.at) >= SYNCED_EVERY && work != self.synced.work;
-        if is_due && self.shared().cluster.config().sync == SyncPolicy::Interval {
-            self.synced = LastSync { at: now, work };
-            // Its clients are told so.
-            let _ = self.shared().cluster.sync_host();
+        let cluster = &mut self.reactor.borrow_mut().cluster;
+        let ((last_time, last_work), now, work) = (self.last_sync, self.clock.elapsed(), cluster.disk_work());
+        if now.since(last_time) >= SYNC_INTERVAL && work != last_work && cluster.config().sync == SyncPolicy::Interval {
+            self.last_sync = (now, work);
+            // A failed sync stops its log, and clients get that error.
+            _ = cluster.sync_host();
         }
     }
 }
 
-impl<P: TimeSource> RedisEngine for RealtimeEngine<P> {
-    fn begin(&mut self, job: Job) {
-        self.new.push(job);
-    }
-
-    fn ask(&mut self, question: HttpCall) {
-        self.questions.push(question);
-    }
-
-    fn forget(&mut self, client: u64) {
-        let its = self.tasks.values().filter(|task| task.client == Some(client));
-        its.for_each(|task| task.is_forgotten.set(true));
-    }
-
-    fn work(&mut self, answer: &mut dyn FnMut(ReplyTo, JobReply)) {
-        self.play(answer);
-        for question in std::mem::take(&mut self.questions) {
-            let task = async |context| {
-                jobs::answer(context, question).await;
+impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
+    fn work(&mut self, jobs: Vec<Job>, calls: Vec<HttpCall>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
+        self.play(reply);
+        for call in calls {
+            let task = async move |context| {
+                jobs::answer_http(&context, call).await;
                 None
             };
-            self.spawn(None, task, answer);
+            self.spawn(None, task, reply);
         }
-        for job in std::mem::take(&mut self.new) {
-            let ticket = job.ticket;
-            self.spawn(Some(ticket.client), async move |context| Some((ticket, jobs::run(context, job).await)), answer);
+        for Job { reply_to, kind } in jobs {
+            self.spawn(Some(reply_to), async move |context| Some(jobs::run(&context, kind).await), reply);
         }
-        let looking: Vec<u64> = self.shared().looking.iter().copied().collect();
-        for task in looking {
-            self.poll(task, answer);
-            self.go_on(answer);
+        let polling = self.reactor().waits.polling.clone();
+        for id in polling {
+            self.poll(id, reply);
+            self.run_ready(reply);
         }
         self.sync();
     }
 
-    fn idles(&mut self) -> Option<Duration> {
-        let next = self.shared().cluster.next_event_at()?;
+    fn cancel(&mut self, client: u64) {
+        let own = self.tasks.iter().filter(|(_, (reply_to, _))| reply_to.is_some_and(|to| to.client == client));
+        self.reactor().waits.cancelled.extend(own.map(|(id, _)| id));
+    }
+
+    fn idle_time(&self) -> Option<Duration> {
+        let next = self.reactor().cluster.next_event_at()?;
         Some(Duration::from_micros(next.since(self.due()).0))
     }
 
-    fn facts(&self) -> EngineStats {
-        let cluster = &self.shared().cluster;
-        let (glance, copies) = (cluster.quick_stats(), cluster.config().copies);
-        let first = cluster.list(None, MAX_COUNTED);
-        EngineStats {
-            mode: "realtime",
-            nodes: glance.nodes,
-            nodes_up: glance.nodes_up,
-            copies,
-            databases: count_keys(first, &glance.held, copies, glance.nodes, glance.nodes_up),
-            log_bytes: glance.log_bytes,
-            is_on_disk: glance.is_on_disk,
-            behind: self.due().since(cluster.now()),
-        }
+    fn stats(&self) -> EngineStats {
+        let cluster = &self.reactor().cluster;
+        let (stats, copies, lag) = (cluster.quick_stats(), cluster.config().copies, self.due().since(cluster.now()));
+        let (nodes, nodes_up, log_bytes, is_on_disk) = (stats.nodes, stats.nodes_up, stats.log_bytes, stats.is_on_disk);
+        let databases = count_keys(cluster.list(None, MAX_COUNTED), &stats.held, copies, nodes, nodes_up);
+        EngineStats { mode: "realtime", nodes, nodes_up, copies, databases, log_bytes, is_on_disk, lag }
     }
 
-    fn end(mut self: Box<Self>) -> Result<String, ServeError> {
+    fn shut_down(mut self: Box<Self>) -> Result<Option<usize>, Error> {
         self.tasks.clear();
-        let Some(Reactor { cluster, .. }) = Rc::into_inner(self.shared).map(RefCell::into_inner) else {
+        let Some(Reactor { cluster, .. }) = Rc::into_inner(self.reactor).map(RefCell::into_inner) else {
             unreachable!("only tasks share the cluster");
         };
-        if !cluster.quick_stats().is_on_disk {
-            return Ok(FORGOTTEN.to_owned());
-        }
-        Ok(synced(cluster.close()?))
+        cluster.quick_stats().is_on_disk.then(|| cluster.close()).transpose()
     }
 }
 
-/// How far time may lag behind before operations have to wait.
-const MAX_BEHIND: Time = Time(20_000);
-/// What the policy `interval` promises.
-const SYNCED_EVERY: Time = Time(100_000);
-/// How long the others wait in a turn for what falls due, and after how many events that is looked at.
-const LONGEST_TURN: Time = Time(5_000);
-const LOOKS_EVERY: u64 = 64;
-
-#[cfg(test)]
-mod tests;
+/// The lag beyond which no operation is started.
+const MAX_LAG: Time = Time(20_000);
+/// The time between syncs that the policy `interval` promises.
+const SYNC_INTERVAL: Time = Time(100_000);
+/// The longest time that a turn spends on playing events, while the clients wait.
+const MAX_TURN: Time = Time(5_000);
+/// The number of events between two looks at the clock.
+const EVENTS_PER_CHECK: u64 = 64;

@@ -12,12 +12,12 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-use super::descriptors;
 use super::engine::RedisEngine;
 use super::event_loop::{LoopHandle, RespListener};
 use super::fast::FastEngine;
-use super::realtime::{RealtimeEngine, WallClock};
-use super::size;
+use super::realtime::RealtimeEngine;
+use super::{describe_size, last_line, raise_fd_limit};
+use crate::clock::time::MonotonicClock;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::embedded::KeyValueStore;
 use crate::storage::directory::LockedDir;
@@ -25,19 +25,19 @@ use crate::storage::directory::LockedDir;
 /// A cluster behind an endpoint, in this process. It ends with the test.
 struct Served {
     address: SocketAddr,
-    bell: LoopHandle,
+    handle: LoopHandle,
     ended: Receiver<String>,
 }
 
 impl Served {
     /// Three nodes without delays.
     fn start(max_clients: usize) -> Served {
-        Served::with(max_clients, |bell| {
+        Served::with(max_clients, |handle| {
             let store = KeyValueStore::new();
             for number in 1..=3 {
                 store.add_server(&format!("node{number}")).unwrap();
             }
-            Box::new(FastEngine::new(store, MAX_VALUE, move || bell.ring()))
+            Box::new(FastEngine::new(store, MAX_VALUE, move || handle.wake()))
         })
     }
 
@@ -46,35 +46,34 @@ impl Served {
         Served::with(10, |_| {
             let config = ClusterConfig { nodes: 3, ..ClusterConfig::default() };
             let (cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
-            Box::new(RealtimeEngine::new(cluster, WallClock::start(), MAX_VALUE))
+            Box::new(RealtimeEngine::new(cluster, MonotonicClock::start(), MAX_VALUE))
         })
     }
 
     fn with(max_clients: usize, engine: fn(LoopHandle) -> Box<dyn RedisEngine>) -> Served {
-        let place = RespListener::listen((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
-        let (address, bell) = (place.address().unwrap(), place.bell());
+        let listener = RespListener::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let (address, handle) = (listener.address, listener.handle.clone());
         let (tell, ended) = mpsc::channel();
         thread::spawn(move || {
-            let engine = engine(place.bell());
-            let engine = place.serve(engine, max_clients, MAX_VALUE).unwrap();
-            tell.send(engine.end().unwrap()).unwrap();
+            let engine = engine(listener.handle.clone());
+            tell.send(last_line(listener.serve(engine, max_clients, MAX_VALUE).unwrap())).unwrap();
         });
-        Served { address, bell, ended }
+        Served { address, handle, ended }
     }
 
     fn client(&self) -> Client {
         let stream = TcpStream::connect(self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         Client { stream, received: Vec::new() }
     }
 }
 
 impl Drop for Served {
     fn drop(&mut self) {
-        self.bell.end();
+        self.handle.stop();
         // A loop that is stuck fails the test.
-        let ended = self.ended.recv_timeout(PATIENCE);
+        let ended = self.ended.recv_timeout(TIMEOUT);
         assert!(thread::panicking() || ended.is_ok(), "the endpoint does not end");
     }
 }
@@ -143,7 +142,7 @@ impl Client {
 /// What is answered behind [`Client::run`].
 const END: &[u8] = b"$7\r\nthe-end\r\n";
 /// Far longer than anything here takes.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Bytes of the largest value.
 const MAX_VALUE: usize = 1 << 20;
 
@@ -164,7 +163,7 @@ fn a_pipeline_is_answered_in_order_however_it_is_cut() {
 #[test]
 fn one_client_more_than_the_most_is_refused_without_harm() {
     // Both ends of a connection are in this process.
-    assert!(descriptors::room_for(2 * MANY + 10) >= 2 * MANY + 10, "the system has no file descriptors for this test");
+    assert!(raise_fd_limit(2 * MANY + 10) >= 2 * MANY + 10, "the system has no file descriptors for this test");
     let served = Served::start(MANY);
     let mut clients: Vec<Client> = (0..MANY).map(|_| served.client()).collect();
     for client in &mut clients {
@@ -215,9 +214,9 @@ fn who_does_not_take_its_answers_is_not_read_from() {
     let mut other = served.client();
     other.ask("PING", "+PONG\r\n");
     other.send("INFO stats\r\nQUIT\r\n");
-    let told = String::from_utf8(other.rest()).unwrap();
+    let text = String::from_utf8(other.rest()).unwrap();
     // More than once, if the system's buffers grow meanwhile.
-    assert!(!told.contains("clients_held_back:0\r\n"), "{told}");
+    assert!(!text.contains("clients_held_back:0\r\n"), "{text}");
     greedy.stream.set_nonblocking(false).unwrap();
     for _ in 0..sent / request.len() {
         greedy.expect(&reply);
@@ -240,13 +239,13 @@ fn long_answers_are_held_back_before_there_are_many() {
     greedy.send("GET big\r\n".repeat(1_000) + "DBSIZE\r\n");
     let asked = |other: &mut Client, request: &str| {
         other.send(format!("{request}\r\nPING end\r\n"));
-        let mut told = Vec::new();
-        while !told.ends_with(b"$3\r\nend\r\n") {
+        let mut text = Vec::new();
+        while !text.ends_with(b"$3\r\nend\r\n") {
             let mut scratch = [0; 4096];
             let length = other.stream.read(&mut scratch).unwrap();
-            told.extend_from_slice(&scratch[..length]);
+            text.extend_from_slice(&scratch[..length]);
         }
-        String::from_utf8(told).unwrap()
+        String::from_utf8(text).unwrap()
     };
     while asked(&mut other, "INFO stats").contains("clients_held_back:0\r\n") {
         thread::sleep(Duration::from_millis(10));
@@ -269,13 +268,13 @@ fn short_values_are_taken_together_however_long_others_are() {
     }
     let turns = |client: &mut Client| {
         client.send("INFO stats\r\nPING\r\n");
-        let mut told = String::new();
-        while !told.ends_with("+PONG\r\n") {
+        let mut text = String::new();
+        while !text.ends_with("+PONG\r\n") {
             let mut scratch = [0; 4096];
             let length = client.stream.read(&mut scratch).unwrap();
-            told += std::str::from_utf8(&scratch[..length]).unwrap();
+            text += std::str::from_utf8(&scratch[..length]).unwrap();
         }
-        let (_, rest) = told.split_once("eventloop_turns:").unwrap();
+        let (_, rest) = text.split_once("eventloop_turns:").unwrap();
         rest.lines().next().unwrap().parse::<u64>().unwrap()
     };
     let before = turns(&mut client);
@@ -306,18 +305,18 @@ fn a_key_that_a_node_lacks_counts() {
     client.ask("KVSIM kill node3", "$13\r\nnode3 is down\r\n");
     client.ask("SET a 1", "+OK\r\n");
     client.send("INFO keyspace\r\nQUIT\r\n");
-    let told = String::from_utf8(client.rest()).unwrap();
-    assert!(told.contains("\r\ndb0:keys=1,"), "{told}");
+    let text = String::from_utf8(client.rest()).unwrap();
+    assert!(text.contains("\r\ndb0:keys=1,"), "{text}");
 }
 
 #[test]
 fn info_in_a_pipeline_tells_what_came_before_it_has_made() {
     let served = Served::start(10);
     let mut client = served.client();
-    let told = |keys| format!("$44\r\n# Keyspace\r\ndb0:keys={keys},expires=0,avg_ttl=0\r\n\r\n");
+    let text = |keys| format!("$44\r\n# Keyspace\r\ndb0:keys={keys},expires=0,avg_ttl=0\r\n\r\n");
     let info = "INFO keyspace\r\n";
     client.send(format!("SET a 1\r\n{info}{info}SET b 1\r\n{info}DEL a\r\nGET a\r\n{info}PING\r\n"));
-    let (one, two) = (told(1), told(2));
+    let (one, two) = (text(1), text(2));
     client.expect(&format!("+OK\r\n{one}{one}+OK\r\n{two}:1\r\n$-1\r\n{one}+PONG\r\n"));
 }
 
@@ -366,11 +365,11 @@ fn keys_that_expire_are_counted() {
     client.ask("MSET a 1 b 2 c 3", "+OK\r\n");
     client.ask("EXPIRE a 100", ":1\r\n");
     client.ask("SET b 2 EX 100", "+OK\r\n");
-    let told = "$44\r\n# Keyspace\r\ndb0:keys=3,expires=2,avg_ttl=0\r\n\r\n";
-    client.ask("INFO keyspace", told);
+    let text = "$44\r\n# Keyspace\r\ndb0:keys=3,expires=2,avg_ttl=0\r\n\r\n";
+    client.ask("INFO keyspace", text);
     client.ask("PERSIST a", ":1\r\n");
     client.ask("DEL b", ":1\r\n");
-    client.ask("INFO keyspace", &told.replace("keys=3,expires=2", "keys=2,expires=0"));
+    client.ask("INFO keyspace", &text.replace("keys=3,expires=2", "keys=2,expires=0"));
 }
 
 /// A cluster of either kind with a node, which has these files.
@@ -386,23 +385,23 @@ fn engines(directory: Option<&Path>) -> [Box<dyn RedisEngine>; 2] {
     });
     let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
     let (cluster, _) = Cluster::open(config, backing).unwrap();
-    [Box::new(FastEngine::new(store, 1, || {})), Box::new(RealtimeEngine::new(cluster, WallClock::start(), 1))]
+    [Box::new(FastEngine::new(store, 1, || {})), Box::new(RealtimeEngine::new(cluster, MonotonicClock::start(), 1))]
 }
 
 #[test]
 fn a_cluster_knows_whether_it_is_on_disk() {
     let folder = tempfile::tempdir().unwrap();
     for engine in engines(None) {
-        assert!(!engine.facts().is_on_disk);
+        assert!(!engine.stats().is_on_disk);
     }
     for engine in engines(Some(folder.path())) {
-        assert!(engine.facts().is_on_disk);
+        assert!(engine.stats().is_on_disk);
     }
 }
 
 #[test]
 fn the_first_and_the_last_line_say_what_holds() {
-    let sizes = [(5, 3), (3, 3), (2, 3), (1, 3), (1, 1), (0, 3)].map(|(nodes, copies)| size(nodes, copies));
+    let sizes = [(5, 3), (3, 3), (2, 3), (1, 3), (1, 1), (0, 3)].map(|(nodes, copies)| describe_size(nodes, copies));
     assert_eq!(
         sizes,
         [
@@ -416,10 +415,10 @@ fn the_first_and_the_last_line_say_what_holds() {
     );
     let folder = tempfile::tempdir().unwrap();
     for engine in engines(None) {
-        assert_eq!(engine.end().unwrap(), "ended; what was in memory is gone");
+        assert_eq!(last_line(engine.shut_down().unwrap()), "ended; what was in memory is gone");
     }
     for engine in engines(Some(folder.path())) {
-        assert_eq!(engine.end().unwrap(), "1 log synced");
+        assert_eq!(last_line(engine.shut_down().unwrap()), "1 log synced");
     }
 }
 

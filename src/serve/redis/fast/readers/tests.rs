@@ -75,6 +75,6 @@ fn few_keys_are_not_worth_a_thread() {
     let (store, keys) = store();
     let (turn, readers) = (store.batch(), ReaderPool::new(8));
     let count = |many: usize| readers.share_out(&turn, keys[..many].to_vec()).len();
-    assert_eq!(count(2 * LEAST_SHARE - 1), 1);
-    assert_eq!(count(2 * LEAST_SHARE), 2);
+    assert_eq!(count(2 * MIN_SHARE - 1), 1);
+    assert_eq!(count(2 * MIN_SHARE), 2);
 }

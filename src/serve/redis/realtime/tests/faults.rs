@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use super::world::*;
-use crate::serve::redis::engine::JobReply;
 use crate::sim::checkers::history::{self, HistoryAction, Observation};
 use crate::types::Time;
 use crate::types::rng::{Rng, RngStreams};
@@ -58,7 +57,7 @@ fn a_node_joins_under_load_and_no_request_fails() {
     let reply = world.reply(join);
     assert!(matches!(&reply, Resp::Text(text) if text.contains("node6")), "{reply:?}");
     assert!(world.tell("check").lines().all(|line| !line.contains("violation") || line.contains('0')));
-    assert!(world.engine.shared().cluster.check().violations.is_empty());
+    assert!(world.engine.reactor().cluster.check().violations.is_empty());
 }
 
 /// Clients that ask one thing after the other, while everything breaks: skewed clocks, kills, partitions, losses.
@@ -113,7 +112,7 @@ fn no_increment_is_lost_whatever_breaks() {
             world.pass(Time(rng.below(30_000)));
             for answered in std::mem::take(&mut world.answered) {
                 let Some(before) = asked.remove(&answered.client) else { continue };
-                if let JobReply::Reply(Resp::Integer(count)) = answered.answer {
+                if let Resp::Integer(count) = answered.answer {
                     assert!(count > before, "seed {seed}: {count} after {before}");
                     acknowledged += 1;
                     highest = highest.max(count);
@@ -137,7 +136,7 @@ fn versions_rise_whoever_coordinates_and_however_clocks_are_set() {
         if nth == 100 {
             world.tell("kill node3; restart node3");
         }
-        let newest = world.engine.shared().cluster.newest_version();
+        let newest = world.engine.reactor().cluster.newest_version();
         assert!(last < Some(newest), "{nth}: {last:?} {newest}");
         assert!(newest.time <= world.now(), "no clock of a node is in it");
         last = Some(newest);
@@ -177,7 +176,7 @@ impl History {
             assert_eq!(request, answered.request);
             self.asked.remove(&answered.client);
             let (start, at) = (start.0, Some(answered.at.0));
-            let JobReply::Reply(reply) = answered.answer else { panic!("{:?}", answered.answer) };
+            let reply = answered.answer;
             let (finish, action) = match (write, reply) {
                 (Some(value), Resp::Simple(_)) => (at, HistoryAction::Write(value)),
                 // It is nowhere: a read that found it would find what nobody wrote.

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::world::*;
 use crate::cluster::ClusterConfig;
-use crate::serve::redis::engine::{JobKind, JobReply, RedisEngine};
+use crate::serve::redis::engine::{JobKind, RedisEngine};
 use crate::serve::redis::keyspace::KeyQuery;
-use crate::serve::redis::realtime::context::MAX_AT_ONCE;
+use crate::serve::redis::realtime::context::MAX_RUNNING;
 use crate::sim::latency::Latency;
 use crate::types::{KeyCount, Time, Token};
 use crate::wire::resp::Resp;
@@ -17,15 +17,15 @@ fn virtual_time_is_that_of_the_clock() {
     let (start, began) = (world.now(), world.elapsed());
     world.pass(Time(3 * Time::SECOND.0));
     assert_eq!(world.now().since(start), world.elapsed().since(began));
-    assert!(world.engine.idles().is_some(), "a cluster that gossips always has something before it");
-    assert_eq!(world.engine.facts().behind, Time(0));
+    assert!(world.engine.idle_time().is_some(), "a cluster that gossips always has something before it");
+    assert_eq!(world.engine.stats().lag, Time(0));
     // It is not looked at for a while: nothing is left out, and nothing is late for ever.
     let until = world.elapsed().plus(Time(10 * Time::SECOND.0));
     world.set(until);
-    assert_eq!(world.engine.facts().behind, Time(10 * Time::SECOND.0));
+    assert_eq!(world.engine.stats().lag, Time(10 * Time::SECOND.0));
     world.turn();
-    assert_eq!(world.engine.facts().behind, Time(0));
-    assert!(world.engine.shared().cluster.is_agreed());
+    assert_eq!(world.engine.stats().lag, Time(0));
+    assert!(world.engine.reactor().cluster.is_agreed());
 }
 
 #[test]
@@ -38,10 +38,10 @@ fn clients_cannot_make_time_lag_by_much() {
     let until = world.elapsed().plus(Time(3_600 * Time::SECOND.0));
     while world.answered.len() < requests.len() {
         world.step();
-        most = most.max(world.engine.facts().behind);
+        most = most.max(world.engine.stats().lag);
         assert!(world.elapsed() < until);
     }
-    assert!(world.answered.iter().all(|answered| matches!(answered.answer, JobReply::Reply(Resp::Simple("OK")))));
+    assert!(world.answered.iter().all(|answered| matches!(answered.answer, Resp::Simple("OK"))));
     // What is at the cluster at once takes some two seconds, all of it twenty.
     assert!(most < Time(5 * Time::SECOND.0), "{most:?}");
 }
@@ -53,7 +53,7 @@ fn keys_and_those_that_expire_are_known() {
         assert_eq!(world.reply(request), Resp::Simple("OK"));
     }
     world.pass(Time::SECOND);
-    let facts = world.engine.facts();
+    let facts = world.engine.stats();
     assert_eq!(facts.databases.iter().collect::<Vec<_>>(), [(0, KeyCount { keys: 2, expiring: 1 })]);
 }
 
@@ -98,7 +98,7 @@ fn increments_of_two_clients_are_all_counted() {
     // In the order in which they came.
     assert_eq!(counted, (1..=100).map(Resp::Integer).collect::<Vec<_>>());
     assert_eq!(world.get("count"), bulk("100"));
-    assert_eq!(world.engine.shared().locks.len(), 0);
+    assert_eq!(world.engine.reactor().waits.locks.keys.len(), 0);
 }
 
 #[test]
@@ -137,11 +137,11 @@ fn jobs_on_different_keys_do_not_wait_for_each_other() {
 #[test]
 fn only_so_many_operations_are_at_the_cluster_at_once() {
     let mut world = World::new(5);
-    let words: Vec<String> = (0..3 * MAX_AT_ONCE).flat_map(|nth| [format!("key{nth}"), nth.to_string()]).collect();
+    let words: Vec<String> = (0..3 * MAX_RUNNING).flat_map(|nth| [format!("key{nth}"), nth.to_string()]).collect();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let set = world.call(1, &MSET, &words);
     world.turn();
-    assert_eq!(world.engine.shared().operations(), (MAX_AT_ONCE, 2 * MAX_AT_ONCE));
+    assert_eq!(world.operations(), (MAX_RUNNING, 2 * MAX_RUNNING));
     let small = world.call(2, &GET, &["another"]);
     assert_eq!(world.reply(set), Resp::Simple("OK"));
     assert_eq!(world.reply(small), Resp::Nil);
@@ -256,7 +256,7 @@ fn all_keys_are_told_in_pages_each_once() {
     for limit in [1, 2, 7, 1_000] {
         let (mut all, mut next) = (Vec::new(), Some(Token(0)));
         while let Some(from) = next {
-            let (keys, after) = world.engine.shared().cluster.keys_from(from, limit);
+            let (keys, after) = world.engine.reactor().cluster.keys_from(from, limit);
             assert!(after.is_none_or(|after| after > from));
             all.extend(keys);
             next = after;
@@ -273,6 +273,6 @@ fn a_client_that_is_gone_is_answered_all_the_same() {
     world.turn();
     world.answered.clear();
     let request = world.call(2, &INCR, &["n"]);
-    let JobReply::Reply(reply) = world.wait(request) else { panic!() };
+    let reply = world.reply(request);
     assert_eq!(reply, Resp::Integer(2));
 }

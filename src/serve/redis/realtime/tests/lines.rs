@@ -101,10 +101,10 @@ fn whose_client_is_gone_begins_nothing_more() {
     world.line(1, "clients 5 --for 1h; put a 1");
     world.line(2, "clients 5 --for 1h");
     world.pass(Time::SECOND);
-    world.engine.forget(2);
+    world.engine.cancel(2);
     world.pass(Time::SECOND);
     assert!(matches!(world.say("clients 1 --for 1ms"), Resp::Error(error) if error.starts_with("KV-E203 ")));
-    world.engine.forget(1);
+    world.engine.cancel(1);
     world.pass(Time::SECOND);
     assert!(matches!(world.say("clients 1 --for 1ms"), Resp::Text(_)));
     assert!(world.tell("exists a").starts_with("false"));
@@ -112,7 +112,7 @@ fn whose_client_is_gone_begins_nothing_more() {
     let first = world.call(2, &SET, &["a", "2"]);
     world.line(1, "put a 1; clients 5 --for 1h");
     world.turn();
-    world.engine.forget(1);
+    world.engine.cancel(1);
     world.reply(first);
     world.pass(Time::SECOND);
     assert!(matches!(world.say("clients 1 --for 1ms"), Resp::Text(_)));
@@ -162,7 +162,7 @@ fn memory_does_not_grow_with_operations() {
         }
         world.pass(Time(200_000));
     }
-    let (accounts, values, judged) = world.engine.shared().cluster.remembered();
+    let (accounts, values, judged) = world.engine.reactor().cluster.remembered();
     assert!(accounts <= 3 * 4_096, "{accounts} accounts of 20,005 keys");
     assert_eq!((values, judged), (0, 0));
 }
@@ -178,6 +178,6 @@ fn logs_are_merged_as_fast_as_they_are_filled() {
         world.pass(Time(200_000));
     }
     // Fifteen megabytes were written, of which thirty kilobytes are of use.
-    let bytes = world.engine.facts().log_bytes;
+    let bytes = world.engine.stats().log_bytes;
     assert!(bytes < 4 << 20, "{bytes}");
 }
