@@ -1,110 +1,81 @@
-//! A request that is not done, as its client is told: a status, and the JSON that the prompt has for errors.
+//! Error responses: a status, and the JSON that the prompt prints for errors.
 
+use axum::Extension;
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 
-use super::hostile::HostileKind;
-use super::identity::Identity;
-use super::{JSON, MAX_HEAD_BYTES, MAX_HEADERS};
+use super::JSON;
+use super::counters::HostileKind;
 use crate::command::render::json;
 use crate::error::Error;
 
-/// Why a request is not done.
+/// The response to a request that has failed.
 #[derive(Debug)]
-pub(super) struct HttpError {
-    status: StatusCode,
+pub struct HttpError {
+    pub status: StatusCode,
     code: Option<&'static str>,
     text: String,
-    /// For which count it is, if for any.
-    pub(super) kind: Option<HostileKind>,
+    /// The count of hostile requests that it adds to, if any.
+    pub kind: Option<HostileKind>,
 }
 
 impl HttpError {
-    /// The client's mistake: `what` it is, and what to do.
-    pub(super) fn usage(status: StatusCode, what: &str, remedy: &str) -> HttpError {
-        let text = format!("{USAGE} {what}; {remedy}");
-        HttpError { status, code: Some(USAGE), text, kind: None }
+    pub fn new(status: StatusCode, code: Option<&'static str>, text: String) -> HttpError {
+        HttpError { status, code, text, kind: None }
     }
 
-    /// The node cannot do it now.
-    pub(super) fn unavailable(code: Option<&'static str>, text: String) -> HttpError {
-        HttpError { status: StatusCode::SERVICE_UNAVAILABLE, code, text, kind: None }
+    /// Returns the error for a mistake of the client that is not about a key, a value or a node.
+    pub fn usage(status: StatusCode, what: &str, remedy: &str) -> HttpError {
+        HttpError::new(status, Some("KV-E401"), format!("KV-E401 {what}; {remedy}"))
     }
 
-    /// One mistake in what was asked.
-    pub(super) fn bad(what: &str, remedy: &str) -> HttpError {
+    pub fn bad_request(what: &str, remedy: &str) -> HttpError {
         HttpError::usage(StatusCode::BAD_REQUEST, what, remedy)
     }
 
-    /// What was asked for is not there. That is no error of anyone, and has no code.
-    pub(super) fn absent(text: String) -> HttpError {
-        HttpError { status: StatusCode::NOT_FOUND, code: None, text, kind: None }
+    /// Returns the error for a request that exceeds the server's capacity.
+    pub fn busy(why: &str) -> HttpError {
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Some("KV-E203"), format!("KV-E203 busy: {why}"))
     }
 
-    pub(super) fn malformed(what: &str) -> HttpError {
-        HttpError::bad(what, "send one well-formed HTTP/1.1 request at a time").of_kind(HostileKind::Malformed)
+    /// Returns the error for a request that no well-behaved client makes. `TooLarge` is about its head.
+    pub fn hostile(kind: HostileKind, what: &str) -> HttpError {
+        let (status, remedy) = match kind {
+            HostileKind::Malformed => (StatusCode::BAD_REQUEST, "send one well-formed HTTP/1.1 request at a time"),
+            HostileKind::Truncated => (StatusCode::BAD_REQUEST, "send all of it"),
+            HostileKind::TooLarge => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "leave some header fields out"),
+            HostileKind::TooManyHeaders => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "leave some out"),
+            HostileKind::ForeignHost => (StatusCode::MISDIRECTED_REQUEST, "ask 127.0.0.1, [::1] or localhost"),
+            HostileKind::ForeignOrigin => (StatusCode::FORBIDDEN, ORIGIN_REMEDY),
+            HostileKind::SlowHead | HostileKind::SlowBody | HostileKind::SlowReader => {
+                (StatusCode::REQUEST_TIMEOUT, "send it at once")
+            }
+        };
+        HttpError::usage(status, what, remedy).with_kind(kind)
     }
 
-    pub(super) fn truncated() -> HttpError {
-        HttpError::bad("the request was cut short", "send all of it").of_kind(HostileKind::Truncated)
+    pub fn malformed(what: &str) -> HttpError {
+        HttpError::hostile(HostileKind::Malformed, what)
     }
 
-    pub(super) fn slow(kind: HostileKind, what: &str) -> HttpError {
-        let what = format!("the {what} of the request was not complete in time");
-        HttpError::usage(StatusCode::REQUEST_TIMEOUT, &what, "send it at once").of_kind(kind)
+    pub fn truncated() -> HttpError {
+        HttpError::hostile(HostileKind::Truncated, "the request was cut short")
     }
 
-    pub(super) fn head_too_large() -> HttpError {
-        let what = format!("the head of a request has at most {MAX_HEAD_BYTES} bytes");
-        HttpError::usage(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, &what, "leave some header fields out")
-            .of_kind(HostileKind::TooLarge)
+    pub fn foreign_origin() -> HttpError {
+        HttpError::hostile(HostileKind::ForeignOrigin, "a page of another site may not change anything here")
     }
 
-    pub(super) fn too_many_headers() -> HttpError {
-        let what = format!("a request has at most {MAX_HEADERS} header fields");
-        HttpError::usage(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, &what, "leave some out")
-            .of_kind(HostileKind::TooManyHeaders)
-    }
-
-    pub(super) fn body_too_large(most: usize) -> HttpError {
-        let what = format!("the body of such a request has at most {most} bytes");
-        HttpError::usage(StatusCode::PAYLOAD_TOO_LARGE, &what, "send less at once").of_kind(HostileKind::TooLarge)
-    }
-
-    pub(super) fn for_another(own: Identity, asked: Identity) -> HttpError {
-        let what = format!("this is {own}, and the request is for {asked}");
-        HttpError::usage(StatusCode::MISDIRECTED_REQUEST, &what, "ask another node where that one is (GET /members)")
-    }
-
-    pub(super) fn foreign_host() -> HttpError {
-        let what = "the request is for another host";
-        HttpError::usage(StatusCode::MISDIRECTED_REQUEST, what, "ask 127.0.0.1, [::1] or localhost")
-            .of_kind(HostileKind::ForeignHost)
-    }
-
-    pub(super) fn foreign_origin() -> HttpError {
-        let what = "a page of another site may not change anything here";
-        HttpError::usage(StatusCode::FORBIDDEN, what, "send the request from a program, or from a page of this machine")
-            .of_kind(HostileKind::ForeignOrigin)
-    }
-
-    pub(super) fn of_kind(self, kind: HostileKind) -> HttpError {
+    pub fn with_kind(self, kind: HostileKind) -> HttpError {
         HttpError { kind: Some(kind), ..self }
     }
 
-    /// The whole answer as bytes, where there is no request to answer in the ordinary way. Its connection ends with it.
-    pub(super) fn bytes(&self) -> Vec<u8> {
-        let body = self.body();
-        let (status, length) = (self.status, body.len());
-        let head = format!(
-            "HTTP/1.1 {status}\r\ncontent-type: {JSON}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n"
-        );
-        [head.into_bytes(), body].concat()
-    }
-
-    pub(super) fn status(&self) -> u16 {
-        self.status.as_u16()
+    /// Encodes the whole response, for a request that hyper has not parsed. The connection ends with it.
+    pub fn encode(&self) -> Vec<u8> {
+        let (status, body) = (self.status, self.body());
+        let fields = format!("content-type: {JSON}\r\ncontent-length: {}\r\nconnection: close", body.len());
+        [format!("HTTP/1.1 {status}\r\n{fields}\r\n\r\n").into_bytes(), body].concat()
     }
 
     fn body(&self) -> Vec<u8> {
@@ -114,35 +85,25 @@ impl HttpError {
 
 impl From<Error> for HttpError {
     fn from(error: Error) -> HttpError {
-        let code = error.code();
-        HttpError { status: status(code), code: Some(code), text: error.to_string(), kind: None }
+        let status = match error.code() {
+            "KV-E130" | "KV-E132" | "KV-E401" => StatusCode::BAD_REQUEST,
+            "KV-E131" => StatusCode::PAYLOAD_TOO_LARGE,
+            "KV-E133" => StatusCode::NOT_FOUND,
+            "KV-E134" | "KV-E301" | "KV-E302" => StatusCode::CONFLICT,
+            "KV-E135" | "KV-E136" | "KV-E201" | "KV-E203" | "KV-E204" => StatusCode::SERVICE_UNAVAILABLE,
+            "KV-E143" | "KV-E147" => StatusCode::NOT_IMPLEMENTED,
+            "KV-E202" => StatusCode::GATEWAY_TIMEOUT,
+            "KV-E120" => StatusCode::INSUFFICIENT_STORAGE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        HttpError::new(status, Some(error.code()), error.to_string())
     }
 }
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        let mut response = (self.status, [(CONTENT_TYPE, JSON)], self.body()).into_response();
-        if let Some(kind) = self.kind {
-            response.extensions_mut().insert(kind);
-        }
-        response
+        (self.status, [(CONTENT_TYPE, JSON)], self.kind.map(Extension), self.body()).into_response()
     }
 }
 
-/// The status that says most nearly what the code does.
-fn status(code: &str) -> StatusCode {
-    match code {
-        "KV-E130" | "KV-E132" | "KV-E401" => StatusCode::BAD_REQUEST,
-        "KV-E131" => StatusCode::PAYLOAD_TOO_LARGE,
-        "KV-E133" => StatusCode::NOT_FOUND,
-        "KV-E134" | "KV-E301" | "KV-E302" => StatusCode::CONFLICT,
-        "KV-E135" | "KV-E136" | "KV-E201" | "KV-E203" | "KV-E204" => StatusCode::SERVICE_UNAVAILABLE,
-        "KV-E143" | "KV-E147" => StatusCode::NOT_IMPLEMENTED,
-        "KV-E202" => StatusCode::GATEWAY_TIMEOUT,
-        "KV-E120" => StatusCode::INSUFFICIENT_STORAGE,
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
-    }
-}
-
-/// The code of every mistake in a request that is not about a key, a value or a node.
-const USAGE: &str = "KV-E401";
+const ORIGIN_REMEDY: &str = "send the request from a program, or from a page of this machine";

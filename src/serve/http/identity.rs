@@ -1,9 +1,9 @@
-//! Who a node is. Requests to a node name whom they are for, and its answers name the node: an address is no identity, for another
-//! node may listen there since.
+//! The identity of a node. A request names the node that it is for, and a response names the node that it is from, because
+//! another node may have taken over the address.
 
 use std::fmt;
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::error::HttpError;
 use crate::types::NodeId;
@@ -13,27 +13,27 @@ use crate::types::NodeId;
 pub struct Identity {
     /// The cluster's number.
     pub cluster: u64,
-    /// The node's; `None` for any of the cluster.
+    /// The node's number; `None` stands for any node of the cluster.
     pub node: Option<NodeId>,
 }
 
 impl Identity {
-    /// The one that a request or an answer names.
+    /// Returns the identity that the headers name, if they name a valid one.
     pub fn from_headers(headers: &HeaderMap) -> Option<Identity> {
         let text = |name| headers.get(name)?.to_str().ok();
         let node = text(NODE).map(str::parse).transpose().ok()?;
         Some(Identity { cluster: cluster_number(text(CLUSTER)?)?, node: node.map(NodeId) })
     }
 
-    /// The header fields that name it.
+    /// Returns the headers that name this identity.
     pub fn headers(self) -> Vec<(HeaderName, HeaderValue)> {
         let cluster = HeaderValue::try_from(format!("{:016x}", self.cluster)).map(|digits| (CLUSTER, digits));
         cluster.into_iter().chain(self.node.map(|node| (NODE, node.0.into()))).collect()
     }
 
-    /// Whether what is for `asked` is for this node.
-    pub fn matches(self, asked: Identity) -> bool {
-        self.cluster == asked.cluster && (asked.node.is_none() || asked.node == self.node)
+    /// Returns true if a request for `wanted` is for this node.
+    pub fn matches(self, wanted: Identity) -> bool {
+        self.cluster == wanted.cluster && (wanted.node.is_none() || wanted.node == self.node)
     }
 }
 
@@ -46,19 +46,23 @@ impl fmt::Display for Identity {
     }
 }
 
-/// Refuses a request that is for another node.
+/// Rejects a request that is for another node.
 pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError> {
     match Identity::from_headers(headers) {
         None if headers.contains_key(CLUSTER) || headers.contains_key(NODE) => {
             let remedy = "give the cluster's number as 16 hexadecimal digits, and the node's";
-            Err(HttpError::bad("kvsim-cluster and kvsim-node name no node", remedy))
+            Err(HttpError::bad_request("kvsim-cluster and kvsim-node name no node", remedy))
         }
-        Some(asked) if !own.matches(asked) => Err(HttpError::for_another(own, asked)),
+        Some(wanted) if !own.matches(wanted) => {
+            let what = format!("this is {own}, and the request is for {wanted}");
+            let remedy = "ask another node where that one is (GET /members)";
+            Err(HttpError::usage(StatusCode::MISDIRECTED_REQUEST, &what, remedy))
+        }
         _ => Ok(()),
     }
 }
 
-/// Exactly 16 hexadecimal digits.
+/// Parses exactly 16 hexadecimal digits.
 fn cluster_number(text: &str) -> Option<u64> {
     let is_whole = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     u64::from_str_radix(text, 16).ok().filter(|_| is_whole)

@@ -1,5 +1,4 @@
-//! The HTTP endpoint of a node, or of a whole cluster in one process, for programs and people on this machine: keys, figures,
-//! members, and the other nodes.
+//! The HTTP server of a node, or of a whole cluster in one process, for programs and people on this machine.
 //!
 //! | request | answer |
 //! |---|---|
@@ -15,40 +14,37 @@
 //! | `POST /repair`, `POST /clear` | 200 with JSON |
 //! | `POST /peer/frames`, `POST /peer/join` | 204, 200: from nodes alone, at a node alone |
 //!
-//! A key is all that stands behind `/kv/`, slashes too, with `%XX` for any byte. Every error is the JSON of the prompt
-//! with its code; what the client did wrong in HTTP itself is `KV-E401`.
+//! A key is everything behind `/kv/`, including slashes, with `%XX` for any byte. An error has the same JSON as at the prompt;
+//! a mistake in HTTP itself has the code `KV-E401`.
 //!
-//! A node's answers name it: `kvsim-cluster` and `kvsim-node`. A request that names another is refused with 421, for an address
-//! says only where somebody listens.
+//! A node names itself in its responses, by `kvsim-cluster` and `kvsim-node`. It rejects a request that names another with 421.
 //!
 //! # Limits
 //!
-//! Requests are read one after the other. A head is read whole, checked, and only then given to hyper, whose connection
-//! lasts for one request; so the times and sizes of [`HttpLimits`] hold to the byte, and what two readers could
-//! understand in two ways is refused. A connection that broke a rule is closed after the answer.
+//! The requests of a connection are served one at a time. Each head is read whole and checked before hyper gets it, so the
+//! limits hold to the byte, and a request that could be read in two ways is rejected. A connection that breaks a rule is closed
+//! after the response.
 //!
-//! A page of the web can make a browser send requests here. What it cannot do is choose `Host` and `Origin`: both must
-//! name this machine, `Origin` only where a request can change something and carries one. Nothing allows other sites to
-//! read answers.
+//! A web page can make a browser send requests here, but it cannot choose `Host` and `Origin`. `Host` must name this machine,
+//! and so must `Origin` on a request that can change something. No response allows other sites to read it.
 //!
 //! # Caveats
 //!
-//! There is no encryption and nobody is asked who they are: whoever can connect can do everything, so listen on the
-//! loopback alone. A body is held in memory until it is whole: at most [`HttpLimits::max_value`] bytes, of nodes
-//! [`MAX_PEER_BODY`], for each connection. After a body in chunks the connection is closed.
+//! There is neither encryption nor authentication, so listen on the loopback only. A body is held in memory until it is
+//! complete: for each connection at most [`HttpLimits::max_value`] bytes, or [`MAX_PEER_BODY`] from a node. The connection is
+//! closed after a chunked body.
+//!
+//! Tests: `tests.rs` and `tests/hostile.rs` in this folder; `tests/redis_http.rs`, `tests/cli_ui.rs`.
 
 mod connection;
 mod counters;
 mod error;
-mod exchange;
 mod head;
-mod hostile;
 mod identity;
 mod request;
 mod routes;
 pub mod ui;
 
-use std::future::Future;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -56,35 +52,33 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use self::counters::HttpCounters;
 use super::service::{PeerService, Service};
 use crate::types::DEFAULT_MAX_VALUE;
 use crate::wire::MAX_CONTENT_BYTES;
 
-pub use counters::HttpCounters;
-pub use hostile::HostileKind;
 pub use identity::Identity;
 
-/// What clients may take of the node.
+/// The limits on what clients may take of the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HttpLimits {
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// Connections at once. Those beyond are told 503 and closed, except that at a node [`PEER_CONNECTIONS`] more may come
-    /// from others.
+    /// The most connections at once. More get 503, but a node allows [`PEER_CONNECTIONS`] more from other nodes.
     pub connections: usize,
-    /// From the first byte of a head to its last.
+    /// The time from the first byte of a head to its last.
     pub head: Duration,
-    /// From the end of a head to the last byte of its body.
+    /// The time from the end of a head to the last byte of its body.
     pub body: Duration,
-    /// From one request to the first byte of the next, or from the connection's beginning.
+    /// The time that a connection may be idle before a request.
     pub idle: Duration,
-    /// From the moment a client leaves an answer unread until it has all of it.
+    /// The time that a client has to read a response, from when it first stalls.
     pub answer: Duration,
-    /// What requests under way may still take when the endpoint is to stop.
+    /// The time that running requests get to finish when the server stops.
     pub finish: Duration,
 }
 
@@ -102,62 +96,43 @@ impl Default for HttpLimits {
     }
 }
 
-/// The endpoint of a node, or of a cluster.
-#[derive(Clone, Debug)]
+/// The HTTP server of a node or of a cluster.
+#[derive(Clone, Debug, Default)]
 pub struct HttpServer {
     router: Router,
-    /// The node; `None` for a whole cluster.
+    /// The node's identity; `None` for a whole cluster.
     identity: Option<Identity>,
-    /// The header fields that name the node in its answers.
-    identity_fields: Vec<(HeaderName, HeaderValue)>,
-    options: HttpLimits,
+    /// The headers that name the node in its responses.
+    identity_headers: Vec<(HeaderName, HeaderValue)>,
+    limits: HttpLimits,
     counters: Arc<HttpCounters>,
 }
 
 impl HttpServer {
-    /// An endpoint for a cluster in this process. It does not listen yet.
-    pub fn new<S: Service>(service: S, options: HttpLimits) -> HttpServer {
-        let counters = Arc::new(HttpCounters::default());
-        let router = routes::router(service, options, Arc::clone(&counters));
-        HttpServer { options, counters, ..HttpServer::of_router(router) }
+    /// Returns a server for a cluster in this process.
+    pub fn new<S: Service>(service: S, limits: HttpLimits) -> HttpServer {
+        routes::server(routes::for_clients(), service, limits)
     }
 
-    /// An endpoint for a node, which others ask too. It does not listen yet.
-    pub fn for_node<N: PeerService>(node: N, options: HttpLimits) -> HttpServer {
-        let counters = Arc::new(HttpCounters::default());
+    /// Returns a server for a node, which also has the routes for other nodes.
+    pub fn for_node<N: PeerService>(node: N, limits: HttpLimits) -> HttpServer {
         let identity = node.identity();
-        let router = routes::node_router(node, options, Arc::clone(&counters));
-        HttpServer { router, identity: Some(identity), identity_fields: identity.headers(), options, counters }
+        let server = routes::server(routes::for_clients().merge(routes::for_peers()), node, limits);
+        HttpServer { identity: Some(identity), identity_headers: identity.headers(), ..server }
     }
 
-    fn of_router(router: Router) -> HttpServer {
-        HttpServer {
-            router,
-            identity: None,
-            identity_fields: Vec::new(),
-            options: HttpLimits::default(),
-            counters: Arc::default(),
-        }
-    }
-
-    /// What it counts. They stay readable after it has stopped.
-    pub fn counters(&self) -> Arc<HttpCounters> {
-        Arc::clone(&self.counters)
-    }
-
-    /// Serves until `stop` resolves, then until all requests under way are answered, or [`HttpLimits::finish`] is over.
+    /// Serves until `stop` resolves. Then it waits for running requests, for at most [`HttpLimits::finish`].
     ///
     /// # Errors
     ///
-    /// None so far: what goes wrong with a connection concerns that connection alone, and an operating system that has
-    /// no more to give is asked again a moment later.
+    /// None so far: a connection's failure ends only that connection, and a failed `accept` is retried.
     pub async fn serve(&self, listener: TcpListener, stop: impl Future<Output = ()> + Send) -> io::Result<()> {
-        let places = self.options.connections + self.identity.map_or(0, |_| PEER_CONNECTIONS);
+        let max_connections = self.limits.connections + self.identity.map_or(0, |_| PEER_CONNECTIONS);
         let mut stop = pin!(stop);
         let (stopping, watching) = watch::channel(false);
         let (mut clients, mut turned_away) = (JoinSet::new(), JoinSet::new());
         loop {
-            // Those that have ended are let go here, or they would count for ever.
+            // Finished tasks are removed here; otherwise they would count for ever.
             let accepted = tokio::select! {
                 biased;
                 () = &mut stop => break,
@@ -166,28 +141,26 @@ impl HttpServer {
                 accepted = listener.accept() => accepted,
             };
             match accepted {
-                Ok((stream, _)) if clients.len() < places => {
-                    let is_for_nodes = clients.len() >= self.options.connections;
-                    clients.spawn(connection::serve(self.clone(), stream, is_for_nodes, watching.clone()));
+                Ok((stream, _)) if clients.len() < max_connections => {
+                    let is_for_peers = clients.len() >= self.limits.connections;
+                    clients.spawn(connection::serve(self.clone(), stream, is_for_peers, watching.clone()));
                 }
-                Ok((stream, _)) => self.turn_away(stream, &mut turned_away),
-                // Out of file descriptors, or the client is gone already. At once it would be the same again.
+                Ok((stream, _)) => {
+                    self.counters.lock().refused += 1;
+                    if turned_away.len() < MAX_TURNED_AWAY {
+                        turned_away.spawn(connection::turn_away(stream, self.limits));
+                    }
+                }
+                // Out of file descriptors, or the client is gone already. An immediate retry would fail again.
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             }
         }
         drop(listener);
         _ = stopping.send(true);
         let all_ended = async { while clients.join_next().await.is_some() {} };
-        // What is not done by now is cut off: dropping the set ends its tasks.
-        _ = tokio::time::timeout(self.options.finish, all_ended).await;
+        // Dropping the set cuts off the requests that are still running.
+        _ = tokio::time::timeout(self.limits.finish, all_ended).await;
         Ok(())
-    }
-
-    fn turn_away(&self, stream: TcpStream, turned_away: &mut JoinSet<()>) {
-        self.counters.count_refused();
-        if turned_away.len() < MAX_TURNED_AWAY {
-            turned_away.spawn(connection::turn_away(stream, self.options));
-        }
     }
 }
 
@@ -200,13 +173,13 @@ pub const MAX_HEADERS: usize = 64;
 /// The longest body of a request between nodes, in bytes: a batch of frames of 8 MiB, and one more of the longest.
 pub const MAX_PEER_BODY: usize = (8 << 20) + MAX_CONTENT_BYTES;
 
-/// Connections beyond those of clients, in which only nodes may ask something: clients do not keep them from each other.
+/// The extra connections that only other nodes may use, so that clients cannot cut the nodes off from each other.
 pub const PEER_CONNECTIONS: usize = 64;
 
-/// Connections that are told at one time that there are too many. More are closed without a word.
+/// The most connections that are being sent a 503 at once. More are closed without a response.
 const MAX_TURNED_AWAY: usize = 64;
 
-/// How long nothing is accepted after the operating system refused.
+/// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
 
 const JSON: &str = "application/json";

@@ -291,7 +291,7 @@ fn errors_of_the_node_have_its_codes() {
         (Error::Storage(full), 507),
         (Error::Storage(failed), 500),
     ] {
-        assert_eq!(error::HttpError::from(error).status(), status);
+        assert_eq!(error::HttpError::from(error).status, status);
     }
 }
 
@@ -391,7 +391,7 @@ fn too_many_connections_are_turned_away() {
         assert_eq!((reply.status, reply.field("connection")), (503, "close"));
         assert_eq!(reply.code().as_deref(), Some("KV-E203"));
         assert!(late.is_closed());
-        assert_eq!(server.counters.connections_refused(), round);
+        assert_eq!(server.counters.lock().refused, round);
     }
     let frames = "Kvsim-Cluster: 0000000000000abc\r\n";
     // The places of those who were turned away are free again, sooner or later.

@@ -113,7 +113,8 @@ impl UiServer {
             .route("/stop", post(async |ui: State<Arc<UiState>>| ui.stop()))
             .layer(middleware::from_fn_with_state(Arc::clone(&shared), authorize))
             .with_state(Arc::clone(&shared));
-        runtime.spawn(async move { HttpServer::of_router(router).serve(listener, future::pending()).await });
+        let server = HttpServer { router, ..HttpServer::default() };
+        runtime.spawn(async move { server.serve(listener, future::pending()).await });
         let ui = Arc::clone(&shared);
         runtime.spawn(async move {
             termination.wait().await;
@@ -162,8 +163,8 @@ impl UiState {
     }
 
     fn send(&self, input: PageInput) -> Result<StatusCode, HttpError> {
-        let text = "KV-E203 busy: too many commands wait; wait for the one that runs, or stop it";
-        self.inputs.try_send(input).map_err(|_| HttpError::unavailable(Some("KV-E203"), text.to_owned()))?;
+        let why = "too many commands wait; wait for the one that runs, or stop it";
+        self.inputs.try_send(input).map_err(|_| HttpError::busy(why))?;
         Ok(StatusCode::NO_CONTENT)
     }
 
@@ -234,7 +235,7 @@ impl hyper::body::Body for ChannelBody {
 async fn speed(ui: State<Arc<UiState>>, body: Body) -> Result<StatusCode, HttpError> {
     let speed = String::from_utf8_lossy(&read(body).await?).parse().ok().filter(|speed| (0.0..=10.0).contains(speed));
     ui.send(PageInput::Speed(
-        speed.ok_or_else(|| HttpError::bad("the speed is invalid", "send a number from 0 to 10"))?,
+        speed.ok_or_else(|| HttpError::bad_request("the speed is invalid", "send a number from 0 to 10"))?,
     ))
 }
 
@@ -244,7 +245,7 @@ async fn completions(ui: State<Arc<UiState>>, body: Body) -> Result<Response, Ht
 }
 
 async fn read(body: Body) -> Result<Vec<u8>, HttpError> {
-    request::body(body, MAX_LINE_BYTES, HttpLimits::default().body, |_| HttpError::body_too_large(MAX_LINE_BYTES)).await
+    request::body(body, MAX_LINE_BYTES, HttpLimits::default().body).await
 }
 
 const MAX_WAITING_INPUTS: usize = 64;

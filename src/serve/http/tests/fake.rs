@@ -1,4 +1,4 @@
-//! A node that is a map, an endpoint in front of it, and a client that says exactly what it is told to.
+//! A node that is a map, an endpoint in front of it, and a client that says exactly what it is describe to.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 
+use super::super::counters::HostileKind;
 use super::super::*;
 use crate::error::Error;
 use crate::serve::service::{
@@ -54,7 +55,7 @@ impl Fake {
     }
 }
 
-fn told(CallOptions { level, timeout }: CallOptions) -> String {
+fn describe(CallOptions { level, timeout }: CallOptions) -> String {
     let timeout = timeout.map_or(String::new(), |timeout| format!(" {timeout:?}"));
     format!("{level:?}{timeout}")
 }
@@ -68,8 +69,8 @@ fn version(time: u64) -> Version {
 }
 
 impl Service for Fake {
-    async fn get(&self, key: Key, terms: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
-        self.note(format!("get {}", told(terms)));
+    async fn get(&self, key: Key, options: CallOptions) -> Result<(Option<FoundValue>, QuorumInfo), Error> {
+        self.note(format!("get {}", describe(options)));
         match key.bytes() {
             b"wait" => _ = self.open.subscribe().wait_for(|is_open| *is_open).await,
             b"no quorum" => {
@@ -86,13 +87,13 @@ impl Service for Fake {
         key: Key,
         value: Option<Value>,
         ttl: Option<Time>,
-        terms: CallOptions,
+        options: CallOptions,
     ) -> Result<(WriteResult, QuorumInfo), Error> {
         let Some(value) = value else {
             let existed = self.held.lock().unwrap().remove(&key).is_some();
-            return Ok((WriteResult { version: self.note(format!("delete {}", told(terms))), existed }, votes()));
+            return Ok((WriteResult { version: self.note(format!("delete {}", describe(options))), existed }, votes()));
         };
-        let version = self.note(format!("put {ttl:?} {}", told(terms)));
+        let version = self.note(format!("put {ttl:?} {}", describe(options)));
         self.held.lock().unwrap().insert(key, FoundValue { value, version, expires: None });
         Ok((WriteResult { version, existed: false }, votes()))
     }
@@ -177,7 +178,7 @@ impl Server {
     }
 
     fn serve(fake: Fake, endpoint: HttpServer) -> Server {
-        let counters = endpoint.counters();
+        let counters = Arc::clone(&endpoint.counters);
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
         let port = listener.local_addr().unwrap().port();
@@ -221,6 +222,16 @@ impl Drop for Server {
     }
 }
 
+impl HttpCounters {
+    pub(super) fn hostile(&self, kind: HostileKind) -> u64 {
+        self.lock().hostile.get(&kind).copied().unwrap_or(0)
+    }
+
+    pub(super) fn all_hostile(&self) -> u64 {
+        self.lock().hostile.values().sum()
+    }
+}
+
 pub(super) struct Client {
     stream: TcpStream,
     unread: Vec<u8>,
@@ -258,8 +269,8 @@ impl Reply {
 impl Client {
     pub(super) fn to(port: u16) -> Client {
         let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         Client { stream, unread: Vec::new() }
     }
 
@@ -315,7 +326,7 @@ impl Client {
     pub(super) fn hears(&mut self, span: Duration) -> bool {
         self.stream.set_read_timeout(Some(span)).unwrap();
         let answer = self.stream.peek(&mut [0]);
-        self.stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        self.stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         !answer.is_err_and(|error| matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut))
     }
 
@@ -327,7 +338,7 @@ impl Client {
                 count > 0
             }
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut) => {
-                panic!("neither an answer nor an end in {PATIENCE:?}")
+                panic!("neither an answer nor an end in {TIMEOUT:?}")
             }
             Err(_) => false,
         }
@@ -335,4 +346,4 @@ impl Client {
 }
 
 /// After this nothing will come any more.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);

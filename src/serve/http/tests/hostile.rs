@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::super::counters::HostileKind;
 use super::super::*;
 use super::fake::{Reply, Server};
 
@@ -320,6 +321,7 @@ fn a_client_that_does_not_read_is_cut_off() {
     while server.counters.hostile(HostileKind::SlowReader) == 0 {
         assert_eq!(honest.ask("GET", "/healthz", "", "").status, 200);
     }
+    assert_eq!(server.counters.hostile(HostileKind::SlowReader), 1);
     // It gets what was on the way, and then the end.
     let is_cut = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| client.reply(false))).is_err();
     assert!(is_cut, "an answer without its end");
