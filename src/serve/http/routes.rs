@@ -106,7 +106,7 @@ async fn delete_key<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpE
 
 async fn page<S: Service>(app: App<S>, uri: Uri, page: StatusView) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    Ok(json(&app.service.view(page).await?))
+    Ok(json(app.service.view(page).await?))
 }
 
 /// Sends one event and ends. The browser asks again after a second, and holds up no shutdown meanwhile.
@@ -119,12 +119,12 @@ async fn remove<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError
     let query = Parameters::parse(&uri, &["force"])?;
     let part = uri.path().strip_prefix("/members/").unwrap_or_default();
     let label = request::label(part.strip_suffix("/remove").unwrap_or(part))?;
-    Ok(json(&app.service.change(AdminChange::Remove { label, force: query.force }).await?))
+    Ok(json(app.service.change(AdminChange::Remove { label, force: query.force }).await?))
 }
 
 async fn change<S: Service>(app: App<S>, uri: Uri, change: AdminChange) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    Ok(json(&app.service.change(change).await?))
+    Ok(json(app.service.change(change).await?))
 }
 
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
@@ -222,7 +222,9 @@ fn quorum_headers(quorum: &QuorumInfo) -> HeaderMap {
     fields.into_iter().filter_map(field).collect()
 }
 
-fn json(value: &serde_json::Value) -> Response {
+/// Returns a response with a line of JSON, whose objects have their keys sorted.
+fn json(mut value: serde_json::Value) -> Response {
+    value.sort_all_objects();
     let line = escape::json(&value.to_string()) + "\n";
     ([(CONTENT_TYPE, JSON)], line).into_response()
 }
