@@ -19,7 +19,6 @@ use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, Probe, TracedMessag
 use crate::error::Error;
 use crate::protocol::agent::AgentOptions;
 use crate::protocol::hints::HintOptions;
-use crate::sim::network::RandomFaults;
 use crate::sim::recording::RecordedEvent;
 use crate::storage::disk::{Disk, MemoryDisk};
 use crate::storage::log::SyncPolicy;
@@ -307,7 +306,8 @@ impl SeedRun<'_> {
             let messages = self.cluster.messages_about(key.as_bytes());
             Some((key, messages))
         });
-        let RandomFaults { dropped, duplicated, corrupted } = self.cluster.random_faults();
+        let network = self.cluster.network();
+        let (dropped, duplicated, corrupted) = (network.drop.hits, network.duplicate.hits, network.corrupt.hits);
         let struck = [("message lost", dropped), ("message repeated", duplicated), ("message damaged", corrupted)];
         SeedOutcome {
             messages_about,

@@ -1,239 +1,175 @@
-//! Every invariant, now. The checkers compare what the cluster holds with definitions executed literally and with the
-//! ledger of what clients were told. They change nothing and no event tells of them (DET-1).
+//! [`Cluster::check`]: checks every invariant on the present state.
 //!
-//! What a check cannot judge it says: nodes that are down, writes in flight, a change under way.
+//! The checks compare the nodes with naive versions of the definitions, and with the history of acknowledged writes. They
+//! change nothing and cause no event (DET-1). Notes in the report name what could not be checked: nodes that are down,
+//! writes in flight, a ring change under way.
 
+mod control_plane;
 mod convergence;
 mod copies;
-mod moves;
-mod planes;
 mod rings;
 #[cfg(test)]
 mod tests;
 
-use super::ack_history::{AckHistory, MAX_FINDINGS};
-use super::host::Host;
+use super::ack_history::MAX_FINDINGS;
 use super::inspect::down_note;
-use super::report::CheckReport;
-use super::{Checkers, Cluster, NodeId, Simulation};
-use crate::sim::checkers::shown;
+use super::{CheckReport, Cluster, Simulation};
+use crate::sim::{checkers::shown, network::MessageCounts};
 
-/// What is being found.
-#[derive(Debug, Default)]
-pub(super) struct CheckResults {
-    checked: Vec<(&'static str, u64)>,
-    violations: Vec<String>,
-    notes: Vec<String>,
-}
-
-impl CheckResults {
-    /// So many things were checked for an invariant, with these violations.
-    fn add(&mut self, invariant: &'static str, things: u64, violations: Vec<String>) {
+impl CheckReport {
+    /// Records that an invariant was checked on a number of things, with these violations.
+    fn add(&mut self, invariant: &'static str, things: u64, violations: impl IntoIterator<Item = String>) {
         self.checked.push((invariant, things));
-        let more = violations.len().saturating_sub(MAX_FINDINGS);
-        self.violations.extend(violations.into_iter().take(MAX_FINDINGS));
-        if more > 0 {
-            self.violations.push(format!("{invariant} and {more} more of the kind"));
-        }
+        let mut violations = violations.into_iter();
+        self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
+        let more = violations.count();
+        self.violations.extend((more > 0).then(|| format!("{invariant} and {more} more of the kind")));
+    }
+
+    /// Records one result for each thing checked: its violation, or `None`.
+    fn add_each(&mut self, invariant: &'static str, results: impl IntoIterator<Item = Option<String>>) {
+        let mut things = 0;
+        let violations: Vec<String> = results.into_iter().inspect(|_| things += 1).flatten().collect();
+        self.add(invariant, things, violations);
     }
 }
 
 impl Cluster {
-    /// Every invariant, now: RING, FILE-1, WAL-3, CACHE-1, MOVE, STAT-1, HINT, KV, ELECT, MEM.
+    /// Checks every invariant on the present state: RING, FILE-1, WAL-3, CACHE-1, MOVE, STAT-1, HINT, KV, ELECT, MEM.
     pub fn check(&mut self) -> CheckReport {
-        // What was judged as it happened is nearer to its cause than what is found by looking.
-        let violations = self.checkers.violations.iter().map(|(at, what)| format!("{what} (at {} us)", at.0)).collect();
-        let mut findings = CheckResults { violations, ..CheckResults::default() };
-        self.note_limits(&mut findings);
-        self.check_rings(&mut findings);
-        self.check_directory(&mut findings);
-        self.check_stores(&mut findings);
-        self.check_copies(&mut findings);
-        self.check_accounts(&mut findings);
-        self.check_hints(&mut findings);
-        self.checkers.check_answers(&self.simulation, &mut findings);
-        self.check_planes(&mut findings);
-        let CheckResults { checked, violations, notes } = findings;
-        let unwatched = if self.is_watched() { &[][..] } else { &NEED_EVERY_EVENT };
-        CheckReport { checked, unchecked: [unwatched, &NEED_A_CAMPAIGN].concat(), violations, notes }
-    }
-
-    fn note_limits(&self, findings: &mut CheckResults) {
-        findings.notes.extend(down_note(
-            &self.down_nodes(),
-            "what only it holds cannot be judged",
-            "what only they hold cannot be judged",
-        ));
-        for id in self.unreadable().filter(|id| !self.down().any(|down| down == *id)) {
-            findings.notes.push(format!("the log of {} has failed: it is not judged before a restart", self.label(id)));
-        }
-        if let Some((stage, percent)) = self.ring_change() {
-            findings.notes.push(format!("a ring change is under way ({stage}, {percent} %): copies are not counted"));
-        }
-        let in_flight = self.clients.counts().in_flight;
-        if in_flight > 0 {
-            findings.notes.push(format!("{in_flight} operations are in flight: their writes may or may not count"));
-        }
-        let faults = self.faults();
-        if !faults.is_empty() {
-            let each: Vec<String> = faults.iter().map(ToString::to_string).collect();
-            findings.notes.push(format!("faults are on: {}; heal ends them", each.join("; ")));
-        }
-        let AckHistory { lost_to_skew, lost_to_conflict, .. } = &self.checkers.acks;
-        for (what, losses) in [("clock skew", lost_to_skew), ("conflicts", lost_to_conflict)] {
-            if losses.count > 0 {
-                findings
-                    .notes
-                    .push(format!("acknowledged writes lost to {what}: {}; metrics tells which", losses.count));
-            }
-        }
-        if self.checkers.acks.is_recovered {
-            findings.notes.push("what was found on disk counts as written and acknowledged".to_owned());
-        }
-    }
-
-    /// STAT-1: what is counted in one place equals what is counted in another.
-    fn check_accounts(&self, findings: &mut CheckResults) {
-        let mut violations = Vec::new();
-        let mut equations = 0;
-        let mut equal_by = |invariant: &str, what: &str, one: u64, other: u64| {
-            equations += 1;
-            if one != other {
-                violations.push(format!("{invariant} {what}: {one} is not {other}"));
-            }
+        // Violations that were found as they happened come first, since they are nearer to the cause.
+        let violations = self.checkers.violations.0.iter().map(|(at, what)| format!("{what} (at {} us)", at.0));
+        let unchecked = [if self.is_watched() { &[][..] } else { &NEED_EVERY_EVENT }, &NEED_A_CAMPAIGN].concat();
+        let mut report = CheckReport {
+            checked: Vec::new(),
+            unchecked,
+            violations: violations.collect(),
+            notes: self.check_limits(),
         };
-        let hints = self.hint_counts();
-        equal_by(
-            "HINT-1",
-            "hints created = delivered + expired + dropped, each for its reason, + pending",
-            hints.created,
-            hints.ended.values().sum::<u64>() + hints.pending,
-        );
-        let mut equal = |what: &str, one: u64, other: u64| equal_by("STAT-1", what, one, other);
-        let messages = self.simulation.network.counts();
-        let in_queue = self.queue.iter().chain(self.simulation.faults.waiting()).filter(|event| event.is_in_flight());
-        equal(
-            "messages sent + duplicated = delivered + dropped + in flight",
-            messages.sent + messages.duplicated,
-            messages.delivered + messages.dropped + messages.in_flight,
-        );
-        equal(
-            "messages in flight = those in the queue, or at a process that is paused",
-            messages.in_flight,
-            in_queue.count() as u64,
-        );
-        let counts = self.clients.counts();
-        equal(
-            "operations issued = ok + failed + indeterminate + in flight",
-            counts.issued,
-            counts.ok + counts.failed + counts.indeterminate + counts.in_flight,
-        );
-        let by_node = self.clients.metrics.sums();
-        for (what, all, sum) in [
-            ("ok", counts.ok, by_node[0]),
-            ("failed", counts.failed, by_node[1]),
-            ("indeterminate", counts.indeterminate, by_node[2]),
-        ] {
-            equal(&format!("operations {what} = their sum over the coordinators, and over none"), all, sum);
+        self.check_rings(&mut report);
+        self.check_stores(&mut report);
+        self.check_copies(&mut report);
+        report.add_each("STAT-1, HINT-1", self.check_counters());
+        self.check_hints(&mut report);
+        self.check_answers(&mut report);
+        self.check_control_plane(&mut report);
+        report
+    }
+
+    /// Returns a note for each circumstance that limits the check.
+    fn check_limits(&self) -> Vec<String> {
+        let (one, many) = ("what only it holds cannot be judged", "what only they hold cannot be judged");
+        let mut notes = Vec::from_iter(down_note(&self.down_nodes(), one, many));
+        notes.extend(self.running().filter(|(id, ..)| !self.is_readable(*id)).map(|(_, label, _)| failed_log(label)));
+        if let Some((stage, percent)) = self.ring_change() {
+            notes.push(format!("a ring change is under way ({stage}, {percent} %): copies are not counted"));
         }
+        if let in_flight @ 1.. = self.clients.counts().in_flight {
+            notes.push(format!("{in_flight} operations are in flight: their writes may or may not count"));
+        }
+        let faults: Vec<String> = self.faults().iter().map(ToString::to_string).collect();
+        notes.extend((!faults.is_empty()).then(|| format!("faults are on: {}; heal ends them", faults.join("; "))));
+        let acks = &self.checkers.acks;
+        for (cause, count) in [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)] {
+            notes.extend(
+                (count > 0).then(|| format!("acknowledged writes lost to {cause}: {count}; metrics tells which")),
+            );
+        }
+        notes.extend(acks.is_recovered.then(|| "what was found on disk counts as written and acknowledged".to_owned()));
+        notes
+    }
+
+    /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a result for each pair.
+    fn check_counters(&self) -> Vec<Option<String>> {
+        let hints = self.hint_counts();
+        let equation = "HINT-1 hints created = delivered + expired + dropped, each for its reason, + pending";
+        let mut results = vec![unequal(equation, hints.created, hints.ended.values().sum::<u64>() + hints.pending)];
+        let mut equal = |equation: &str, one, other| results.push(unequal(&format!("STAT-1 {equation}"), one, other));
+
+        let MessageCounts { sent, duplicated, delivered, dropped, in_flight } = self.network.counts();
+        let accounted = delivered + dropped + in_flight;
+        equal("messages sent + duplicated = delivered + dropped + in flight", sent + duplicated, accounted);
+        let queued = self.queue.iter().chain(self.faults.waiting()).filter(|event| event.is_in_flight()).count();
+        equal("messages in flight = those in the queue, or at a process that is paused", in_flight, queued as u64);
+
+        let counts = self.clients.counts();
+        let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
+        equal("operations issued = ok + failed + indeterminate + in flight", counts.issued, accounted);
+        let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
+        for ((status, total), sum) in totals.into_iter().zip(self.clients.metrics.sums()) {
+            equal(&format!("operations {status} = their sum over the coordinators, and over none"), total, sum);
+        }
+
         let (mut reads, mut served) = (0, 0);
-        for node in self.simulation.nodes.values() {
-            let Some(process) = &node.process else { continue };
-            let store = process.replica().store();
-            let stats = store.stats();
-            equal(&format!("{}: reads = hits + misses", node.label), stats.reads, stats.hits + stats.misses);
-            // A log that cannot be read counts a read that is not served.
-            if store.failure().is_none() {
+        for (id, label, process) in self.running() {
+            let stats = process.replica().store().stats();
+            equal(&format!("{label}: reads = hits + misses"), stats.reads, stats.hits + stats.misses);
+            // A failed log counts reads that it does not serve.
+            if self.is_readable(id) {
                 reads += stats.reads;
                 served += process.values_read;
             }
         }
         equal("reads of all nodes = reads the cluster has served", reads, served);
-        findings.add("STAT-1, HINT-1", equations, violations);
+        results
     }
-}
 
-impl Checkers {
-    /// KV-3, KV-10 and KV-11: what clients were told. KV-3 and KV-11 were judged when they were.
-    fn check_answers(&self, sim: &Simulation, findings: &mut CheckResults) {
-        findings.add("KV-3", self.values.reads, Vec::new());
-        let lost = self.acks.lost_to_skew.count;
+    /// KV-10: checks that only wrong clocks hide writes. KV-3 and KV-11 were checked at each answer, and are only counted.
+    fn check_answers(&self, report: &mut CheckReport) {
+        let (acks, values) = (&self.checkers.acks, &self.checkers.values);
+        let lost = acks.lost_to_skew.count;
         let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
-        let is_wrong = lost > 0 && !sim.faults.were_clocks_wrong;
-        findings.add("KV-10", self.acks.writes, is_wrong.then(what).into_iter().collect());
-        findings.add("KV-11", self.values.answers, Vec::new());
+        report.add("KV-3", values.reads, None);
+        report.add("KV-10", acks.writes, (lost > 0 && !self.faults.were_clocks_wrong).then(what));
+        report.add("KV-11", values.answers, None);
     }
 }
 
 impl Simulation {
-    fn down(&self) -> impl Iterator<Item = NodeId> {
-        self.nodes.iter().filter(|(_, node)| node.process.is_none()).map(|(id, _)| *id)
-    }
-
-    /// Nodes that are down, and those whose log has failed: what was staged there when it did is in their table, but
-    /// nowhere to be read.
-    fn unreadable(&self) -> impl Iterator<Item = NodeId> {
-        let can_be_read =
-            |node: &Host| node.process.as_ref().is_some_and(|up| up.replica().store().failure().is_none());
-        self.nodes.iter().filter(move |(_, node)| !can_be_read(node)).map(|(id, _)| *id)
-    }
-
-    /// FILE-1: the data directory is still the one that was opened.
-    fn check_directory(&self, findings: &mut CheckResults) {
-        let violation = |error| format!("FILE-1 the next start would refuse the data directory: {error}");
-        findings.add("FILE-1", 1, self.dir.directory.verify().err().map(violation).into_iter().collect());
-    }
-
-    /// WAL-3 and CACHE-1: each store reads its whole log again and compares.
-    fn check_stores(&self, findings: &mut CheckResults) {
-        let mut stores = 0;
-        let mut violations = Vec::new();
-        for node in self.nodes.values() {
-            let Some(process) = &node.process else { continue };
-            if process.replica().store().failure().is_some() {
-                continue;
-            }
+    /// FILE-1: checks that the data directory is still the one that was opened. WAL-3 and CACHE-1: has each store read
+    /// its whole log again, and compare it with its table and cache.
+    fn check_stores(&self, report: &mut CheckReport) {
+        let refusal = |error| format!("FILE-1 the next start would refuse the data directory: {error}");
+        report.add("FILE-1", 1, self.dir.directory.verify().err().map(refusal));
+        let (mut stores, mut violations) = (0, Vec::new());
+        for (id, label, process) in self.running().filter(|(id, ..)| self.is_readable(*id)) {
             stores += 1;
             match process.replica().store().verify() {
-                Ok(found) => violations.extend(found.iter().filter_map(|found| {
-                    let (invariant, how) = found.split_once(' ')?;
-                    Some(format!("{invariant} {}: {how}", node.label))
-                })),
-                // Writing what is staged is what its disk failed at: that is told among the notes.
-                Err(_) if process.replica().store().failure().is_some() => {
-                    findings
-                        .notes
-                        .push(format!("the log of {} has failed: it is not judged before a restart", node.label));
+                Ok(found) => {
+                    let found = found.iter().filter_map(|violation| violation.split_once(' '));
+                    violations.extend(found.map(|(invariant, how)| format!("{invariant} {label}: {how}")));
                 }
-                Err(error) => violations.push(format!("WAL-3 {}: the log cannot be read again: {error}", node.label)),
+                // `verify` first writes what is staged, and an injected disk fault has hit that write.
+                Err(_) if !self.is_readable(id) => report.notes.push(failed_log(label)),
+                Err(error) => violations.push(format!("WAL-3 {label}: the log cannot be read again: {error}")),
             }
         }
-        findings.add("WAL-3, CACHE-1", stores, violations);
+        report.add("WAL-3, CACHE-1", stores, violations);
     }
 
-    /// HINT-2: hints are for replicas of their keys, as far as whoever keeps them knows.
-    fn check_hints(&self, findings: &mut CheckResults) {
-        let mut violations = Vec::new();
-        let mut hints = 0;
-        for node in self.nodes.values() {
-            let Some(process) = &node.process else { continue };
+    /// HINT-2: checks that each hint is for a replica of its key, by the topology of the node that keeps it.
+    fn check_hints(&self, report: &mut CheckReport) {
+        let mut results = Vec::new();
+        for (_, keeper, process) in self.running() {
             let topology = process.replica().topology();
-            if topology.stage().is_some() {
-                continue;
-            }
-            for (target, key) in process.node.hints().iter() {
-                hints += 1;
-                if !topology.is_replica(target, key.token()) {
-                    let (keeper, target) = (&node.label, self.label(target));
-                    violations.push(format!("HINT-2 {keeper} keeps {} for {target}, which is no replica", shown(key)));
-                }
+            for (target, key) in process.node.hints().iter().filter(|_| topology.stage().is_none()) {
+                let what = |target| format!("HINT-2 {keeper} keeps {} for {target}, which is no replica", shown(key));
+                results.push((!topology.is_replica(target, key.token())).then(|| what(self.label(target))));
             }
         }
-        findings.add("HINT-2", hints, violations);
+        report.add_each("HINT-2", results);
     }
 }
 
-/// Invariants that only an observer of every event can check.
+fn unequal(equation: &str, one: u64, other: u64) -> Option<String> {
+    (one != other).then(|| format!("{equation}: {one} is not {other}"))
+}
+
+fn failed_log(label: &str) -> String {
+    format!("the log of {label} has failed: it is not judged before a restart")
+}
+
+/// Invariants that only the observer can check.
 const NEED_EVERY_EVENT: [(&str, &str); 8] = [
     ("AV-1", "an operation with enough replicas succeeds"),
     ("KV-2", "a replica keeps what it confirms"),

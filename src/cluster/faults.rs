@@ -173,7 +173,7 @@ impl Cluster {
             self.simulation.faults.partitions.push(partition);
         }
         self.simulation.faults.changed = self.now;
-        self.simulation.network.set_cuts(self.faults.partitions.iter().flat_map(Partition::cuts).collect());
+        self.simulation.network.cuts = self.faults.partitions.iter().flat_map(Partition::cuts).collect();
         self.checkers.on_faults_changed(&self.simulation);
         Ok(FaultReport { bystanders, ..self.fault_report(fault, true) })
     }
@@ -181,7 +181,7 @@ impl Cluster {
     /// Loses `percent` of all messages; 0 ends the fault.
     pub fn drop_messages(&mut self, percent: f64) -> FaultReport {
         self.simulation.faults.drop_percent = percent;
-        self.simulation.network.set_drop(percent / 100.0);
+        self.simulation.network.drop.probability = percent / 100.0;
         self.note_fault(None, "drop", millionths(percent / 100.0), percent > 0.0);
         self.fault_report(Fault::Drop { percent }, percent > 0.0)
     }
@@ -189,14 +189,14 @@ impl Cluster {
     /// Delivers `percent` of all messages twice; 0 ends the fault.
     pub fn duplicate_messages(&mut self, percent: f64) -> FaultReport {
         self.simulation.faults.duplicate_percent = percent;
-        self.simulation.network.set_duplicate(percent / 100.0);
+        self.simulation.network.duplicate.probability = percent / 100.0;
         self.note_fault(None, "duplicate", millionths(percent / 100.0), percent > 0.0);
         self.fault_report(Fault::Duplicate { percent }, percent > 0.0)
     }
 
     /// Flips a bit in `percent` of all gossip messages; 0 ends the fault.
     pub fn corrupt_gossip(&mut self, percent: f64) {
-        self.simulation.network.set_corrupt(percent.clamp(0.0, 100.0) / 100.0);
+        self.simulation.network.corrupt.probability = percent.clamp(0.0, 100.0) / 100.0;
         self.note_fault(None, "corrupt", millionths(percent), percent > 0.0);
     }
 
@@ -408,7 +408,7 @@ impl Cluster {
         match fault {
             Fault::Partition { .. } => {
                 self.simulation.faults.partitions.clear();
-                self.simulation.network.set_cuts(Default::default());
+                self.simulation.network.cuts.clear();
                 self.note_fault(None, "partition", 0, false);
             }
             Fault::Drop { .. } => drop(self.drop_messages(0.0)),
@@ -479,7 +479,7 @@ impl Simulation {
 
     /// Returns the time since which the network has been reliable and no slow commit has run; `None` during a fault.
     pub(super) fn network_sound_since(&self) -> Option<Time> {
-        let is_sound = self.faults.is_network_reliable() && !self.network.is_corrupting();
+        let is_sound = self.faults.is_network_reliable() && self.network.corrupt.probability <= 0.0;
         is_sound.then_some(self.faults.changed.max(self.faults.slow_until))
     }
 

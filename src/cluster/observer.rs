@@ -1,421 +1,307 @@
-//! An observer that sees every node and every message, and tells the [judges](crate::sim::checkers) what happens, event by
-//! event. Tests turn it on; without it each of these calls is one look at an empty field.
+//! The observer: it sees every node and every message, and applies the [rules](crate::sim::checkers) event by event.
+//! Tests and campaigns turn it on. Without it most of these calls return at once.
 //!
-//! What a disk holds is read from the disk: an image of what a power loss would leave is opened, as a start would open
-//! it. That is slow, so it is done only where somebody claims what was not seen on that disk before.
-//!
-//! Caveat: a disk whose image cannot be opened is not judged here; WAL-3 judges it.
+//! This file checks the control plane: elections, gossip and topologies. Its submodules check the data.
 
 mod availability;
-mod disks;
 mod durability;
-mod impairments;
 mod moves;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) use disks::promises;
-
-use self::durability::Confirmations;
-use self::impairments::Impairments;
-use super::ack_history::MAX_FINDINGS;
+use self::{availability::Impairments, durability::Confirmations};
 use super::event::SimEvent;
-use super::probes::Probe;
-use super::{Checkers, Cluster, NodeId, OPERATOR, Simulation};
-use crate::protocol::agent::{self, Agent};
-use crate::protocol::election::ELECTION_BOUND;
-use crate::protocol::election::{ElectionMessage, HardState};
+use super::{Checkers, Cluster, NodeId, OPERATOR, Probe, Simulation};
+use crate::protocol::agent::{Agent, AgentMessage, AgentOptions};
+use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
 use crate::protocol::envelope::{Body, Envelope};
-use crate::protocol::membership::MemberState;
-use crate::protocol::membership::MemberView;
-use crate::sim::checkers::Finding;
-use crate::sim::checkers::election::{ElectionChecker, VoterPromises, VoterState, led};
+use crate::protocol::membership::{MemberState, MemberView};
+use crate::sim::checkers::election::{ElectionChecker, VoterPromises, VoterState, check_elected};
 use crate::sim::checkers::membership::{GroundTruth, MemberBelief, MembershipChecker};
-use crate::sim::checkers::moves::RebalanceChecker;
+use crate::sim::checkers::{Finding, moves::RebalanceChecker};
 use crate::sim::latency::Latency;
-use crate::storage::store::Store;
 use crate::topology::Topology;
-use crate::types::{Epoch, Key, Time, TokenRange, Version};
+use crate::types::{Epoch, Time, Version};
 
-/// The judges, and what they have found.
+/// The checkers that need every event, and their memory.
 #[derive(Debug, Default)]
 pub(super) struct Observer {
-    pub(super) elections: ElectionChecker,
-    pub(super) memberships: MembershipChecker,
-    pub(super) moves: RebalanceChecker,
-    troubles: Impairments,
-    /// The highest version up to which a clear or a repair has had replicas refuse writes.
+    pub elections: ElectionChecker,
+    pub memberships: MembershipChecker,
+    pub moves: RebalanceChecker,
+    /// The number of hits of each probe.
+    pub probes: BTreeMap<Probe, u64>,
+    impairments: Impairments,
+    /// The highest version up to which a clear or a repair has made replicas refuse writes.
     floor: Option<Version>,
     /// The versions that were refused for that reason.
     overtaken: BTreeSet<Version>,
     confirmed: BTreeMap<NodeId, Confirmations>,
-    /// Situations that were met, and how often.
-    pub(super) probes: BTreeMap<Probe, u64>,
-    /// What each voter's disk was seen to have accepted.
+    /// The newest term and epoch that each voter was checked to have accepted.
     accepted: BTreeMap<NodeId, (u64, Epoch)>,
-    /// What a quorum of the old owners held when the copying of the change under way began, and who had it then.
-    to_copy: Vec<(Key, Version, Vec<moves::Holder>)>,
-    /// The epoch at which each node was seen last.
+    /// The versions that the ring change under way has to copy.
+    to_copy: Vec<moves::VersionToCopy>,
+    /// The last epoch seen at each node.
     epochs: BTreeMap<NodeId, Epoch>,
-    /// The view of each node that was judged last.
-    checked_views: BTreeMap<NodeId, CheckedView>,
+    /// The last view checked of each node, with the time of the check and the node's epoch then.
+    checked_views: BTreeMap<NodeId, (Time, Option<Epoch>, Vec<MemberBelief>)>,
 }
 
-/// A view that was judged, and what the judgement rested on.
-#[derive(Debug)]
-struct CheckedView {
-    at: Time,
-    adopted: Option<Epoch>,
-    view: Vec<MemberBelief>,
-}
-
-/// What a node held before it was given a message that must not change it, or not everything.
+/// The state of a node before it gets a message whose effect is checked.
 pub(super) enum StateBefore {
-    Election { term: u64, is_leaders: bool, held: VoterState },
-    Damaged { believed: GossipState, dropped: u64 },
+    Election { term: u64, is_from_leader: bool, state: VoterState },
+    DamagedGossip(GossipState),
 }
 
-/// All that gossip could change.
-type GossipState = (Vec<MemberView>, Option<NodeId>, u64);
+/// All that gossip can change (view, leader and term), and the number of dropped messages.
+type GossipState = ((Vec<MemberView>, Option<NodeId>, u64), u64);
 
 impl Cluster {
-    /// Turns the observer on, or off: from here on every event is judged, and [`Cluster::check`] tells what was found. Slow,
-    /// for tests of small clusters. It changes nothing in the run.
+    /// Turns the observer on or off. It checks every event, and [`Cluster::check`] reports its findings.
+    ///
+    /// It changes nothing in the run, but it is slow: use it on small clusters.
     pub fn watch(&mut self, on: bool) {
         self.checkers.observer = on.then(|| {
-            let mut watch = Box::<Observer>::default();
-            watch.moves.begin(self.simulation.topology.record());
-            watch.elections.begin(self.simulation.nodes.keys().map(|node| self.term_of(*node)).max().unwrap_or(0));
-            for node in self.simulation.nodes.keys() {
-                let confirmations = watch.confirmed.entry(*node).or_default();
-                self.versions_at(*node).iter().for_each(|(key, version)| confirmations.on_held(key, Some(*version)));
+            let mut observer = Box::<Observer>::default();
+            observer.moves.insert(self.topology.record());
+            for &node in self.nodes.keys() {
+                observer.elections.first_term = observer.elections.first_term.max(self.term_of(node));
+                let confirmations = observer.confirmed.entry(node).or_default();
+                self.versions_at(node).iter().for_each(|(key, version)| confirmations.on_held(key, Some(*version)));
             }
-            watch
+            observer
         });
         self.checkers.on_faults_changed(&self.simulation);
     }
 
     /// Returns the first violation that was found as it happened, with its time.
     pub fn first_violation(&self) -> Option<&(Time, String)> {
-        self.checkers.violations.first()
+        self.checkers.violations.0.first()
     }
 
-    /// Whether every event is judged.
+    /// Returns true if the observer is on.
     pub fn is_watched(&self) -> bool {
         self.checkers.observer.is_some()
     }
 }
 
 impl Checkers {
-    fn report(&mut self, sim: &Simulation, findings: impl IntoIterator<Item = Finding>) {
-        for finding in findings {
-            if self.violations.len() < MAX_FINDINGS {
-                self.violations.push((sim.now, finding.describe(|node| sim.label(node))));
-            }
-        }
-    }
-
-    /// A message is given to the network.
-    pub(super) fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) {
-        let (from, to) = (envelope.from, envelope.to);
-        let Body::Agent(message) = &envelope.body else { return };
-        if self.observer.is_none() {
-            return;
-        }
-        match message {
-            agent::AgentMessage::Gossip { .. } => self.watch_incarnation(sim, from),
-            agent::AgentMessage::Election(ElectionMessage::VoteAnswer { term, granted: true }) => {
-                self.watch_vote(sim, from, to, *term)
-            }
-            agent::AgentMessage::Election(ElectionMessage::VoteRequest { term, .. }) => {
-                self.watch_vote(sim, from, from, *term)
-            }
-            agent::AgentMessage::Election(ElectionMessage::Progress { newest, .. }) => {
-                self.watch_acceptance(sim, from, (newest.term, newest.epoch));
-            }
-            agent::AgentMessage::Election(
-                ElectionMessage::Heartbeat { term, .. } | ElectionMessage::Propose { term, .. },
-            ) => {
-                let found = self.observer.as_mut().and_then(|watch| watch.elections.on_leader(from, *term));
-                self.report(sim, found);
-            }
-            agent::AgentMessage::Election(_) | agent::AgentMessage::Fetch | agent::AgentMessage::Topology(_) => {}
-        }
-    }
-
-    fn watch_vote(&mut self, sim: &Simulation, voter: NodeId, candidate: NodeId, term: u64) {
-        let Some(promised) = sim.promised_on_disk(voter) else { return };
-        let found = self.observer.as_mut().map(|watch| watch.elections.on_vote(voter, candidate, term, promised));
-        self.report(sim, found.into_iter().flatten());
-    }
-
-    fn watch_acceptance(&mut self, sim: &Simulation, voter: NodeId, accepted: (u64, Epoch)) {
-        let is_known = |watch: &Observer| watch.accepted.get(&voter).is_some_and(|known| *known >= accepted);
-        if self.observer.as_deref().is_none_or(is_known) {
-            return;
-        }
-        let Some(promised) = sim.promised_on_disk(voter) else { return };
-        let Some(watch) = &mut self.observer else { return };
-        watch.accepted.insert(voter, accepted);
-        let found = watch.elections.on_acceptance(voter, accepted, promised);
-        self.report(sim, found);
-    }
-
-    /// A node is made. One of this number that never came to join may have been made before.
-    pub(super) fn on_created(&mut self, node: NodeId) {
-        if let Some(watch) = &mut self.observer {
-            watch.memberships.on_created(node);
-        }
-    }
-
-    /// A node tells others its own incarnation.
-    fn watch_incarnation(&mut self, sim: &Simulation, node: NodeId) {
-        let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
-        let Some((began, agent)) = process.map(|process| (process.started, process.agent())) else { return };
-        let incarnation = agent.membership().incarnation();
-        if self.observer.as_ref().is_none_or(|watch| watch.memberships.is_told(node, began, incarnation)) {
-            return;
-        }
-        let found = self.observer.as_mut().and_then(|watch| watch.memberships.on_told(node, began, incarnation));
-        self.report(sim, found);
-        let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
-        self.watch_beliefs(sim, node, &[own]);
-    }
-
-    fn watch_beliefs(&mut self, sim: &Simulation, observer: NodeId, view: &[MemberBelief]) {
-        let unproven: Vec<NodeId> = self.observer.iter().flat_map(|watch| watch.memberships.unproven(view)).collect();
-        for node in unproven {
-            if let Some(incarnation) = sim.incarnation_on_disk(node)
-                && let Some(watch) = &mut self.observer
-            {
-                watch.memberships.on_disk(node, incarnation);
-            }
-        }
-        let Some(mut watch) = self.observer.take() else { return };
-        let adopted = sim.topology_at(observer);
-        let is_removed = |node| adopted.as_ref().is_some_and(|topology| is_removed(topology, node));
-        let facts = GroundTruth {
-            is_removed,
-            is_well: |node| sim.is_well(observer, node),
-            is_gone: |node| sim.is_gone(observer, node),
+    /// Checks a message that is given to the network.
+    pub fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) {
+        let (Some(observer), Body::Agent(message)) = (&mut self.observer, &envelope.body) else { return };
+        let findings = match message {
+            AgentMessage::Gossip { .. } => observer.check_incarnation(sim, envelope.from),
+            AgentMessage::Election(message) => observer.check_promise(sim, envelope, message),
+            AgentMessage::Fetch | AgentMessage::Topology(_) => None,
         };
-        let found = watch.memberships.on_view(observer, view, &facts);
-        self.observer = Some(watch);
-        self.report(sim, found);
+        self.violations.report(sim, findings.unwrap_or_default());
     }
 
-    /// A node says that it was elected.
-    pub(super) fn on_elected(&mut self, sim: &Simulation, node: NodeId, term: u64) {
-        let Some(watch) = &mut self.observer else { return };
-        let found = watch.elections.on_elected(node, term, &sim.topology.record().voters);
-        self.report(sim, found);
+    /// Notes a new node. Its id may have belonged to a node that never joined.
+    pub fn on_created(&mut self, node: NodeId) {
+        if let Some(observer) = &mut self.observer {
+            observer.memberships.on_created(node);
+        }
     }
 
-    /// A topology is committed, as `node` knows.
-    pub(super) fn on_committed(&mut self, sim: &Simulation, node: NodeId, topology: &Topology) {
-        let Some(watch) = &mut self.observer else { return };
-        watch.floor = watch.floor.max(Some(topology.record().cleared_before));
-        let is_news = !watch.moves.is_agreed(topology.record());
-        let found = watch.moves.on_agreed(node, topology.record());
+    /// Checks a node that considers itself elected.
+    pub fn on_elected(&mut self, sim: &Simulation, node: NodeId, term: u64) {
+        let Some(observer) = &mut self.observer else { return };
+        self.violations.report(sim, observer.elections.on_elected(node, term, &sim.topology.record().voters));
+    }
+
+    /// Checks a topology that `node` knows to be committed.
+    pub fn on_committed(&mut self, sim: &Simulation, node: NodeId, topology: &Topology) {
+        let (Some(observer), record) = (&mut self.observer, topology.record()) else { return };
+        observer.floor = observer.floor.max(Some(record.cleared_before));
+        let is_new = observer.moves.record(record.epoch) != Some(record);
+        self.violations.report(sim, observer.moves.on_agreed(node, record));
         if node == OPERATOR {
-            let before = topology.epoch().0.checked_sub(1).map(Epoch);
-            let out = watch
-                .moves
-                .voters(before.unwrap_or_default())
-                .iter()
-                .filter(|voter| !topology.record().voters.contains(voter));
-            watch.elections.on_appointed(out.copied());
+            let before = observer.moves.record(Epoch(record.epoch.0.saturating_sub(1)));
+            let former = before.into_iter().flat_map(|before| &before.voters);
+            observer.elections.on_appointed(former.filter(|voter| !record.voters.contains(voter)).copied());
         }
-        self.report(sim, found);
-        if is_news {
-            self.watch_copying(sim, topology);
+        if is_new {
+            self.violations.report(sim, observer.on_stage(sim, &self.acks, topology));
         }
     }
 
-    /// A node is about to be given a message.
-    pub(super) fn before_message(
+    /// Returns the state that [`Checkers::after_message`] needs, if this message is checked.
+    pub fn before_message(
         &self,
         sim: &Simulation,
         node: NodeId,
-        message: &agent::AgentMessage,
+        message: &AgentMessage,
         is_damaged: bool,
     ) -> Option<StateBefore> {
-        self.observer.as_ref()?;
-        let agent = sim.agent(node)?;
-        match message {
-            agent::AgentMessage::Election(message) => {
-                let is_leaders = matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. });
-                Some(StateBefore::Election { term: message.term(), is_leaders, held: held(agent) })
+        let agent = self.observer.as_ref().and_then(|_| sim.agent(node))?;
+        let AgentMessage::Election(message) = message else {
+            return is_damaged.then(|| StateBefore::DamagedGossip(gossip_state(sim, agent)));
+        };
+        let is_from_leader = matches!(message, ElectionMessage::Heartbeat { .. } | ElectionMessage::Propose { .. });
+        Some(StateBefore::Election { term: message.term(), is_from_leader, state: voter_state(agent) })
+    }
+
+    /// ELECT-2 and MEM-5: checks the effect of a message on its receiver.
+    pub fn after_message(&mut self, sim: &Simulation, node: NodeId, before: Option<StateBefore>) {
+        let (Some(before), Some(observer)) = (before, &mut self.observer) else { return };
+        let Some(agent) = sim.agent(node) else { return };
+        match before {
+            StateBefore::Election { term, is_from_leader, state } => {
+                self.violations.report(sim, observer.elections.on_message(node, term, &state, &voter_state(agent)));
+                self.hit(Probe::StaleLeader, u64::from(is_from_leader && term < state.promised.term));
             }
-            _ if is_damaged => {
-                let believed = (agent.view(sim.monotonic()), agent.election().leader(), agent.election().term());
-                Some(StateBefore::Damaged { believed, dropped: agent.membership().dropped() })
+            StateBefore::DamagedGossip(state) => {
+                self.violations.report(sim, observer.memberships.on_damaged(node, &state, &gossip_state(sim, agent)));
             }
-            _ => None,
         }
     }
 
-    /// The node has done with the message what it does.
-    pub(super) fn after_message(&mut self, sim: &Simulation, node: NodeId, before: Option<StateBefore>) {
-        let Some(before) = before else { return };
-        let Some(mut watch) = self.observer.take() else { return };
-        let mut found = Vec::new();
-        if let Some(agent) = sim.agent(node) {
-            match before {
-                StateBefore::Election { term, is_leaders, held: before } => {
-                    let is_stale = is_leaders && term < before.promised.term;
-                    *watch.probes.entry(Probe::StaleLeader).or_default() += u64::from(is_stale);
-                    found.extend(watch.elections.on_message(node, term, &before, &held(agent)));
-                }
-                StateBefore::Damaged { believed, dropped } => {
-                    let now = (agent.view(sim.monotonic()), agent.election().leader(), agent.election().term());
-                    let after = (&now, agent.membership().dropped());
-                    found = watch.memberships.on_damaged(node, (&believed, dropped), after);
-                }
-            }
-        }
-        self.observer = Some(watch);
-        self.report(sim, found);
-    }
-
-    /// An event was played at `node`.
-    pub(super) fn after_event(&mut self, sim: &Simulation, node: NodeId, is_agents: bool) {
-        self.watch_epoch(sim, node);
-        if !is_agents {
+    /// Checks the epoch of `node` after an event there; also its view and ELECT-3, if the event `involves_agent`.
+    pub fn after_event(&mut self, sim: &Simulation, node: NodeId, involves_agent: bool) {
+        let Some(observer) = &mut self.observer else { return };
+        self.violations.report(sim, observer.check_epoch(sim, node));
+        if !involves_agent {
             return;
         }
         let electing = sim.electing();
         if !electing.is_empty() {
-            self.report(sim, led(&electing, sim.leaders()));
+            self.violations.report(sim, check_elected(electing, sim.leaders().count()));
         }
-        if let Some(agent) = sim.agent(node) {
-            let view = believed(agent, sim.monotonic());
-            self.watch_view(sim, node, view);
-        }
-    }
-
-    /// A view that is as it was is judged again only now and then: what is so changes with time alone.
-    fn watch_view(&mut self, sim: &Simulation, observer: NodeId, view: Vec<MemberBelief>) {
-        let Some(watch) = &self.observer else { return };
-        let adopted = watch.epochs.get(&observer).copied();
-        let is_judged = watch.checked_views.get(&observer).is_some_and(|judged| {
-            judged.view == view && judged.adopted == adopted && sim.now < judged.at.plus(JUDGED_EVERY)
-        });
-        if is_judged {
-            return;
-        }
-        self.watch_beliefs(sim, observer, &view);
-        if let Some(watch) = &mut self.observer {
-            watch.checked_views.insert(observer, CheckedView { at: sim.now, adopted, view });
-        }
-    }
-
-    /// RING-7: a node adopts only what is agreed on, and never goes back.
-    fn watch_epoch(&mut self, sim: &Simulation, node: NodeId) {
-        let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
-        let (Some(process), Some(watch)) = (process, &mut self.observer) else { return };
-        let epoch = process.replica().topology_epoch();
-        if watch.epochs.insert(node, epoch) == Some(epoch) || epoch < watch.moves.first() {
-            return;
-        }
-        let topology = process.replica().topology();
-        if !watch.moves.is_agreed(topology.record()) {
-            let finding = Finding {
-                invariant: "RING-7",
-                nodes: vec![node],
-                what: format!("has adopted a topology of epoch {} that is not agreed on", epoch.0),
-            };
-            self.report(sim, [finding]);
+        let Some(agent) = sim.agent(node) else { return };
+        let (view, epoch) = (believed(agent, sim.monotonic()), observer.epochs.get(&node).copied());
+        // A view that has not changed is checked again now and then, since the truth changes with time alone.
+        let recent = observer.checked_views.get(&node).filter(|(at, ..)| !sim.has_passed(*at, RECHECK_INTERVAL));
+        if recent.is_none_or(|(_, old_epoch, old_view)| *old_view != view || *old_epoch != epoch) {
+            self.violations.report(sim, observer.check_beliefs(sim, node, &view));
+            observer.checked_views.insert(node, (sim.now, epoch, view));
         }
     }
 }
 
-impl Simulation {
-    /// Whether `node` and `observer` have been up and in reach of all for so long that what was believed before is taken
-    /// back (MEM-2).
-    pub(super) fn is_well(&self, observer: NodeId, node: NodeId) -> bool {
-        let Some(sound) = self.network_sound_since() else { return false };
-        let bound = self.belief_bound();
-        let is_well = |node: NodeId| {
-            let process = self.nodes.get(&node).and_then(|node| node.process.as_ref());
-            process.is_some_and(|process| {
-                process.started.plus(bound) <= self.now && process.replica().store().failure().is_none()
-            }) && self.faults.is_healthy(node)
-        };
-        sound.plus(bound) <= self.now && is_well(observer) && is_well(node)
+impl Observer {
+    /// ELECT-1: checks the vote, acceptance or claim to lead in a message. Returns `None` if there is nothing to check.
+    fn check_promise(&mut self, sim: &Simulation, sent: &Envelope, message: &ElectionMessage) -> Option<Vec<Finding>> {
+        let (from, on_disk) = (sent.from, || sim.promises_on_disk(sent.from));
+        Some(match *message {
+            ElectionMessage::VoteAnswer { term, granted: true } => {
+                self.elections.on_vote(from, sent.to, term, on_disk()?)
+            }
+            ElectionMessage::VoteRequest { term, .. } => self.elections.on_vote(from, from, term, on_disk()?),
+            ElectionMessage::Progress { newest, .. }
+                if self.accepted.get(&from) < Some(&(newest.term, newest.epoch)) =>
+            {
+                let (accepted, on_disk) = ((newest.term, newest.epoch), on_disk()?);
+                self.accepted.insert(from, accepted);
+                Vec::from_iter(self.elections.on_acceptance(from, accepted, on_disk))
+            }
+            ElectionMessage::Heartbeat { term, .. } | ElectionMessage::Propose { term, .. } => {
+                Vec::from_iter(self.elections.on_leader(from, term))
+            }
+            _ => return None,
+        })
     }
 
-    /// Whether `node` has been down, and everything else as it should be, for so long that `observer` has seen it (MEM-1).
-    pub(super) fn is_gone(&self, observer: NodeId, node: NodeId) -> bool {
-        let is_down = self.nodes.get(&node).is_some_and(|node| node.process.is_none());
-        // Who is out of the ring is told nothing any more.
-        let is_told = self.topology.label(observer).is_some();
-        is_down
-            && is_told
-            && !self.is_down(observer)
-            && self.calm_since().is_some_and(|since| self.has_passed(since, self.belief_bound()))
+    /// MEM-3: checks the incarnation that a node gossips. Returns `None` if it was checked before.
+    fn check_incarnation(&mut self, sim: &Simulation, node: NodeId) -> Option<Vec<Finding>> {
+        let process = sim.process(node)?;
+        let incarnation = process.agent().membership().incarnation();
+        (!self.memberships.has_announced(node, process.started, incarnation)).then(|| {
+            let fallen = self.memberships.on_announced(node, process.started, incarnation);
+            let own = MemberBelief { node, incarnation, is_dead: false, is_up: true };
+            fallen.into_iter().chain(self.check_beliefs(sim, node, &[own])).collect()
+        })
     }
 
-    /// ELECT-3: the voters that nothing ails, for so long that they have a leader, if they are a majority: also by a topology
-    /// that one of them has accepted, and nobody knows to be agreed on.
-    pub(super) fn electing(&self) -> Vec<NodeId> {
-        if !self.calm_since().is_some_and(|since| self.has_passed(since, ELECTION_BOUND)) {
-            return Vec::new();
+    /// MEM-1 to MEM-4: checks beliefs of `owner`. A disk is read only for an incarnation not yet seen on it.
+    fn check_beliefs(&mut self, sim: &Simulation, owner: NodeId, view: &[MemberBelief]) -> Vec<Finding> {
+        for &MemberBelief { node, incarnation, .. } in view {
+            if incarnation > self.memberships.durable(node) {
+                self.memberships.on_disk(node, sim.incarnation_on_disk(node).unwrap_or_default());
+            }
         }
-        let voters = &self.topology.record().voters;
-        // Who lost its log does not know that it votes before it has heard so.
+        let adopted = sim.topology_at(owner);
+        let is_removed = |node| adopted.as_ref().is_some_and(|topology| is_removed(topology, node));
+        let (is_well, is_gone) = (|node| sim.is_well(owner, node), |node| sim.is_gone(owner, node));
+        self.memberships.on_view(owner, view, &GroundTruth { is_removed, is_well, is_gone })
+    }
+
+    /// RING-7: checks that a node adopts only committed topologies.
+    fn check_epoch(&mut self, sim: &Simulation, node: NodeId) -> Option<Finding> {
+        let replica = sim.process(node)?.replica();
+        let epoch = replica.topology_epoch();
+        let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
+        let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
+        let what = || format!("has adopted a topology of epoch {} that is not agreed on", epoch.0);
+        is_wrong.then(|| Finding::new("RING-7", &[node], what()))
+    }
+}
+
+impl Simulation {
+    /// MEM-2: returns true if `node` and `observer` have been up and reachable for long enough to refute any death.
+    pub(super) fn is_well(&self, observer: NodeId, node: NodeId) -> bool {
+        let is_long_ago = |since| self.has_passed(since, self.belief_bound());
+        let is_well = |node| {
+            let started = self.process(node).map(|process| process.started);
+            started.is_some_and(is_long_ago) && self.is_readable(node) && self.faults.is_healthy(node)
+        };
+        self.network_sound_since().is_some_and(is_long_ago) && is_well(observer) && is_well(node)
+    }
+
+    /// MEM-1: returns true if `node` has been down, without other faults, for long enough that `observer` must know.
+    pub(super) fn is_gone(&self, observer: NodeId, node: NodeId) -> bool {
+        let is_down = self.nodes.get(&node).is_some_and(|host| host.process.is_none());
+        // A node outside the ring gets no gossip.
+        let can_hear = || self.topology.label(observer).is_some() && !self.is_down(observer);
+        is_down && can_hear() && self.is_calm_for(self.belief_bound())
+    }
+
+    /// ELECT-3: returns the voters if they must have a leader by now, else none.
+    ///
+    /// They need time, and a majority: also by each topology that a node has accepted and none knows to be committed.
+    pub(super) fn electing(&self) -> &[NodeId] {
+        if !self.is_calm_for(ELECTION_BOUND) {
+            return &[];
+        }
+        // A node that has lost its log does not know that it votes until it hears so.
         let knows = |voter: &NodeId| self.agent(*voter).is_none_or(|agent| agent.adopted().epoch() > Epoch(0));
         let can_elect =
             |voters: &[NodeId]| voters.is_empty() || self.missing_of(voters).is_empty() && voters.iter().all(knows);
-        let mut accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
-        // A leader may crash before anybody has noted its commit. Then the former voters are needed once more.
-        let known = self.agents().map(|(_, agent)| agent.election().committed().epoch()).max().unwrap_or_default();
-        let is_able = can_elect(voters)
-            && accepted.all(|accepted| {
-                let record = accepted.topology.record();
-                record.epoch <= known || can_elect(&record.voters) && can_elect(&accepted.former)
-            });
-        if is_able { voters.clone() } else { Vec::new() }
+        let committed = self.agents().map(|(_, agent)| agent.election().committed().epoch()).max().unwrap_or_default();
+        let accepted = self.agents().filter_map(|(_, agent)| agent.election().hard_state().accepted.as_ref());
+        let open = accepted.filter(|accepted| accepted.topology.epoch() > committed);
+        // A leader may crash before any node has noted its commit. Then the former voters are needed once more.
+        let mut other_voters = open.flat_map(|open| [&open.topology.record().voters[..], &open.former[..]]);
+        let voters = &self.topology.record().voters;
+        if can_elect(voters) && other_voters.all(can_elect) { voters } else { &[] }
     }
 
-    /// Since when no process has begun or ended and nothing is wrong with network, disks and clocks, by the times for which
-    /// the bounds are promised. `None` while that is not so.
-    fn calm_since(&self) -> Option<Time> {
-        let is_usual =
-            self.config.latency == Latency::NETWORK && self.config.agents.is_default() && !self.config.rare_branches;
-        let mut processes = self.nodes.values().filter_map(|node| node.process.as_ref());
-        let is_sound = self.faults.are_off() && processes.all(|process| process.replica().store().failure().is_none());
-        let sound = self.network_sound_since().filter(|_| is_usual && is_sound)?;
-        Some(sound.max(self.faults.last_disruption))
+    /// Returns true if there was no fault, start or stop for the time `bound`. The bounds hold only for default timings.
+    fn is_calm_for(&self, bound: Time) -> bool {
+        let config = &self.config;
+        let is_default = config.latency == Latency::NETWORK && config.agents.is_default() && !config.rare_branches;
+        let is_sound = self.faults.are_off() && self.running().all(|(node, ..)| self.is_readable(node));
+        let since = self.network_sound_since().filter(|_| is_default && is_sound);
+        since.is_some_and(|since| self.has_passed(since.max(self.faults.last_disruption), bound))
     }
 
-    fn has_passed(&self, since: Time, bound: Time) -> bool {
+    pub(super) fn has_passed(&self, since: Time, bound: Time) -> bool {
         since.plus(bound) <= self.now
     }
 
-    /// In what time all views know of a death, or of a return.
+    /// Returns the time in which all views learn of a death, or of a return.
     pub(super) fn belief_bound(&self) -> Time {
-        let options = agent::AgentOptions::default().membership;
-        let members = self.nodes.len();
-        options.detection_bound(members).plus(options.healing_bound(members))
+        let options = AgentOptions::default().membership;
+        options.detection_bound(self.nodes.len()).plus(options.healing_bound(self.nodes.len()))
     }
 
-    pub(super) fn leaders(&self) -> usize {
-        self.nodes.keys().filter(|node| self.agent(**node).is_some_and(|agent| agent.election().is_leader())).count()
+    /// Returns the nodes that consider themselves leaders, each with its term.
+    pub(super) fn leaders(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        self.agents().filter(|(_, agent)| agent.election().is_leader()).map(|(node, _)| (node, self.term_of(node)))
     }
 
-    /// The store of a node that is up and lacks nothing.
-    fn sound(&self, node: NodeId) -> Option<&Store> {
-        let process = self.nodes.get(&node)?.process.as_ref()?;
-        Some(process.replica().store()).filter(|_| !process.replica().is_recovering())
-    }
-
-    pub(super) fn agent(&self, node: NodeId) -> Option<&Agent> {
-        self.nodes.get(&node)?.process.as_ref().map(|process| process.agent())
-    }
-
-    /// Whether an agent may believe something else after `event`, which is about to be played.
+    /// Returns true if `event`, which is about to be played, may change the state of an agent.
     pub(super) fn involves_agent(&self, event: &SimEvent) -> bool {
         match event {
             SimEvent::Timer { node, .. } => self.agent(*node).is_some_and(|agent| agent.wake_at() <= self.monotonic()),
@@ -426,47 +312,35 @@ impl Simulation {
     }
 }
 
-/// Whether `node` was a member once, by this topology, and is none any more.
+/// Returns true if `node` was a member once and is none in this topology.
 pub(super) fn is_removed(topology: &Topology, node: NodeId) -> bool {
     node < topology.record().next_node && topology.label(node).is_none()
 }
 
-/// Ascending by number.
+/// Returns the view of an agent, ordered by node.
 pub(super) fn believed(agent: &Agent, now: Time) -> Vec<MemberBelief> {
-    let believed = |(node, incarnation, standing)| MemberBelief {
-        node,
-        incarnation,
-        is_dead: standing == MemberState::Down,
-        is_up: standing <= MemberState::Suspect,
-    };
     let mut view = Vec::with_capacity(agent.adopted().record().members.len() + 1);
-    view.extend(agent.membership().states(now).map(believed));
-    view.sort_unstable_by_key(|believed| believed.node);
+    view.extend(agent.membership().states(now).map(|(node, incarnation, state)| {
+        let (is_dead, is_up) = (state == MemberState::Down, state <= MemberState::Suspect);
+        MemberBelief { node, incarnation, is_dead, is_up }
+    }));
+    view.sort_unstable_by_key(|belief| belief.node);
     view
 }
 
-pub(super) fn promised(ballot: &HardState) -> VoterPromises {
-    let accepted = ballot.accepted.as_ref().map(|accepted| (accepted.term, accepted.topology.epoch()));
-    VoterPromises { term: ballot.term, vote: ballot.vote, accepted }
+pub(super) fn voter_state(agent: &Agent) -> VoterState {
+    let (election, state) = (agent.election(), agent.election().hard_state());
+    let accepted = state.accepted.as_ref().map(|accepted| (accepted.term, accepted.topology.epoch()));
+    let promised = VoterPromises { term: state.term, vote: state.vote, accepted };
+    VoterState { promised, leader: (election.leader(), election.is_leader()), committed: election.committed().epoch() }
 }
 
-fn held(agent: &Agent) -> VoterState {
-    let election = agent.election();
-    VoterState {
-        promised: promised(election.hard_state()),
-        leader: (election.leader(), election.is_leader()),
-        committed: election.committed().epoch(),
-    }
+fn gossip_state(sim: &Simulation, agent: &Agent) -> GossipState {
+    ((agent.view(sim.monotonic()), agent.election().leader(), agent.election().term()), agent.membership().dropped())
 }
 
-/// How long a view that stays the same is taken for judged: a short time beside the bounds on what may be believed.
-const JUDGED_EVERY: Time = Time(50_000);
-
-fn holds(store: &Store, key: &Key, version: Version) -> bool {
-    let range = TokenRange { first: key.token(), last: key.token() };
-    let (held, _) = store.versions(&[range], None, usize::MAX);
-    held.into_iter().any(|(held, at)| held == *key && at >= version)
-}
+/// The time after which an unchanged view is checked again. It is short beside [`Simulation::belief_bound`].
+const RECHECK_INTERVAL: Time = Time(50_000);
 
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,10 @@
-//! Situations that a campaign has to have been in, counted where a cluster that is watched meets them. A campaign that
-//! finds nothing proves little unless it was there: FoundationDB's `CODE_PROBE` and Antithesis' "sometimes" ask the same
-//! of a simulation.
+//! Probes: counters of rare situations, kept while the observer is on.
 //!
-//! Caveat: only what one run of the cluster shows is counted. Crashes at each step of the disk are tried by the tests of
-//! [`storage`](crate::storage).
+//! A campaign that finds no violation proves little unless it has reached these situations. FoundationDB's `CODE_PROBE`
+//! and Antithesis' "sometimes" assertions ask the same of a simulation.
+//!
+//! Caveat: they count only what a run of the cluster shows. The tests of [`storage`](crate::storage) try a crash at each
+//! step of the disk.
 
 use std::collections::BTreeMap;
 
@@ -31,19 +32,19 @@ named_enum! {
         BelowFloor = "version refused by a floor",
         /// A node died while a ring change was fencing.
         CrashAtFencing = "crash while fencing",
-        /// The same, copying.
+        /// A node died while a ring change was copying.
         CrashAtCopying = "crash while copying",
-        /// The same, reading from both rings.
+        /// A node died while reads asked both rings.
         CrashAtReading = "crash while reading both",
-        /// The same, retiring the old owners.
+        /// A node died while a ring change was retiring the old owners.
         CrashAtRetiring = "crash while retiring",
-        /// A node died while it was recovering what a power loss took.
+        /// A node died while it was recovering data lost in a power loss.
         CrashInRecovery = "crash during recovery",
         /// A recovering node refused a read.
         KeptOutOfReads = "recovering node kept out of reads",
-        /// A node was told something by the leader of a term that is over.
+        /// A node got a message from the leader of an earlier term.
         StaleLeader = "stale leader refused",
-        /// A suspect was up after all.
+        /// A suspected node proved to be up.
         SuspicionRefuted = "suspicion refuted",
         /// A log became read-only.
         DiskFull = "disk full",
@@ -51,7 +52,7 @@ named_enum! {
         SyncFailed = "sync failed",
         /// A write was acknowledged by no more replicas than it needed.
         ExactQuorum = "write at exactly W",
-        /// A read at ONE missed what had been acknowledged before.
+        /// A read at ONE missed an acknowledged write.
         StaleAtOne = "stale read at ONE",
         /// A write was lost because clocks were wrong.
         LostToSkew = "write lost to skew",
@@ -83,10 +84,10 @@ named_enum! {
 }
 
 impl Cluster {
-    /// How often each situation was met since the observer was [turned on](Cluster::watch); those that never were are
-    /// missing.
+    /// Returns the number of hits of each probe since the observer was [turned on](Cluster::watch). Probes without a hit
+    /// are left out.
     pub fn probes(&self) -> BTreeMap<Probe, u64> {
-        let Some(watch) = &self.checkers.observer else { return BTreeMap::new() };
+        let Some(observer) = &self.checkers.observer else { return BTreeMap::new() };
         let counted = [
             (Probe::ReadRepair, self.clients.metrics.read_repairs),
             (Probe::HintExpired, self.hint_counts().ended(HintOutcome::Expired)),
@@ -95,42 +96,38 @@ impl Cluster {
             (Probe::LostToSkew, self.checkers.acks.lost_to_skew.count),
             (Probe::StaleAtOne, self.checkers.values.stale),
         ];
-        let counted = counted.into_iter().chain(watch.probes.iter().map(|(probe, count)| (*probe, *count)));
-        counted.filter(|(_, count)| *count > 0).collect()
+        counted.into_iter().filter(|(_, count)| *count > 0).chain(observer.probes.clone()).collect()
     }
 }
 
 impl Checkers {
-    pub(super) fn hit(&mut self, probe: Probe, count: u64) {
-        if let Some(watch) = self.observer.as_mut().filter(|_| count > 0) {
-            *watch.probes.entry(probe).or_default() += count;
+    pub fn hit(&mut self, probe: Probe, count: u64) {
+        if let Some(observer) = self.observer.as_mut().filter(|_| count > 0) {
+            *observer.probes.entry(probe).or_default() += count;
         }
     }
 
-    /// The process of `node` is about to die.
-    pub(super) fn probe_crash(&mut self, sim: &Simulation, node: NodeId) {
-        let stage = sim.topology.stage().map(|stage| match stage {
-            Stage::Fencing => Probe::CrashAtFencing,
-            Stage::Copying => Probe::CrashAtCopying,
-            Stage::ReadBoth => Probe::CrashAtReading,
-            Stage::Retiring => Probe::CrashAtRetiring,
-        });
-        let Some(process) = sim.nodes.get(&node).and_then(|node| node.process.as_ref()) else { return };
-        let recovering = process.replica().is_recovering().then_some(Probe::CrashInRecovery);
-        stage.into_iter().chain(recovering).for_each(|probe| self.hit(probe, 1));
-    }
-
-    /// A replica refuses what it was asked.
-    pub(super) fn probe_refusal(&mut self, refusal: &Refusal) {
-        match refusal {
-            Refusal::BelowFloor { .. } => self.hit(Probe::BelowFloor, 1),
-            Refusal::Recovering => self.hit(Probe::KeptOutOfReads, 1),
-            _ => {}
+    /// Counts the situation in which the process of `node` is about to die.
+    pub fn probe_crash(&mut self, sim: &Simulation, node: NodeId) {
+        let Some(process) = sim.process(node) else { return };
+        self.hit(Probe::CrashInRecovery, u64::from(process.replica().is_recovering()));
+        match sim.topology.stage() {
+            Some(Stage::Fencing) => self.hit(Probe::CrashAtFencing, 1),
+            Some(Stage::Copying) => self.hit(Probe::CrashAtCopying, 1),
+            Some(Stage::ReadBoth) => self.hit(Probe::CrashAtReading, 1),
+            Some(Stage::Retiring) => self.hit(Probe::CrashAtRetiring, 1),
+            None => {}
         }
     }
 
-    /// What a log was given did not reach its disk.
-    pub(super) fn probe_failed_log(&mut self, refusal: &Refusal) {
+    /// Counts the refusal of a request by a replica.
+    pub fn probe_refusal(&mut self, refusal: &Refusal) {
+        self.hit(Probe::BelowFloor, u64::from(matches!(refusal, Refusal::BelowFloor { .. })));
+        self.hit(Probe::KeptOutOfReads, u64::from(matches!(refusal, Refusal::Recovering)));
+    }
+
+    /// Counts a commit that did not reach the disk.
+    pub fn probe_failed_log(&mut self, refusal: &Refusal) {
         self.hit(if matches!(refusal, Refusal::ReadOnly) { Probe::DiskFull } else { Probe::SyncFailed }, 1);
     }
 }

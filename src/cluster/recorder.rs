@@ -1,7 +1,7 @@
 //! Records a session for `save` and `kvsim ui`.
 //!
-//! The recorder only looks: a run has the same event hash with it and without it. It follows from the run alone, so a
-//! replay makes the same recording again. Commands and answers are the exception; they are kept apart, in a transcript
+//! The recorder only looks: a run has the same event hash with it and without it. A recording follows from the run alone,
+//! so a replay makes the same one again. Commands and answers are the exception; they are kept apart, in a transcript
 //! that moves over to the replayed cluster.
 
 mod keys;
@@ -14,21 +14,15 @@ use std::collections::VecDeque;
 
 pub use state::{figures_event, network_event, view_of};
 
-use super::ack_history::AckHistory;
-use super::{Cluster, OpReport, OperationId, Simulation, WriteSummary};
+use self::tape::{GroupId, Sample, Tape};
+use self::{keys::TypedKeys, logs::LogRecorder, state::StateRecorder};
+use super::{Cluster, OpReport, OperationId, Simulation, WriteSummary, ack_history::AckHistory};
 use crate::error::Error;
-use crate::node::Node;
 use crate::protocol::envelope::{Envelope, RequestId};
-use crate::sim::recording::{
-    Activity, AsText, Label, OperationStart, RecordedEvent, Recording, RecordingHeader, ShortKey, ShortValue,
-    TimedEvent,
-};
-use crate::sim::trace::TraceEvent;
+use crate::sim::recording::{Activity, AsText, Label, OperationStart, RecordedEvent, Recording, RecordingHeader};
+use crate::sim::recording::{ShortKey, ShortValue, TimedEvent};
+use crate::sim::{push_bounded, trace::TraceEvent};
 use crate::types::{Key, Level, NodeId, Value, Version, escape};
-use keys::TypedKeys;
-use logs::LogRecorder;
-use state::StateRecorder;
-use tape::{GroupId, Sample, Tape};
 
 #[derive(Debug, Default)]
 pub(super) struct Recorder {
@@ -45,9 +39,9 @@ pub(super) struct Recorder {
     /// The number of operations of this command that still count as typed.
     typed_left: u32,
     /// True while a simulated client starts its operation.
-    pub(super) is_client_turn: bool,
+    pub is_client_turn: bool,
     typed: TypedKeys,
-    /// The writes lost to conflicts and to clock skew that were recorded.
+    /// The numbers of writes lost to conflicts and to clock skew that were recorded.
     losses: [u64; 2],
 }
 
@@ -60,18 +54,16 @@ impl Cluster {
 
     /// Returns the recording so far. It has no events unless [`Cluster::start_recording`] was called.
     pub fn recording(&self, title: &str) -> Recording {
-        let mut events = Vec::new();
-        if let Some(recorder) = &self.recorder {
-            events.extend(recorder.transcript.iter().map(|(_, event)| event.clone()));
-            events.extend(recorder.tape.events(self.now).chain(recorder.typed.events.iter().cloned()));
+        let (mut events, mut only_counted) = (Vec::new(), 0);
+        if let Some(Recorder { transcript, tape, typed, .. }) = self.recorder.as_deref() {
+            events.extend(transcript.iter().map(|(_, event)| event.clone()));
+            events.extend(tape.events(self.now).chain(typed.events.iter().cloned()));
+            only_counted = tape.only_counted();
         }
         events.sort_by_key(|event| (event.virtual_us, event.sequence));
         let (seed, event_hash) = (Some(self.config.seed.to_string()), Some(format!("{:016x}", self.event_hash())));
-        let only_counted = self.recorder.as_ref().map_or(0, |recorder| recorder.tape.only_counted());
-        Recording {
-            header: RecordingHeader { title: title.to_owned(), seed, event_hash, virtual_us: self.now, only_counted },
-            events,
-        }
+        let header = RecordingHeader { title: title.to_owned(), seed, event_hash, virtual_us: self.now, only_counted };
+        Recording { header, events }
     }
 
     /// Returns the counts of everything since the recording began.
@@ -82,21 +74,16 @@ impl Cluster {
     /// Adds a command, an answer or a part of a lesson to the transcript. `event` is called only while recording.
     pub fn narrate(&mut self, event: impl FnOnce() -> RecordedEvent) {
         let position = self.transcript_position() + 1;
-        self.record(|recorder, simulation| {
-            recorder.between_commands(simulation);
-            let event = TimedEvent { virtual_us: simulation.now, sequence: recorder.tape.sequence, event: event() };
-            recorder.transcript.push_back((position, event));
-            if recorder.transcript.len() > MAX_TRANSCRIPT {
-                recorder.transcript.pop_front();
-            }
+        self.record(|recorder, sim| {
+            recorder.between_commands(sim);
+            let event = TimedEvent { virtual_us: sim.now, sequence: recorder.tape.sequence, event: event() };
+            push_bounded(&mut recorder.transcript, (position, event), MAX_TRANSCRIPT);
         });
     }
 
     /// Replaces the last entry of the transcript, and keeps its time.
     pub fn amend_transcript(&mut self, event: RecordedEvent) {
-        if let Some((_, last)) = self.recorder.as_mut().and_then(|recorder| recorder.transcript.back_mut()) {
-            last.event = event;
-        }
+        self.record(|recorder, _| recorder.transcript.back_mut().map(|(_, last)| last.event = event));
     }
 
     /// Returns the position of the last entry of the transcript.
@@ -112,177 +99,149 @@ impl Cluster {
         new.transcript.iter_mut().for_each(|(_, event)| event.sequence = event.sequence.min(new.tape.sequence));
     }
 
+    /// Calls `act` if the cluster is recording.
     #[inline]
     pub(super) fn record<T>(&mut self, act: impl FnOnce(&mut Recorder, &Simulation) -> T) -> Option<T> {
         // Campaigns do not record, and are some percent slower with this code inside their loop.
         #[cold]
         #[inline(never)]
-        fn apart<T>(act: impl FnOnce() -> T) -> T {
+        fn out_of_line<T>(act: impl FnOnce() -> T) -> T {
             act()
         }
-        self.recorder.as_deref_mut().map(|recorder| apart(|| act(recorder, &self.simulation)))
+        self.recorder.as_deref_mut().map(|recorder| out_of_line(|| act(recorder, &self.simulation)))
     }
 }
 
 impl Recorder {
-    pub(super) fn between_commands(&mut self, simulation: &Simulation) {
-        self.typed_left = TYPED_PER_COMMAND;
-        self.logs.commits_left = COMMITS_PER_COMMAND;
-        self.record_untyped_writes(simulation);
-        self.record_state(simulation, true);
+    pub fn between_commands(&mut self, sim: &Simulation) {
+        (self.typed_left, self.logs.commits_left) = (TYPED_PER_COMMAND, COMMITS_PER_COMMAND);
+        self.record_untyped_writes(sim);
+        self.record_state(sim, true);
     }
 
     /// Records what a command has changed, before time moves on.
-    pub(super) fn before_event(&mut self, simulation: &Simulation) {
+    pub fn before_event(&mut self, sim: &Simulation) {
         if self.is_state_stale {
-            self.record_state(simulation, false);
+            self.record_state(sim, false);
         }
     }
 
-    pub(super) fn after_event(&mut self, simulation: &Simulation) {
-        self.record_state(simulation, false);
+    pub fn after_event(&mut self, sim: &Simulation) {
+        self.record_state(sim, false);
     }
 
-    fn record_state(&mut self, simulation: &Simulation, is_forced: bool) {
+    fn record_state(&mut self, sim: &Simulation, is_forced: bool) {
         if std::mem::take(&mut self.is_state_stale) {
-            self.state.record_shape(simulation, &mut self.tape);
+            self.state.record_shape(sim, &mut self.tape);
         }
-        self.state.record_details(simulation, &mut self.tape, is_forced || !self.marks.is_empty());
-        self.logs.record(simulation, &mut self.tape, is_forced || !self.marks.is_empty());
-        self.marks.drain(..).for_each(|mark| self.tape.keep(simulation.now, mark));
+        self.state.record_details(sim, &mut self.tape, is_forced || !self.marks.is_empty());
+        self.logs.record(sim, &mut self.tape, is_forced || !self.marks.is_empty());
+        self.tape.keep(sim.now, self.marks.drain(..));
     }
 
-    pub(super) fn on_trace(&mut self, simulation: &Simulation, event: &TraceEvent) {
-        let node = || event.node.map(|node| simulation.label(node)).unwrap_or_default();
-        let (kind, text) = match event.kind {
+    pub fn on_trace(&mut self, sim: &Simulation, event: &TraceEvent) {
+        let (kind, what) = match event.kind {
             "commit" | "upkeep" => {
                 self.is_state_stale |= event.what == "failed";
-                self.logs.on_commit(simulation, &mut self.tape);
+                self.logs.on_commit(sim, &mut self.tape);
                 return self.state.figures_limit.has_changed = true;
             }
-            "hint" => return self.on_hint(simulation, event),
+            "hint" => return self.on_hint(sim, event),
             "suspect" | "refuted" | "dead" | "return" | "left" | "removed" | "depose" => {
                 return self.state.views_limit.has_changed = true;
             }
             "fault" | "heal" | "stage" | "change" | "stop" => return self.is_state_stale = true,
-            "kill" if event.what.is_empty() => ("fault", format!("{} is killed", node())),
-            "kill" => ("fault", format!("{} loses its power", node())),
+            "kill" if event.what.is_empty() => ("fault", "is killed"),
+            "kill" => ("fault", "loses its power"),
             "restart" => {
-                event.node.into_iter().for_each(|node| self.record_keys(simulation, node, "restart"));
-                ("heal", format!("{} starts again", node()))
+                event.node.into_iter().for_each(|node| self.record_keys(sim, node, "restart"));
+                ("heal", "starts again")
             }
-            "elect" => ("election", format!("{} is elected leader of term {}", node(), event.number)),
-            "add" => ("ring", format!("{} begins to join the ring", node())),
-            "remove" => ("ring", format!("{} begins to leave the ring", node())),
+            "elect" => ("election", &*format!("is elected leader of term {}", event.number)),
+            "add" => ("ring", "begins to join the ring"),
+            "remove" => ("ring", "begins to leave the ring"),
             _ => return,
         };
         self.is_state_stale = true;
-        self.marks.push(mark(kind, text));
+        self.marks.push(mark(kind, format!("{} {what}", event.node.map(|node| sim.label(node)).unwrap_or_default())));
     }
 
-    fn on_hint(&mut self, simulation: &Simulation, event: &TraceEvent) {
+    fn on_hint(&mut self, sim: &Simulation, event: &TraceEvent) {
         self.state.figures_limit.has_changed = true;
-        if let (Some(node), Some(target), Some(key)) = (event.node, event.peer, &event.key)
-            && self.follows(key)
-        {
-            let [node, target] = [node, target].map(|id| simulation.shared_label(id));
-            self.push(simulation, None, RecordedEvent::Hint { node, target, key: text(key), what: event.what });
-        }
+        let key = event.key.as_ref().filter(|key| self.follows(key));
+        let (Some(node), Some(target), Some(key)) = (event.node, event.peer, key) else { return };
+        let (node, target, group) =
+            (sim.shared_label(node), sim.shared_label(target), GroupId::Single(self.tape.sequence));
+        self.tape.offer(group, Sample::TypedKeys);
+        self.tape.push(group, sim.now, || RecordedEvent::Hint { node, target, key: text(key), what: event.what });
     }
 
     /// Records that a message leaves, and returns its number.
-    pub(super) fn on_send(&mut self, simulation: &Simulation, envelope: &Envelope) -> u32 {
-        self.tape.count(simulation.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
+    pub fn on_send(&mut self, sim: &Simulation, envelope: &Envelope) -> u32 {
+        self.tape.count(sim.now, Activity { messages: u64::from(envelope.travels()), ..Activity::default() });
         self.messages = self.messages.checked_add(1).unwrap_or(1);
         let (id, op) = (self.messages, operation_of(envelope));
         let group = op.map_or(GroupId::Message(id), GroupId::Operation);
-        match op {
-            Some(_) => {}
-            None if !envelope.travels() => {}
-            None if envelope.is_chatter() => self.tape.offer(group, Sample::Gossip),
-            None if envelope.key().is_some_and(|key| self.follows(key)) => self.tape.offer(group, Sample::TypedKeys),
-            None => self.tape.offer(group, Sample::Background),
+        match envelope.key() {
+            _ if op.is_some() || !envelope.travels() => {}
+            _ if envelope.is_chatter() => self.tape.offer(group, Sample::Gossip),
+            Some(key) if self.follows(key) => self.tape.offer(group, Sample::TypedKeys),
+            _ => self.tape.offer(group, Sample::Background),
         }
         if !self.tape.has_room(group) {
             return UNRECORDED;
         }
-        self.tape.push(group, simulation.now, || RecordedEvent::Send {
-            id,
-            from: simulation.shared_label(envelope.from),
-            to: simulation.shared_label(envelope.to),
-            what: envelope.name(),
-            op,
-            key: envelope.key().map(text),
-            version: envelope.body.version().map(AsText),
-        });
+        let (from, to) = (sim.shared_label(envelope.from), sim.shared_label(envelope.to));
+        let (what, key, version) = (envelope.name(), envelope.key().map(text), envelope.body.version().map(AsText));
+        self.tape.push(group, sim.now, || RecordedEvent::Send { id, from, to, what, op, key, version });
         id
     }
 
-    pub(super) fn on_arrive(&mut self, simulation: &Simulation, envelope: &Envelope, id: u32, trace_kind: &str) {
-        if id != UNRECORDED {
-            let fate = match trace_kind {
-                "drop" => "dropped",
-                "cut" => "cut",
-                _ => "delivered",
-            };
-            let group = operation_of(envelope).map_or(GroupId::Message(id), GroupId::Operation);
-            self.tape.push(group, simulation.now, || RecordedEvent::Arrive { id, fate });
-        }
+    /// Records that the message with the number `id` has arrived or is lost.
+    pub fn on_arrive(&mut self, sim: &Simulation, envelope: &Envelope, id: u32, trace_kind: &str) {
+        let fate = match trace_kind {
+            _ if id == UNRECORDED => return,
+            "drop" => "dropped",
+            "cut" => "cut",
+            _ => "delivered",
+        };
+        let group = operation_of(envelope).map_or(GroupId::Message(id), GroupId::Operation);
+        self.tape.push(group, sim.now, || RecordedEvent::Arrive { id, fate });
     }
 
-    pub(super) fn after_agent(&mut self, simulation: &Simulation, node: NodeId) {
-        self.state.check_leader(simulation, node);
-    }
-
-    /// Adds an event about a key to its operation, or without one to the sample for typed keys.
-    fn push(&mut self, simulation: &Simulation, op: Option<u64>, event: RecordedEvent) {
-        let group = op.map_or(GroupId::Single(self.tape.sequence), GroupId::Operation);
-        if op.is_none() {
-            self.tape.offer(group, Sample::TypedKeys);
-        }
-        self.tape.push(group, simulation.now, || event);
-    }
-
-    pub(super) fn on_start(
+    pub fn on_start(
         &mut self,
-        simulation: &Simulation,
+        sim: &Simulation,
         OperationId(op): OperationId,
         coordinator: NodeId,
         (what, key, value): (&'static str, &Key, Option<&Value>),
         level: Level,
     ) {
         let is_typed = !self.is_client_turn && self.typed_left > 0;
-        let replicas = simulation.topology.replicas(key.token()).as_slice();
+        let replicas = sim.topology.replicas(key.token()).as_slice();
         self.tape.start_operation(op, is_typed);
         if is_typed {
             self.typed_left -= 1;
-            self.follow(simulation, key, replicas);
+            self.follow(sim, key, replicas);
         } else {
             self.logs.commits_left = 0;
         }
-        let start = OperationStart {
-            op,
-            node: simulation.shared_label(coordinator),
-            what,
-            key: text(key),
-            token: format!("{:016x}", key.token().0),
-            value: value.map(ShortValue::text),
-            replicas: replicas.iter().map(|node| simulation.shared_label(*node)).collect(),
-            needed: level.need(replicas.len()),
-            sample: !is_typed,
-        };
-        self.push(simulation, Some(op), RecordedEvent::Start(Box::new(start)));
+        let (node, needed) = (sim.shared_label(coordinator), level.need(replicas.len()));
+        let replicas = replicas.iter().map(|node| sim.shared_label(*node)).collect();
+        let (token, key, value) = (format!("{:016x}", key.token().0), text(key), value.map(ShortValue::text));
+        let start = OperationStart { op, node, what, key, token, value, replicas, needed, sample: !is_typed };
+        self.tape.push(GroupId::Operation(op), sim.now, || RecordedEvent::Start(Box::new(start)));
     }
 
     /// Counts an operation that no node took.
-    pub(super) fn on_refused(&mut self, simulation: &Simulation) {
-        self.tape.count(simulation.now, Activity { failed: 1, ..Activity::default() });
+    pub fn on_refused(&mut self, sim: &Simulation) {
+        self.tape.count(sim.now, Activity { failed: 1, ..Activity::default() });
     }
 
     #[cold]
-    pub(super) fn on_end(
+    pub fn on_end(
         &mut self,
-        simulation: &Simulation,
+        sim: &Simulation,
         OperationId(op): OperationId,
         key: &Key,
         outcome: &'static str,
@@ -295,70 +254,67 @@ impl Recorder {
             Err(_) => (Vec::new(), None, None, None),
         };
         let (value, error) = (value.map(ShortValue::text), answer.as_ref().err().map(Error::code));
-        self.push(
-            simulation,
-            Some(op),
-            RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error },
-        );
+        let end = RecordedEvent::End { op, outcome, acks, version: version.map(AsText), value, error };
+        self.tape.push(GroupId::Operation(op), sim.now, || end);
         self.tape.end_operation(op, version.filter(|_| matches!(answer, Ok(OpReport::Written(_)))));
         let [ok, failed, stale] = [answer.is_ok(), answer.is_err(), missed.is_some()].map(u64::from);
-        self.tape.count(simulation.now, Activity { ok, failed, stale, ..Activity::default() });
+        self.tape.count(sim.now, Activity { ok, failed, stale, ..Activity::default() });
         let name = ShortKey(key.clone());
         if let Some(missed) = missed {
             let describe = || format!("stale read of {name}: {} was acknowledged before", written(&missed.write));
-            self.mark_operation(simulation, op, key, Sample::Stale, [None, Some(missed.write.version)], describe);
+            self.mark_operation(sim, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
         } else if let Err(error) = answer {
             let describe = || format!("{name}: {}", error.to_string().split("; ").next().unwrap_or_default());
-            self.mark_operation(simulation, op, key, Sample::Failed, [None], describe);
+            self.mark_operation(sim, op, key, Sample::Failed, &[None], describe);
         }
     }
 
-    /// Records the writes that the acknowledgement of `op` has made lost.
+    /// Records the writes that are lost by the acknowledgement of `op`.
     #[cold]
-    pub(super) fn on_losses(&mut self, simulation: &Simulation, OperationId(op): OperationId, ledger: &AckHistory) {
-        let kinds =
-            [(&ledger.lost_to_conflict, "neither write saw the other"), (&ledger.lost_to_skew, "a clock is wrong")];
+    pub fn on_losses(&mut self, sim: &Simulation, OperationId(op): OperationId, acks: &AckHistory) {
+        let kinds = [(&acks.lost_to_conflict, "neither write saw the other"), (&acks.lost_to_skew, "a clock is wrong")];
         let known = std::mem::replace(&mut self.losses, kinds.map(|(losses, _)| losses.count));
         for ((losses, why), known) in kinds.into_iter().zip(known) {
             let Some(loss) = losses.newest.back().filter(|_| losses.count > known) else { continue };
-            self.tape.count(simulation.now, Activity { lost: losses.count - known, ..Activity::default() });
+            self.tape.count(sim.now, Activity { lost: losses.count - known, ..Activity::default() });
             let describe = || {
-                let [lost, winner] = [&loss.lost, &loss.winner].map(|write| written(&simulation.write_summary(write)));
+                let [lost, winner] = [&loss.lost, &loss.winner].map(|write| written(&sim.write_summary(write)));
                 format!("lost write of {}: {lost} is hidden by {winner}; {why}", ShortKey(loss.key.clone()))
             };
             let versions = [Some(loss.lost.version), Some(loss.winner.version)];
-            self.mark_operation(simulation, op, &loss.key, Sample::Lost, versions, describe);
+            self.mark_operation(sim, op, &loss.key, Sample::Lost, &versions, describe);
         }
     }
 
     /// Marks `op`, and keeps the operations that are involved: the writers of `versions`, and for `None` itself.
-    fn mark_operation<const N: usize>(
+    fn mark_operation(
         &mut self,
-        simulation: &Simulation,
+        sim: &Simulation,
         op: u64,
         key: &Key,
         sample: Sample,
-        versions: [Option<Version>; N],
+        versions: &[Option<Version>],
         describe: impl FnOnce() -> String,
     ) {
         let rank = self.tape.draw(sample);
         if rank.is_none() && !self.tape.is_typed(op) {
             return;
         }
-        let involved = versions.map(|version| version.map_or(Some(op), |version| self.tape.writer_of(version)));
-        let ops: Vec<u64> = involved.into_iter().map_while(|op| op).collect();
-        if let Some(rank) = rank {
-            involved.into_iter().flatten().for_each(|op| self.tape.place(GroupId::Operation(op), sample, rank));
+        let writer = |version: &Option<Version>| version.map_or(Some(op), |version| self.tape.writer_of(version));
+        let involved: Vec<Option<u64>> = versions.iter().map(writer).collect();
+        for (op, rank) in involved.iter().filter_map(|op| op.zip(rank)) {
+            self.tape.place(GroupId::Operation(op), sample, rank);
         }
         let kind = match sample {
             Sample::Stale => "stale",
             Sample::Lost => "lost",
             _ => "failed",
         };
-        self.push(simulation, Some(op), RecordedEvent::Mark { kind, text: describe(), key: Some(text(key)), ops });
+        let (key, ops) = (Some(text(key)), involved.into_iter().map_while(|op| op).collect());
+        self.tape.push(GroupId::Operation(op), sim.now, || RecordedEvent::Mark { kind, text: describe(), key, ops });
     }
 
-    pub(super) fn on_explained(&mut self, OperationId(op): OperationId) {
+    pub fn on_explained(&mut self, OperationId(op): OperationId) {
         self.tape.explain_operation(op);
     }
 }
@@ -366,10 +322,6 @@ impl Recorder {
 impl Simulation {
     fn shared_label(&self, node: NodeId) -> Label {
         self.labels.get(&node).cloned().unwrap_or_else(|| self.label(node).into())
-    }
-
-    fn running_nodes(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.values().filter_map(|host| Some(&host.process.as_ref()?.node))
     }
 }
 
@@ -382,11 +334,8 @@ fn text(key: &Key) -> AsText<ShortKey> {
 }
 
 fn written(write: &WriteSummary) -> String {
-    match &write.value {
-        Some(value) => escape::abbreviated(value),
-        None if write.is_deletion => "a delete".to_owned(),
-        None => "a long value".to_owned(),
-    }
+    let otherwise = if write.is_deletion { "a delete" } else { "a long value" };
+    write.value.as_ref().map_or_else(|| otherwise.to_owned(), |value| escape::abbreviated(value))
 }
 
 fn operation_of(envelope: &Envelope) -> Option<u64> {

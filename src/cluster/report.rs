@@ -469,7 +469,7 @@ pub struct OperationCounts {
 }
 
 /// The result of the `check` command.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct CheckReport {
     /// Each invariant that was checked, with the number of items that it covered.
     pub checked: Vec<(&'static str, u64)>,

@@ -10,7 +10,7 @@ use super::host::{Host, HostProcess, NodeMap};
 use crate::error::Error;
 use crate::node::Now;
 use crate::sim::latency::Latency;
-use crate::sim::network::{Network, RandomFaults};
+use crate::sim::network::Network;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
 use crate::storage::store::Store;
@@ -67,9 +67,8 @@ impl Simulation {
         self.network.counts().sent
     }
 
-    /// Returns the numbers of messages that the network has dropped, duplicated and corrupted at random.
-    pub(crate) fn random_faults(&self) -> RandomFaults {
-        self.network.random_faults()
+    pub(crate) fn network(&self) -> &Network {
+        &self.network
     }
 
     /// Returns the labels of all nodes, sorted.

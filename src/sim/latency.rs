@@ -1,7 +1,7 @@
-//! How long things take: distributions of times, in whole microseconds.
+//! Latency distributions, sampled in whole microseconds.
 //!
-//! The simulated network and disks have a least time and an exponential tail of their own. Others are described in a
-//! line, with figures in milliseconds:
+//! The simulated network and disks have a minimum and an exponential tail. Other distributions are written as one line,
+//! with times in milliseconds:
 //!
 //! | description | time |
 //! |---|---|
@@ -11,15 +11,14 @@
 //! | `pareto:XM,ALPHA` | at least XM, and beyond `x` with the probability (XM/`x`)^ALPHA |
 //! | `mix:P%PART+P%PART..` | each part, one of those above, with its share of 100 % |
 //!
-//! The last three are how Bailis et al. describe production systems ("Probabilistically Bounded Staleness for Practical
-//! Partial Quorums", 2012). Times that were measured can be drawn from as they are: [`Latency::measured`].
+//! Bailis et al. describe production systems with the last three ("Probabilistically Bounded Staleness for Practical
+//! Partial Quorums", 2012). [`Latency::measured`] samples from measured times.
 //!
-//! No time is longer than [`MAX_LATENCY`], whatever the tail. Logarithms and powers are `libm`'s, whose results do not
-//! depend on the platform. Each sample takes one random number, of a mixture two.
-
-mod parse;
+//! No sample exceeds [`MAX_LATENCY`]. Logarithms and powers come from `libm`, whose results do not depend on the
+//! platform. A sample takes one random number, a sample of a mixture two.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use crate::types::Time;
@@ -27,55 +26,30 @@ use crate::types::rng::Rng;
 
 /// A distribution of times.
 #[derive(Clone, PartialEq, Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Latency {
-    /// `least` plus an exponentially distributed rest of mean `tail_us`.
-    Tailed {
-        /// What it always takes.
-        least: Time,
-        /// The mean of the rest, in microseconds.
-        tail_us: f64,
-    },
-    /// `const:MS`
-    Constant {
-        /// In milliseconds.
-        ms: f64,
-    },
-    /// `uniform:FROM,TO`
-    Uniform {
-        /// The least, in milliseconds.
-        from: f64,
-        /// The most, in milliseconds.
-        to: f64,
-    },
-    /// `exp:RATE`
-    Exponential {
-        /// Events a millisecond: the mean is its inverse.
-        rate: f64,
-    },
-    /// `pareto:XM,ALPHA`
-    Pareto {
-        /// The least, in milliseconds.
-        least: f64,
-        /// The tail's exponent: the smaller, the heavier.
-        alpha: f64,
-    },
+    /// `least` plus an exponentially distributed rest, whose mean is `tail_us` microseconds.
+    Tailed { least: Time, tail_us: f64 },
+    /// `const:MS`: always `ms` milliseconds.
+    Constant { ms: f64 },
+    /// `uniform:FROM,TO`: between `from` and `to` milliseconds.
+    Uniform { from: f64, to: f64 },
+    /// `exp:RATE`: on average 1 / `rate` milliseconds.
+    Exponential { rate: f64 },
+    /// `pareto:XM,ALPHA`: at least `least` milliseconds. A smaller `alpha` gives a heavier tail.
+    Pareto { least: f64, alpha: f64 },
     /// `mix:P%PART+..`: parts with their percentages.
     Mix(Vec<(f64, Latency)>),
-    /// `file:PATH`
-    Measured {
-        /// Where they are from.
-        name: String,
-        /// Each equally likely, in microseconds. Not empty.
-        times: Arc<[u64]>,
-    },
+    /// `file:PATH`: one of the `times` from the file `name`, in microseconds. There is at least one.
+    Measured { name: String, times: Arc<[u64]> },
 }
 
-/// What is wrong with a description.
+/// An error in the description of a distribution.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LatencyParseError {
-    /// The character from which on it is wrong, counted from 1.
+    /// The position of the first wrong character, counted from 1.
     pub at: usize,
-    /// What has to be there.
+    /// A description of the text expected there.
     pub expected: &'static str,
 }
 
@@ -87,20 +61,35 @@ impl Latency {
     /// Writing and syncing a batch: 1 ms on average.
     pub const SYNC: Latency = Latency::Tailed { least: Time(700), tail_us: 300.0 };
 
-    /// Reads a description, `file:` apart.
+    /// Parses any description but `file:`.
     pub fn parse(text: &str) -> Result<Latency, LatencyParseError> {
-        parse::parse(text)
+        text.strip_prefix("mix:").map_or_else(|| parse_shape(text), parse_mix).map_err(|(part, expected)| {
+            let offset = part.as_ptr().addr() - text.as_ptr().addr();
+            LatencyParseError { at: text[..offset].chars().count() + 1, expected }
+        })
     }
 
-    /// The times in `text`, in milliseconds, one a line; empty lines and what follows a `#` mean nothing. The error
-    /// counts lines instead of characters.
+    /// Parses measured times in milliseconds, one a line. Empty lines and comments after `#` are skipped.
+    ///
+    /// # Errors
+    /// The position in the error is a line number.
     pub fn measured(name: &str, text: &str) -> Result<Latency, LatencyParseError> {
-        parse::measured(name, text)
+        let mut times = Vec::new();
+        let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
+        for (line, at) in lines.zip(1..).filter(|(line, _)| !line.is_empty()) {
+            let ms = parse_ms(line, 0.0, MILLISECONDS).map_err(|(_, expected)| LatencyParseError { at, expected })?;
+            // The cast drops a fraction of a microsecond.
+            times.push((ms * US) as u64);
+        }
+        if times.is_empty() {
+            return Err(LatencyParseError { at: 1, expected: "at least one line with a number of milliseconds" });
+        }
+        Ok(Latency::Measured { name: name.to_owned(), times: times.into() })
     }
 
-    /// One time out of the distribution, from 1 us to [`MAX_LATENCY`].
+    /// Draws a time, from 1 us to [`MAX_LATENCY`].
     pub fn sample(&self, rng: &mut Rng) -> Time {
-        // The cast stops at the ends of u64.
+        // The cast saturates.
         Time((self.sample_us(rng) as u64).clamp(1, MAX_LATENCY.0))
     }
 
@@ -123,14 +112,13 @@ impl Latency {
                 chosen.or(parts.last()).map_or(0.0, |(_, part)| part.sample_us(rng))
             }
             Latency::Measured { times, .. } => {
-                let place = usize::try_from(rng.below(times.len() as u64)).unwrap_or(usize::MAX);
-                times.get(place).copied().unwrap_or_default() as f64
+                times.get(rng.below(times.len() as u64) as usize).copied().unwrap_or_default() as f64
             }
         }
     }
 }
 
-/// As it can be described again; the network's own has no description, and is put into words.
+/// Writes the description that [`Latency::parse`] reads. [`Latency::Tailed`] has none, and is put into words.
 impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -142,21 +130,85 @@ impl fmt::Display for Latency {
             Latency::Exponential { rate } => write!(f, "exp:{rate}"),
             Latency::Pareto { least, alpha } => write!(f, "pareto:{least},{alpha}"),
             Latency::Mix(parts) => {
-                f.write_str("mix:")?;
-                parts.iter().enumerate().try_for_each(|(at, (percent, part))| {
-                    let plus = if at > 0 { "+" } else { "" };
-                    write!(f, "{plus}{percent}%{part}")
-                })
+                let parts: Vec<String> = parts.iter().map(|(percent, part)| format!("{percent}%{part}")).collect();
+                write!(f, "mix:{}", parts.join("+"))
             }
             Latency::Measured { name, .. } => write!(f, "file:{name}"),
         }
     }
 }
 
-/// The longest time there is: an hour, many times any timeout. A heavier tail would stop a run for ever.
+/// The error is the wrong part, a slice of the whole description, and the text expected in its place.
+type LatencyResult<'a, T> = Result<T, (&'a str, &'static str)>;
+
+fn parse_mix(text: &str) -> LatencyResult<'_, Latency> {
+    let mut parts = Vec::new();
+    for part in text.split('+') {
+        let (percent, shape) = split_pair(part, '%', "a percentage and a part, such as 90%const:1")?;
+        let percent = parse_number(percent, MIN_POSITIVE..=100.0, "a percentage above 0, up to 100")?;
+        if parts.len() == MAX_PARTS {
+            return Err((part, "no more than 16 parts"));
+        }
+        parts.push((percent, parse_shape(shape)?));
+    }
+    let error = parts.iter().map(|(percent, _)| percent).sum::<f64>() - 100.0;
+    if error.abs() > MAX_ROUNDING { Err((text, "percentages that add up to 100")) } else { Ok(Latency::Mix(parts)) }
+}
+
+fn parse_shape(text: &str) -> LatencyResult<'_, Latency> {
+    Ok(match text.split_once(':') {
+        Some(("const", ms)) => Latency::Constant { ms: parse_ms(ms, 0.0, MILLISECONDS)? },
+        Some(("uniform", bounds)) => {
+            let (from, to) = split_pair(bounds, ',', "two numbers, FROM,TO")?;
+            let from = parse_ms(from, 0.0, MILLISECONDS)?;
+            let to = parse_ms(to, from, "a number of milliseconds up to 3600000, not below the first")?;
+            Latency::Uniform { from, to }
+        }
+        Some(("exp", rate)) => Latency::Exponential { rate: parse_number(rate, MIN_POSITIVE..=MAX_MS, POSITIVE)? },
+        Some(("pareto", parameters)) => {
+            let (least, alpha) = split_pair(parameters, ',', "two numbers, XM,ALPHA")?;
+            let least = parse_ms(least, MIN_POSITIVE, POSITIVE)?;
+            Latency::Pareto { least, alpha: parse_number(alpha, MIN_POSITIVE..=MAX_MS, POSITIVE)? }
+        }
+        _ => Latency::Constant { ms: parse_ms(text, 0.0, SHAPES)? },
+    })
+}
+
+fn split_pair<'a>(text: &'a str, separator: char, expected: &'static str) -> LatencyResult<'a, (&'a str, &'a str)> {
+    text.split_once(separator).filter(|(_, second)| !second.contains(separator)).ok_or((text, expected))
+}
+
+/// Parses a time of at least `min` milliseconds. Without a unit the number is in milliseconds.
+fn parse_ms<'a>(text: &'a str, min: f64, expected: &'static str) -> LatencyResult<'a, f64> {
+    let mut units = [("us", 1.0), ("ms", US), ("s", US * US)].into_iter();
+    let with_unit = units.find_map(|(unit, us)| Some((text.strip_suffix(unit)?.trim_end(), us)));
+    let Some((number, us)) = with_unit else { return parse_number(text, min..=MAX_MS, expected) };
+    let ms = parse_number(number, 0.0..=f64::MAX, expected)? * us / US;
+    if (min..=MAX_MS).contains(&ms) { Ok(ms) } else { Err((text, expected)) }
+}
+
+/// Parses a decimal number without sign or exponent.
+fn parse_number<'a>(text: &'a str, range: RangeInclusive<f64>, expected: &'static str) -> LatencyResult<'a, f64> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    text.parse().ok().filter(|number| is_plain && range.contains(number)).ok_or((text, expected))
+}
+
+/// The longest sample: an hour, far beyond any timeout. Without a limit a heavy tail could stall a run for ever.
 pub const MAX_LATENCY: Time = Time(3_600 * Time::SECOND.0);
-/// Microseconds of a millisecond.
+/// Microseconds in a millisecond.
 const US: f64 = 1_000.0;
+/// The longest time in a description, in milliseconds.
+const MAX_MS: f64 = 3_600_000.0;
+/// A smaller rate or exponent would give an hour nearly every time.
+const MIN_POSITIVE: f64 = 0.000_001;
+/// The percentages of a mixture are rounded, so their sum may differ from 100 by this much.
+const MAX_ROUNDING: f64 = 0.1;
+/// Every sample searches the parts of a mixture, so they must be few.
+const MAX_PARTS: usize = 16;
+
+const SHAPES: &str = "const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+P%PART or file:PATH";
+const MILLISECONDS: &str = "a number of milliseconds up to 3600000";
+const POSITIVE: &str = "a number above 0, up to 3600000";
 
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,11 @@
-//! The network between nodes: every message takes a random time of its own, so messages overtake each other. It can be
-//! told to lose and to repeat messages, to be slow at some nodes, and to carry nothing between others.
+//! The network between nodes. Every message takes a random time of its own, so messages overtake each other. Faults
+//! make it lose, duplicate and corrupt messages, slow down some nodes, and cut links.
 //!
-//! The network keeps the accounts (STAT-1): sent + duplicated = delivered + dropped + in flight. What is in flight is
-//! also in the event queue, or waits at a process that stands still, where a checker can count it again.
+//! The network counts messages (STAT-1): sent + duplicated = delivered + dropped + in flight. A message in flight is in
+//! the event queue or waits at a paused process, where a checker counts it again.
 //!
-//! Each fault draws from a stream of its own, and only while it is on: a network without faults gives the same times
-//! whatever was on before or elsewhere. A message is lost to a cut when it is sent, or when it would arrive.
+//! Each fault draws from a stream of its own, and only while it is on. So a fault does not change the delays of the
+//! messages that it spares. A cut takes a message when it is sent, or when it would arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,46 +13,46 @@ use super::latency::Latency;
 use crate::types::rng::{Rng, RngStreams};
 use crate::types::{NodeId, Time};
 
-/// Delays, faults and accounts. The messages themselves are events.
+/// The delays, faults and counters of the network. The messages themselves are events in the queue.
 #[derive(Debug)]
 pub struct Network {
     latency: Latency,
-    /// What it is without faults.
-    usual: Latency,
-    rng: Rng,
-    control: Rng,
-    drop: RandomFault,
-    duplicate: RandomFault,
-    corrupt: RandomFault,
-    /// Nothing gets from the first to the second.
-    cuts: BTreeSet<(NodeId, NodeId)>,
-    /// By how much messages from and to a node are slower.
+    /// The latency without faults.
+    default_latency: Latency,
+    data_rng: Rng,
+    control_rng: Rng,
+    /// Loses messages.
+    pub drop: RandomFault,
+    /// Delivers messages twice.
+    pub duplicate: RandomFault,
+    /// Flips a bit in the messages given to [`Network::damage`].
+    pub corrupt: RandomFault,
+    /// The links that carry nothing, each from its first node to its second.
+    pub cuts: BTreeSet<(NodeId, NodeId)>,
+    /// The factor by which messages from and to a node are slower.
     slow: BTreeMap<NodeId, f64>,
     counts: MessageCounts,
 }
 
-/// Something that happens to a part of all messages.
+/// A fault that hits a random share of all messages.
 #[derive(Debug)]
-struct RandomFault {
-    probability: f64,
-    /// How often it did.
-    struck: u64,
+pub struct RandomFault {
+    /// The share, 0 to 1.
+    pub probability: f64,
+    /// The number of messages hit so far.
+    pub hits: u64,
     rng: Rng,
 }
 
 impl RandomFault {
-    fn never(rng: Rng) -> RandomFault {
-        RandomFault { probability: 0.0, struck: 0, rng }
-    }
-
     fn strikes(&mut self) -> bool {
         let strikes = self.probability > 0.0 && self.rng.unit() < self.probability;
-        self.struck += u64::from(strikes);
+        self.hits += u64::from(strikes);
         strikes
     }
 }
 
-/// Which rng a message's delay is drawn with: what the one kind draws never shifts the other.
+/// The class of a message. Each class draws its delays from its own stream, so one does not shift the other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Traffic {
     /// Requests and their answers.
@@ -61,23 +61,19 @@ pub enum Traffic {
     Control,
 }
 
-/// What becomes of a message that is sent.
+/// The result of sending a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variant describes its fields")]
 pub enum MessageFate {
     /// It is lost at random.
     Dropped,
-    /// It is lost because nothing gets there.
+    /// It is lost because its link is cut.
     Cut,
-    /// It is on its way.
-    InFlight {
-        /// For so long.
-        delay: Time,
-        /// A second copy is, too.
-        again: Option<Time>,
-    },
+    /// It arrives after `delay`, and a duplicate after `again`.
+    InFlight { delay: Time, again: Option<Time> },
 }
 
-/// What became of the messages so far.
+/// Counts of all messages so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct MessageCounts {
     /// Given to the network.
@@ -92,28 +88,18 @@ pub struct MessageCounts {
     pub in_flight: u64,
 }
 
-/// What the network did to messages at random.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct RandomFaults {
-    /// Lost.
-    pub dropped: u64,
-    /// Sent twice.
-    pub duplicated: u64,
-    /// Given a flipped bit.
-    pub corrupted: u64,
-}
-
 impl Network {
-    /// A network without faults whose delays are drawn from `latency`.
+    /// Returns a network without faults.
     pub fn new(latency: Latency, streams: &RngStreams) -> Network {
+        let fault = |stream| RandomFault { probability: 0.0, hits: 0, rng: streams.stream(stream) };
         Network {
-            usual: latency.clone(),
+            default_latency: latency.clone(),
             latency,
-            rng: streams.stream("network"),
-            control: streams.stream("network control"),
-            drop: RandomFault::never(streams.stream("network drop")),
-            duplicate: RandomFault::never(streams.stream("network duplicate")),
-            corrupt: RandomFault::never(streams.stream("network corrupt")),
+            data_rng: streams.stream("network"),
+            control_rng: streams.stream("network control"),
+            drop: fault("network drop"),
+            duplicate: fault("network duplicate"),
+            corrupt: fault("network corrupt"),
             cuts: BTreeSet::new(),
             slow: BTreeMap::new(),
             counts: MessageCounts::default(),
@@ -122,25 +108,22 @@ impl Network {
 
     /// Draws all later delays and faults from `streams`.
     pub fn reseed(&mut self, streams: &RngStreams) {
-        let Network { rng, control, drop, duplicate, corrupt, .. } = Network::new(Latency::NETWORK, streams);
-        (self.rng, self.control) = (rng, control);
+        let Network { data_rng, control_rng, drop, duplicate, corrupt, .. } = Network::new(Latency::NETWORK, streams);
+        (self.data_rng, self.control_rng) = (data_rng, control_rng);
         (self.drop.rng, self.duplicate.rng, self.corrupt.rng) = (drop.rng, duplicate.rng, corrupt.rng);
     }
 
-    /// Takes a message, and says what becomes of it.
+    /// Counts a message, and draws its fate.
     pub fn send(&mut self, from: NodeId, to: NodeId, traffic: Traffic) -> MessageFate {
         self.counts.sent += 1;
-        if self.is_cut(from, to) {
+        let is_cut = self.is_cut(from, to);
+        if is_cut || self.drop.strikes() {
             self.counts.dropped += 1;
-            return MessageFate::Cut;
-        }
-        if self.drop.strikes() {
-            self.counts.dropped += 1;
-            return MessageFate::Dropped;
+            return if is_cut { MessageFate::Cut } else { MessageFate::Dropped };
         }
         self.counts.in_flight += 1;
         let factor = self.slowness(from, to);
-        let rng = if traffic == Traffic::Data { &mut self.rng } else { &mut self.control };
+        let rng = if traffic == Traffic::Data { &mut self.data_rng } else { &mut self.control_rng };
         let delay = times(self.latency.sample(rng), factor);
         let again = self.duplicate.strikes().then(|| {
             self.counts.duplicated += 1;
@@ -150,115 +133,64 @@ impl Network {
         MessageFate::InFlight { delay, again }
     }
 
-    /// What the way from a client to `node` and back takes. Clients are no nodes: faults of the links between nodes do not
-    /// concern them, and their messages are not counted.
+    /// Draws the time from a client to `node` and back. Faults of the links between nodes do not affect clients, and
+    /// their messages are not counted.
     pub fn round_trip(&self, node: NodeId, rng: &mut Rng) -> Time {
-        let ways = self.latency.sample(rng).plus(self.latency.sample(rng));
-        times(ways, self.slowness(node, node))
+        times(self.latency.sample(rng).plus(self.latency.sample(rng)), self.slowness(node, node))
     }
 
-    /// A message has come to its end: a process took it, or it is lost.
+    /// Counts a message in flight as delivered, or as dropped.
     pub fn arrived(&mut self, delivered: bool) {
         self.counts.in_flight = self.counts.in_flight.saturating_sub(1);
-        if delivered {
-            self.counts.delivered += 1;
-        } else {
-            self.counts.dropped += 1;
-        }
+        self.counts.delivered += u64::from(delivered);
+        self.counts.dropped += u64::from(!delivered);
     }
 
-    /// Whether nothing gets from `from` to `to`.
+    /// Returns true if nothing gets from `from` to `to`.
     pub fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         !self.cuts.is_empty() && self.cuts.contains(&(from, to))
     }
 
-    /// Returns the pairs of nodes between which nothing gets from the first to the second.
-    pub fn cuts(&self) -> impl Iterator<Item = (NodeId, NodeId)> {
-        self.cuts.iter().copied()
-    }
-
-    /// Returns the share of messages that is lost, 0 to 1.
-    pub fn drop_probability(&self) -> f64 {
-        self.drop.probability
-    }
-
-    /// Returns how long messages take now.
+    /// Returns the present distribution of delays.
     pub fn latency(&self) -> &Latency {
         &self.latency
     }
 
-    /// From here on nothing gets from the first to the second of these.
-    pub fn set_cuts(&mut self, cuts: BTreeSet<(NodeId, NodeId)>) {
-        self.cuts = cuts;
-    }
-
-    /// From here on this part of all messages is lost, 0 to 1.
-    pub fn set_drop(&mut self, probability: f64) {
-        self.drop.probability = probability;
-    }
-
-    /// From here on this part of all messages arrives twice, 0 to 1.
-    pub fn set_duplicate(&mut self, probability: f64) {
-        self.duplicate.probability = probability;
-    }
-
-    /// From here on this part of what [`Network::damage`] is given is damaged, 0 to 1.
-    pub fn set_corrupt(&mut self, probability: f64) {
-        self.corrupt.probability = probability;
-    }
-
-    /// Whether anything is damaged.
-    pub fn is_corrupting(&self) -> bool {
-        self.corrupt.probability > 0.0
-    }
-
-    /// `bytes` with one bit flipped, if this message is one of those that are damaged.
+    /// Returns `bytes` with one bit flipped, if the fault `corrupt` hits this message.
     pub fn damage(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        if bytes.is_empty() || !self.corrupt.strikes() {
-            return None;
-        }
-        let bit = self.corrupt.rng.below(bytes.len() as u64 * 8);
-        let at = (bit / 8) as usize;
-        Some(bytes.iter().enumerate().map(|(place, byte)| byte ^ (u8::from(place == at) << (bit % 8))).collect())
+        (!bytes.is_empty() && self.corrupt.strikes()).then(|| {
+            let (bit, mut damaged) = (self.corrupt.rng.below(bytes.len() as u64 * 8), bytes.to_vec());
+            damaged[(bit / 8) as usize] ^= 1 << (bit % 8);
+            damaged
+        })
     }
 
-    /// From here on delays are drawn from `latency`; from what they were in the beginning without one.
+    /// Sets the distribution of delays. `None` restores the one that the network began with.
     pub fn set_latency(&mut self, latency: Option<Latency>) {
-        self.latency = latency.unwrap_or_else(|| self.usual.clone());
+        self.latency = latency.unwrap_or_else(|| self.default_latency.clone());
     }
 
-    /// From here on messages from and to `node` take `factor` times as long.
+    /// Makes messages from and to `node` take `factor` times as long.
     pub fn set_slow(&mut self, node: NodeId, factor: f64) {
-        if factor == 1.0 {
-            self.slow.remove(&node);
-        } else {
-            self.slow.insert(node, factor);
-        }
+        self.slow.insert(node, factor);
+        self.slow.retain(|_, factor| *factor != 1.0);
     }
 
-    /// The accounts.
+    /// Returns the counts of all messages so far.
     pub fn counts(&self) -> MessageCounts {
         self.counts
     }
 
-    /// What was done to messages at random.
-    pub fn random_faults(&self) -> RandomFaults {
-        RandomFaults { dropped: self.drop.struck, duplicated: self.duplicate.struck, corrupted: self.corrupt.struck }
-    }
-
-    /// Of two slow nodes the slower one sets the pace.
+    /// Returns the factor of the slower of two nodes.
     fn slowness(&self, from: NodeId, to: NodeId) -> f64 {
-        if self.slow.is_empty() {
-            return 1.0;
-        }
-        let of = |node| self.slow.get(&node).copied().unwrap_or(1.0);
-        of(from).max(of(to))
+        let factor = |node| self.slow.get(&node).copied().unwrap_or(1.0);
+        if self.slow.is_empty() { 1.0 } else { factor(from).max(factor(to)) }
     }
 }
 
-/// `factor` times as long; exactly as long when that is 1.
+/// Multiplies a time by `factor`, without rounding errors if that is 1.
 pub fn times(time: Time, factor: f64) -> Time {
-    // The cast stops at the end of u64.
+    // The cast saturates.
     if factor == 1.0 { time } else { Time((time.0 as f64 * factor) as u64) }
 }
 

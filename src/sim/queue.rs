@@ -1,36 +1,36 @@
-//! What is still to happen, in the order in which it will: by time, and at one time in the order it was scheduled.
+//! The events to come, ordered by time, and within one time by the order of scheduling.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
 use crate::types::Time;
 
-/// The events to come. The order is kept apart from the events, which are large and would be moved with it.
+/// A priority queue of events. Its heap holds only ids, since events are large and a heap moves its items.
 #[derive(Debug)]
 pub struct EventQueue<E> {
-    /// The next event's ticket is on top. Those of events that were called off stay until they would be.
+    /// The id of the next event is on top. Ids of cancelled events are removed lazily.
     order: BinaryHeap<Reverse<EventId>>,
-    /// Each event in its ticket's place, with its ticket's sequence number.
+    /// Each event with its sequence number, in the slot that its id names.
     events: Vec<Option<(u64, E)>>,
-    /// Places in `events` that are free.
+    /// The free slots of `events`.
     free: Vec<usize>,
-    /// Tickets in `order` of events that were called off.
+    /// The number of ids in `order` whose event was cancelled.
     stale: usize,
     next_sequence: u64,
 }
 
-/// An event's place in the queue, for calling it off.
+/// Identifies a scheduled event, so that it can be cancelled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EventId {
     at: Time,
     sequence: u64,
-    place: usize,
+    slot: usize,
 }
 
-/// By time, then by sequence number. As one number they are compared without a branch, which the heap would mispredict.
+/// Orders by time, then by sequence number. Comparing both as one number avoids a branch that the heap would mispredict.
 impl Ord for EventId {
     fn cmp(&self, other: &EventId) -> Ordering {
-        let rank = |ticket: &EventId| u128::from(ticket.at.0) << 64 | u128::from(ticket.sequence);
+        let rank = |id: &EventId| u128::from(id.at.0) << 64 | u128::from(id.sequence);
         rank(self).cmp(&rank(other))
     }
 }
@@ -42,14 +42,15 @@ impl PartialOrd for EventId {
 }
 
 impl EventId {
-    /// When the event falls due.
+    /// Returns the time at which the event is due.
     pub fn at(self) -> Time {
         self.at
     }
 }
 
 impl<E> EventQueue<E> {
-    /// No events.
+    /// Returns an empty queue.
+    #[expect(clippy::new_without_default, reason = "nothing needs a default queue")]
     pub fn new() -> EventQueue<E> {
         EventQueue { order: BinaryHeap::new(), events: Vec::new(), free: Vec::new(), stale: 0, next_sequence: 0 }
     }
@@ -57,88 +58,78 @@ impl<E> EventQueue<E> {
     /// Adds an event, after all others of the same time. O(log events).
     #[inline]
     pub fn schedule(&mut self, at: Time, event: E) -> EventId {
-        let sequence = self.next_sequence;
-        self.next_sequence += 1;
-        let place = self.free.pop().unwrap_or_else(|| {
+        let slot = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
             self.events.len() - 1
         });
-        if let Some(free @ None) = self.events.get_mut(place) {
-            *free = Some((sequence, event));
+        let id = EventId { at, sequence: self.next_sequence, slot };
+        self.next_sequence += 1;
+        if let Some(free @ None) = self.events.get_mut(slot) {
+            *free = Some((id.sequence, event));
         }
-        let ticket = EventId { at, sequence, place };
-        self.order.push(Reverse(ticket));
-        ticket
+        self.order.push(Reverse(id));
+        id
     }
 
-    /// Sets the alarm that `timer` stands for to `at`, instead of when it would have rung. At [`Time::NEVER`] none rings.
+    /// Moves a timer to the time `at`. [`Time::NEVER`] turns it off.
     pub fn reset(&mut self, timer: &mut Option<EventId>, at: Time, event: E) {
-        if timer.is_some_and(|timer| timer.at() == at) {
-            return;
+        if let Some(old) = timer.take_if(|timer| timer.at != at) {
+            self.cancel(old);
         }
-        if let Some(timer) = timer.take() {
-            self.cancel(timer);
+        if timer.is_none() && at < Time::NEVER {
+            *timer = Some(self.schedule(at, event));
         }
-        *timer = (at < Time::NEVER).then(|| self.schedule(at, event));
     }
 
-    /// Calls an event off. False when it has happened already. O(log events), all in all.
-    pub fn cancel(&mut self, ticket: EventId) -> bool {
-        let is_there = self.take(ticket).is_some();
-        self.stale += usize::from(is_there);
+    /// Cancels an event. Returns false if it has happened already. O(log events), amortised.
+    pub fn cancel(&mut self, id: EventId) -> bool {
+        let was_pending = self.take(id).is_some();
+        self.stale += usize::from(was_pending);
         self.drop_stale();
-        is_there
+        was_pending
     }
 
-    /// When the next event falls due.
+    /// Returns the time of the next event.
     pub fn next_at(&self) -> Option<Time> {
-        self.order.peek().map(|Reverse(ticket)| ticket.at)
+        self.order.peek().map(|Reverse(id)| id.at)
     }
 
-    /// The next event and its time.
+    /// Removes the next event, and returns it with its time.
     pub fn pop(&mut self) -> Option<(Time, E)> {
-        let Reverse(ticket) = self.order.pop()?;
+        let Reverse(id) = self.order.pop()?;
         self.drop_stale();
-        Some((ticket.at, self.take(ticket)?))
+        Some((id.at, self.take(id)?))
     }
 
-    /// All events to come, in no order.
+    /// Returns all events to come, unordered.
     pub fn iter(&self) -> impl Iterator<Item = &E> {
         self.events.iter().flatten().map(|(_, event)| event)
     }
 
-    fn take(&mut self, ticket: EventId) -> Option<E> {
-        let place = self.events.get_mut(ticket.place)?;
-        let (_, event) = place.take_if(|(sequence, _)| *sequence == ticket.sequence)?;
-        self.free.push(ticket.place);
+    fn take(&mut self, id: EventId) -> Option<E> {
+        let (_, event) = self.events.get_mut(id.slot)?.take_if(|(sequence, _)| *sequence == id.sequence)?;
+        self.free.push(id.slot);
         Some(event)
     }
 
-    /// Drops the tickets on top that stand for nothing, and all such once most do.
+    /// Removes the ids of cancelled events from the top of the heap, and from all of it once they are the majority.
     fn drop_stale(&mut self) {
-        let events = &self.events;
-        let stands = |ticket: &EventId| {
-            events.get(ticket.place).and_then(Option::as_ref).is_some_and(|(sequence, _)| *sequence == ticket.sequence)
-        };
-        while self.stale > 0 && self.order.peek().is_some_and(|Reverse(ticket)| !stands(ticket)) {
+        // No slot is ever removed, so the index is in range.
+        let is_pending =
+            |Reverse(id): &Reverse<EventId>| matches!(self.events[id.slot], Some((own, _)) if own == id.sequence);
+        while self.stale > 0 && self.order.peek().is_some_and(|id| !is_pending(id)) {
             self.order.pop();
             self.stale -= 1;
         }
-        if self.stale > FEW.max(self.order.len() / 2) {
-            self.order.retain(|Reverse(ticket)| stands(ticket));
+        if self.stale > MIN_STALE.max(self.order.len() / 2) {
+            self.order.retain(is_pending);
             self.stale = 0;
         }
     }
 }
 
-/// So many tickets that stand for nothing are not worth looking for.
-const FEW: usize = 64;
-
-impl<E> Default for EventQueue<E> {
-    fn default() -> Self {
-        EventQueue::new()
-    }
-}
+/// Fewer ids of cancelled events are not worth a pass over the heap.
+const MIN_STALE: usize = 64;
 
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,10 @@
-//! A recording: the events of a session that a picture of it needs.
+//! The format of a recording: the events from which the page draws a session.
 //!
 //! The page in the browser reads them as JSON, by the types in `src/page/web/src/recording.ts`. The
 //! [guide](mod@crate::guide::page) describes each event.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::Arc;
+use std::{fmt, ops::AddAssign, sync::Arc};
 
 use serde::{Serialize, Serializer};
 
@@ -31,7 +30,7 @@ impl Recording {
     }
 }
 
-/// The part of a [`Recording`] that is no event.
+/// The title and the end of a [`Recording`].
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct RecordingHeader {
     /// The title of the chapter or script; may be empty.
@@ -153,9 +152,9 @@ pub enum RecordedEvent {
         value: Option<AsText<ShortValue>>,
         cause: &'static str,
     },
-    /// A node keeps a hint, or no longer.
+    /// A node stores a hint, or is done with it.
     Hint { node: Label, target: Label, key: AsText<ShortKey>, what: &'static str },
-    /// A moment worth going to.
+    /// A notable moment, to which the page can jump.
     Mark {
         kind: &'static str,
         text: String,
@@ -263,7 +262,7 @@ pub struct NodeView {
     pub term: u64,
     /// The nodes that it suspects.
     pub suspects: Vec<Label>,
-    /// The nodes that it takes for dead.
+    /// The nodes that it believes dead.
     pub dead: Vec<Label>,
 }
 
@@ -282,9 +281,8 @@ pub struct Activity {
     pub messages: u64,
 }
 
-impl Activity {
-    /// Adds other counts to these.
-    pub fn add(&mut self, other: Activity) {
+impl AddAssign for Activity {
+    fn add_assign(&mut self, other: Activity) {
         self.ok += other.ok;
         self.failed += other.failed;
         self.stale += other.stale;

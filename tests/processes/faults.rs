@@ -81,10 +81,10 @@ fn one_order_explains_what_clients_saw_through_faults() {
 
 fn key_of(violation: &Anomaly<u64>) -> u64 {
     match violation {
-        Anomaly::Unwritten { key, .. }
-        | Anomaly::WrittenTwice { key, .. }
-        | Anomaly::FromTheFuture { key, .. }
-        | Anomaly::Contradiction { key, .. } => *key,
+        Anomaly::Unwritten(key, ..)
+        | Anomaly::WrittenTwice(key, ..)
+        | Anomaly::FromTheFuture(key, ..)
+        | Anomaly::Contradiction(key, ..) => *key,
     }
 }
 

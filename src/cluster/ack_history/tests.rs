@@ -26,89 +26,89 @@ fn loss(node: u32, had: Version, kept: Version) -> UnsyncedLoss {
 
 #[test]
 fn a_value_that_nobody_wrote_is_noticed_when_it_is_read() {
-    let mut ledger = AckHistory::default();
-    ledger.on_write(&key("a"), &entry(1, Some("1")));
-    ledger.on_write(&key("a"), &entry(2, Some("2")));
-    ledger.on_read(&key("a"), &entry(1, Some("1")));
-    ledger.on_write(&key("a"), &entry(3, None));
-    ledger.on_read(&key("a"), &entry(3, None));
-    assert_eq!(ledger.reads(), (2, &[][..]));
-    ledger.on_read(&key("a"), &entry(2, Some("3")));
-    ledger.on_read(&key("b"), &entry(1, Some("1")));
-    ledger.on_read(&key("a"), &entry(1, Some("2")));
-    assert_eq!((ledger.reads().0, ledger.reads().1.len()), (5, 3), "the last has the value of another version");
-    ledger.on_read(&key("a"), &entry(1, None));
-    ledger.on_read(&key("a"), &Entry { expires: Some(Time(9)), ..entry(1, Some("1")) });
-    assert_eq!(ledger.reads().1.len(), 5, "a tombstone, and another expiry");
-    (0..100).for_each(|_| ledger.on_read(&key("b"), &entry(1, Some("1"))));
-    assert_eq!(ledger.reads().1.len(), MAX_FINDINGS);
+    let mut acks = AckHistory::default();
+    acks.on_write(&key("a"), &entry(1, Some("1")));
+    acks.on_write(&key("a"), &entry(2, Some("2")));
+    acks.on_read(&key("a"), &entry(1, Some("1")));
+    acks.on_write(&key("a"), &entry(3, None));
+    acks.on_read(&key("a"), &entry(3, None));
+    assert_eq!((acks.reads, acks.unwritten_reads.len()), (2, 0));
+    acks.on_read(&key("a"), &entry(2, Some("3")));
+    acks.on_read(&key("b"), &entry(1, Some("1")));
+    acks.on_read(&key("a"), &entry(1, Some("2")));
+    assert_eq!((acks.reads, acks.unwritten_reads.len()), (5, 3), "the last has the value of another version");
+    acks.on_read(&key("a"), &entry(1, None));
+    acks.on_read(&key("a"), &Entry { expires: Some(Time(9)), ..entry(1, Some("1")) });
+    assert_eq!(acks.unwritten_reads.len(), 5, "a tombstone, and another expiry");
+    (0..100).for_each(|_| acks.on_read(&key("b"), &entry(1, Some("1"))));
+    assert_eq!(acks.unwritten_reads.len(), MAX_FINDINGS);
 }
 
 #[test]
 fn the_newest_acknowledgement_counts() {
-    let mut ledger = AckHistory::default();
+    let mut acks = AckHistory::default();
     let newer = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2, 3]));
-    ledger.acknowledged(&key("a"), newer);
-    ledger.acknowledged(&key("a"), AckedWrite::new(&entry(4, None), nodes(&[1]), nodes(&[1])));
-    let due = |ledger: &AckHistory, owners: &[u32]| {
-        let account = ledger.get(&key("a")).unwrap();
-        account.acked.as_ref().map(|known| (known.version.time.0, known.copies_due(&replicas(owners), |_| true)))
+    acks.acknowledged(&key("a"), newer);
+    acks.acknowledged(&key("a"), AckedWrite::new(&entry(4, None), nodes(&[1]), nodes(&[1])));
+    let due = |acks: &AckHistory, owners: &[u32]| {
+        let history = acks.get(&key("a")).unwrap();
+        history.acked.as_ref().map(|known| (known.version.time.0, known.copies_due(&replicas(owners), |_| true)))
     };
-    assert_eq!(due(&ledger, &[1, 2, 3]), Some((5, 2)));
-    assert_eq!(due(&ledger, &[2, 3, 4]), Some((5, 1)), "only node 2 is known to have it");
-    ledger.on_confirmed(&key("a"), entry(4, None).version, NodeId(3));
-    assert_eq!(due(&ledger, &[1, 2, 3]), Some((5, 2)), "a word about an older version");
-    ledger.on_confirmed(&key("a"), entry(5, None).version, NodeId(3));
-    assert_eq!(due(&ledger, &[2, 3, 4]), Some((5, 3)), "all had it, so whoever takes over has it");
-    ledger.on_cleared(entry(4, None).version);
-    assert!(due(&ledger, &[1]).is_some());
-    ledger.on_cleared(entry(5, None).version);
-    assert!(due(&ledger, &[1]).is_none());
-    ledger.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1]), nodes(&[1])));
-    assert!(due(&ledger, &[1]).is_none(), "its client hears of it after the clearing");
-    ledger.acknowledged(&key("a"), AckedWrite::new(&entry(6, Some("6")), nodes(&[1]), nodes(&[1])));
-    assert!(due(&ledger, &[1]).is_some());
+    assert_eq!(due(&acks, &[1, 2, 3]), Some((5, 2)));
+    assert_eq!(due(&acks, &[2, 3, 4]), Some((5, 1)), "only node 2 is known to have it");
+    acks.on_confirmed(&key("a"), entry(4, None).version, NodeId(3));
+    assert_eq!(due(&acks, &[1, 2, 3]), Some((5, 2)), "a word about an older version");
+    acks.on_confirmed(&key("a"), entry(5, None).version, NodeId(3));
+    assert_eq!(due(&acks, &[2, 3, 4]), Some((5, 3)), "all had it, so whoever takes over has it");
+    acks.on_cleared(entry(4, None).version);
+    assert!(due(&acks, &[1]).is_some());
+    acks.on_cleared(entry(5, None).version);
+    assert!(due(&acks, &[1]).is_none());
+    acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1]), nodes(&[1])));
+    assert!(due(&acks, &[1]).is_none(), "its client hears of it after the clearing");
+    acks.acknowledged(&key("a"), AckedWrite::new(&entry(6, Some("6")), nodes(&[1]), nodes(&[1])));
+    assert!(due(&acks, &[1]).is_some());
 }
 
 #[test]
 fn what_went_with_a_node_is_named_once() {
-    let mut ledger = AckHistory::default();
+    let mut acks = AckHistory::default();
     for (name, value) in [("kept", Some("1")), ("older", Some("2")), ("gone", Some("3")), ("deleted", None)] {
-        ledger.acknowledged(&key(name), AckedWrite::new(&entry(5, value), nodes(&[1]), nodes(&[1])));
+        acks.acknowledged(&key(name), AckedWrite::new(&entry(5, value), nodes(&[1]), nodes(&[1])));
     }
     let expired = Entry { expires: Some(Time(9)), ..entry(5, Some("4")) };
-    ledger.acknowledged(&key("expired"), AckedWrite::new(&expired, nodes(&[1]), nodes(&[1])));
+    acks.acknowledged(&key("expired"), AckedWrite::new(&expired, nodes(&[1]), nodes(&[1])));
     // Another node's power loss took this one.
-    ledger.acknowledged(&key("destroyed"), AckedWrite::new(&entry(5, Some("5")), nodes(&[2]), nodes(&[2])));
-    ledger.on_power_loss(key("destroyed"), loss(2, entry(5, None).version, Version::ZERO));
+    acks.acknowledged(&key("destroyed"), AckedWrite::new(&entry(5, Some("5")), nodes(&[2]), nodes(&[2])));
+    acks.on_power_loss(key("destroyed"), loss(2, entry(5, None).version, Version::ZERO));
     let held = BTreeMap::from([(key("kept"), entry(5, None).version), (key("older"), entry(4, None).version)]);
-    let mut lost = ledger.destroyed(NodeId(1), &held, Time(9));
+    let mut lost = acks.destroyed(NodeId(1), &held, Time(9));
     lost.sort_by(|one, other| one.bytes().cmp(other.bytes()));
     assert_eq!(lost, [key("gone"), key("older")]);
-    assert!(ledger.destroyed(NodeId(1), &held, Time(9)).is_empty());
-    let kept = ledger.get(&key("kept")).and_then(|account| account.acked.as_ref()).unwrap();
+    assert!(acks.destroyed(NodeId(1), &held, Time(9)).is_empty());
+    let kept = acks.get(&key("kept")).and_then(|history| history.acked.as_ref()).unwrap();
     assert!(kept.confirmed.is_empty());
 }
 
 #[test]
 fn a_write_is_destroyed_when_everyone_who_confirmed_it_has_lost_it() {
-    let mut ledger = AckHistory::default();
+    let mut acks = AckHistory::default();
     let version = |time| entry(time, None).version;
     let known = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2, 3]));
-    assert!(!ledger.is_destroyed(&key("a"), &known));
-    ledger.on_power_loss(key("a"), loss(1, version(7), version(4)));
-    ledger.on_power_loss(key("a"), loss(3, version(7), Version::ZERO));
-    ledger.on_power_loss(key("b"), loss(2, version(7), Version::ZERO));
-    assert!(!ledger.is_destroyed(&key("a"), &known), "node 2 has it");
-    assert_eq!(known.copies_due(&replicas(&[1, 2, 3]), |node| !ledger.has_lost(node, &key("a"), known.version)), 1);
-    let lost = [3, 4, 5, 7, 8].map(|time| ledger.has_lost(NodeId(1), &key("a"), version(time)));
+    assert!(!acks.is_destroyed(&key("a"), &known));
+    acks.on_power_loss(key("a"), loss(1, version(7), version(4)));
+    acks.on_power_loss(key("a"), loss(3, version(7), Version::ZERO));
+    acks.on_power_loss(key("b"), loss(2, version(7), Version::ZERO));
+    assert!(!acks.is_destroyed(&key("a"), &known), "node 2 has it");
+    assert_eq!(known.copies_due(&replicas(&[1, 2, 3]), |node| !acks.has_lost(node, &key("a"), known.version)), 1);
+    let lost = [3, 4, 5, 7, 8].map(|time| acks.has_lost(NodeId(1), &key("a"), version(time)));
     assert_eq!(lost, [false, false, true, true, false], "what it kept, what it had, what it never had");
-    ledger.on_power_loss(key("a"), loss(2, version(5), version(5)));
-    assert!(!ledger.is_destroyed(&key("a"), &known), "nothing was lost");
-    ledger.on_power_loss(key("a"), loss(2, version(5), Version::ZERO));
-    assert!(ledger.is_destroyed(&key("a"), &known));
+    acks.on_power_loss(key("a"), loss(2, version(5), version(5)));
+    assert!(!acks.is_destroyed(&key("a"), &known), "nothing was lost");
+    acks.on_power_loss(key("a"), loss(2, version(5), Version::ZERO));
+    assert!(acks.is_destroyed(&key("a"), &known));
     let nobody = AckedWrite::new(&entry(5, None), NodeList::NONE, nodes(&[1]));
-    assert!(!ledger.is_destroyed(&key("c"), &nobody), "no excuse for what nobody confirmed");
+    assert!(!acks.is_destroyed(&key("c"), &nobody), "no excuse for what nobody confirmed");
 }
 
 /// Replicas that the key has gained or lost since do not change what a power loss took.
@@ -116,10 +116,10 @@ fn a_write_is_destroyed_when_everyone_who_confirmed_it_has_lost_it() {
 fn a_majority_is_one_of_the_ring_at_the_loss() {
     let version = |time| entry(time, None).version;
     let has_lost = |losses: &[UnsyncedLoss], confirmed: &[u32], wanted| {
-        let mut ledger = AckHistory::default();
-        losses.iter().for_each(|loss| ledger.on_power_loss(key("a"), *loss));
+        let mut acks = AckHistory::default();
+        losses.iter().for_each(|loss| acks.on_power_loss(key("a"), *loss));
         let newest = AckedWrite::new(&entry(5, Some("5")), nodes(confirmed), nodes(&[1, 2, 3]));
-        ledger.has_lost_majority(&key("a"), &newest, version(wanted), |node| node == NodeId(9))
+        acks.has_lost_majority(&key("a"), &newest, version(wanted), |node| node == NodeId(9))
     };
     let lost = |node, quorum| UnsyncedLoss { quorum, ..loss(node, version(5), Version::ZERO) };
     assert!(has_lost(&[lost(1, 1)], &[1], 5), "it was the only replica");
@@ -134,47 +134,47 @@ fn a_majority_is_one_of_the_ring_at_the_loss() {
 
 #[test]
 fn who_was_to_gain_a_key_has_it_no_more_when_the_change_is_called_off() {
-    let mut ledger = AckHistory::default();
+    let mut acks = AckHistory::default();
     let version = entry(5, None).version;
-    ledger.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 4]), nodes(&[1, 2, 4])));
-    ledger.on_power_loss(key("a"), loss(1, version, Version::ZERO));
-    let is_destroyed = |ledger: &AckHistory| {
-        let account = ledger.get(&key("a")).unwrap();
-        ledger.is_destroyed(&key("a"), account.acked.as_ref().unwrap())
+    acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 4]), nodes(&[1, 2, 4])));
+    acks.on_power_loss(key("a"), loss(1, version, Version::ZERO));
+    let is_destroyed = |acks: &AckHistory| {
+        let history = acks.get(&key("a")).unwrap();
+        acks.is_destroyed(&key("a"), history.acked.as_ref().unwrap())
     };
-    assert!(!is_destroyed(&ledger), "node 4 has it");
-    ledger.on_aborted(|_| Some(replicas(&[4])));
-    assert!(is_destroyed(&ledger));
+    assert!(!is_destroyed(&acks), "node 4 has it");
+    acks.on_aborted(|_| Some(replicas(&[4])));
+    assert!(is_destroyed(&acks));
 }
 
 /// Of two deletions the newer one fails: the other may still take effect.
 #[test]
 fn a_deletion_that_failed_does_not_answer_for_another() {
-    let mut ledger = AckHistory::default();
+    let mut acks = AckHistory::default();
     let (older, newer) = (entry(7, None), entry(8, None));
-    ledger.on_write(&key("a"), &older);
-    ledger.on_write(&key("a"), &newer);
-    ledger.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1]), nodes(&[1])));
-    let may_be_gone = |ledger: &AckHistory| ledger.get(&key("a")).unwrap().may_be_gone(Time(0));
-    ledger.on_failed(&key("a"), newer.version);
-    assert!(may_be_gone(&ledger));
-    ledger.on_failed(&key("a"), older.version);
-    assert!(!may_be_gone(&ledger));
+    acks.on_write(&key("a"), &older);
+    acks.on_write(&key("a"), &newer);
+    acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1]), nodes(&[1])));
+    let may_be_gone = |acks: &AckHistory| acks.get(&key("a")).unwrap().may_be_gone(Time(0));
+    acks.on_failed(&key("a"), newer.version);
+    assert!(may_be_gone(&acks));
+    acks.on_failed(&key("a"), older.version);
+    assert!(!may_be_gone(&acks));
 }
 
 /// Who has lost a key, and gains it again, has it from one who need not have had the newest version.
 #[test]
 fn who_has_dropped_a_key_is_not_counted_on() {
-    let mut ledger = AckHistory::default();
-    ledger.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 3, 5]), nodes(&[1, 2, 3, 5])));
-    let due = |ledger: &AckHistory| {
-        let account = ledger.get(&key("a")).unwrap();
-        account.acked.as_ref().unwrap().copies_due(&replicas(&[1, 3, 5]), |_| true)
+    let mut acks = AckHistory::default();
+    acks.acknowledged(&key("a"), AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 3, 5]), nodes(&[1, 2, 3, 5])));
+    let due = |acks: &AckHistory| {
+        let history = acks.get(&key("a")).unwrap();
+        history.acked.as_ref().unwrap().copies_due(&replicas(&[1, 3, 5]), |_| true)
     };
-    assert_eq!(due(&ledger), 3);
-    ledger.on_moved(|_| Some(replicas(&[3])));
-    assert_eq!(due(&ledger), 2);
+    assert_eq!(due(&acks), 3);
+    acks.on_moved(|_| Some(replicas(&[3])));
+    assert_eq!(due(&acks), 2);
     // Node 2 had missed it, and was to gain the key again: that not everybody had it stays true.
-    ledger.on_aborted(|_| Some(replicas(&[2])));
-    assert_eq!(due(&ledger), 2);
+    acks.on_aborted(|_| Some(replicas(&[2])));
+    assert_eq!(due(&acks), 2);
 }

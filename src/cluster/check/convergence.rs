@@ -1,33 +1,33 @@
-//! AV-2: the state that a cluster has to reach by itself once its faults have ended, or have left it a quorum.
+//! AV-2: the state that a cluster must reach by itself once its faults have ended, or have left it a quorum.
 
-use super::{Cluster, NodeId, Simulation};
+use crate::cluster::{Cluster, Simulation};
 use crate::sim::checkers::shown;
 use crate::storage::store::Store;
 use crate::topology::TopologyRecord;
-use crate::types::TokenRange;
+use crate::types::{Entry, Key, NodeId, TokenRange};
 
 impl Cluster {
-    /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node, deliver
-    /// hints, make replicas equal, merge logs. Nothing is asked of the nodes called `absent`, nor what needs them.
+    /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
+    /// deliver hints, make replicas equal, merge logs. It ignores the `absent` nodes, and work that needs them.
     pub fn unfinished_work(&self, absent: &[String]) -> Option<String> {
-        let present = self.others(absent);
+        let members = self.topology.record().members.iter();
+        let present = members.filter(|member| !absent.iter().any(|label| **label == *member.label));
+        let present: Vec<NodeId> = present.map(|member| member.id).collect();
         if !self.ready_leader().is_some_and(|leader| present.contains(&leader)) {
             return Some("there is no leader".to_owned());
         }
         if self.topology.stage().is_some() || absent.is_empty() && !self.has_no_change() {
             return Some("a ring change does not end".to_owned());
         }
-        let of_node = |node: &NodeId| {
-            let work = self.work_of(*node, &present, absent.is_empty())?;
-            Some(format!("{} {work}", self.label(*node)))
-        };
-        present.iter().find_map(of_node).or_else(|| present.iter().find_map(|node| self.difference(*node, &present)))
+        let work = |node| self.work_of(node, &present, absent).map(|work| format!("{} {work}", self.label(node)));
+        let nodes = || present.iter().copied();
+        nodes().find_map(work).or_else(|| nodes().find_map(|node| self.difference(node, &present)))
     }
 }
 
 impl Simulation {
-    /// Returns whether the nodes other than `absent` are a majority of the voters and of every key's replicas, in every topology
-    /// that one of them may still go by.
+    /// Returns true if the nodes other than `absent` are a majority of the voters and of every key's replicas, in every
+    /// topology that one of them may still use.
     pub fn has_quorum_without(&self, absent: &[String]) -> bool {
         let is_present = |node: &&NodeId| !absent.contains(&self.label(**node)) && !self.is_down(**node);
         let can_elect =
@@ -45,19 +45,13 @@ impl Simulation {
             && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
     }
 
-    /// Returns the members other than those called `absent`.
-    fn others(&self, absent: &[String]) -> Vec<NodeId> {
-        let members = self.topology.record().members.iter();
-        members.filter(|member| !absent.iter().any(|label| **label == *member.label)).map(|member| member.id).collect()
-    }
-
-    fn work_of(&self, node: NodeId, present: &[NodeId], are_all_present: bool) -> Option<&'static str> {
+    fn work_of(&self, node: NodeId, present: &[NodeId], absent: &[String]) -> Option<&'static str> {
         let Some(process) = self.process(node) else { return Some("is down") };
         let replica = process.replica();
         let rules = [
             (replica.topology_epoch() != self.topology.epoch(), "does not know the ring"),
             (present.iter().any(|other| !self.is_believed_alive(node, *other)), "takes a live node for dead"),
-            (replica.is_recovering() && are_all_present, "has not got back what it lost"),
+            (replica.is_recovering() && absent.is_empty(), "has not got back what it lost"),
             (replica.has_foreign_data(), "has not handed over the keys of others"),
             (process.node.tasks().len() > 0, "does not end an operation"),
             (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "still keeps hints"),
@@ -67,30 +61,24 @@ impl Simulation {
         broken.or_else(|| self.is_log_too_long(node, replica.store()).then_some("does not merge its log"))
     }
 
-    /// At most half of a log is garbage, apart from its youngest segments.
+    /// Returns true if more than half of a log is garbage, apart from its youngest segments.
     fn is_log_too_long(&self, node: NodeId, store: &Store) -> bool {
         let (bytes, young) = (store.stats().log_bytes, YOUNG_SEGMENTS * u64::from(self.config.segment_bytes));
         let live = || {
-            let entries = store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).unwrap_or_default().0;
-            let sizes = entries
-                .iter()
-                .map(|(key, entry)| key.bytes().len() + entry.value.as_ref().map_or(0, |value| value.len()));
+            let size = |(key, entry): (Key, Entry)| key.bytes().len() + entry.value.map_or(0, |value| value.len());
+            let data: usize = all_entries(store).map(|entry| size(entry) + RECORD_BYTES).sum();
             // A floor may have been written once for each range of the ring.
             let floors = store.floors(&[TokenRange::ALL]).len();
-            let ranges =
-                self.topology.ring().ranges().filter(|(_, owners)| floors > 0 && owners.contains(node)).count();
-            let records = entries.len() + floors + ranges + CONTROL_RECORDS;
-            (sizes.sum::<usize>() + records * RECORD_BYTES) as u64
+            let ranges = self.topology.ring().ranges().filter(|(_, owners)| floors > 0 && owners.contains(node));
+            (data + (floors + ranges.count() + CONTROL_RECORDS) * RECORD_BYTES) as u64
         };
         bytes > young && bytes > young + 2 * live()
     }
 
-    /// Describes a version of `node` that another replica does not hold just so: with that version, value and expiry.
+    /// Describes an entry of `node` that differs on another replica: in version, value or expiry.
     fn difference(&self, node: NodeId, present: &[NodeId]) -> Option<String> {
-        let store = |node: NodeId| Some(self.process(node)?.replica().store());
-        let (entries, _) = store(node)?.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).ok()?;
-        entries.into_iter().find_map(|(key, entry)| {
-            let differs = |other: &&NodeId| match store(**other).and_then(|store| store.peek(&key).ok().flatten()) {
+        all_entries(self.store(node)?).find_map(|(key, entry)| {
+            let differs = |other: &&NodeId| match self.store(**other).and_then(|store| store.peek(&key).ok()?) {
                 Some(held) => held != entry,
                 // Only a repair with all nodes lets every replica drop what is deleted or has expired.
                 None => entry.visible(self.now).is_some() || present.len() == self.nodes.len(),
@@ -102,9 +90,14 @@ impl Simulation {
     }
 }
 
-/// The open segment and the one before it are not merged, and a third may have been closed since the last upkeep.
+/// Returns the entries of a store; none if it cannot be read.
+fn all_entries(store: &Store) -> impl Iterator<Item = (Key, Entry)> {
+    store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).unwrap_or_default().0.into_iter()
+}
+
+/// The open segment and the one before it are not merged, and a third may have been closed since the last maintenance.
 const YOUNG_SEGMENTS: u64 = 3;
-/// More than a record takes beside its key and value.
+/// An upper bound on the size of a record without its key and value.
 const RECORD_BYTES: usize = 128;
-/// Topology, ballot and the other records about the node itself take as much as so many small ones.
+/// The topology, the vote and the other records about the node itself are as large as this many small records.
 const CONTROL_RECORDS: usize = 12;

@@ -1,254 +1,214 @@
-//! MOVE-6, KV-1, KV-4 and KV-7: the versions held, against the placement and against the ledger.
+//! KV-1, KV-4, KV-6, KV-7, REP-2 and MOVE: compares the versions on all nodes with the ring and with the acknowledged
+//! writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CheckResults, Checkers, Cluster, Host, NodeId, Simulation};
-use crate::sim::checkers::shown;
-use crate::types::{Entry, Key, Level, Version};
+use crate::cluster::ack_history::{AckHistory, AckedWrite};
+use crate::cluster::{CheckReport, Cluster, Simulation};
+use crate::node::Replica;
+use crate::ring::Ring;
+use crate::sim::checkers::{is_majority, needed, shortfall, shown};
+use crate::topology::Stage;
+use crate::types::{Key, Level, NodeId, Version};
 
-/// Who holds which version of a key.
-pub(super) type Holders = Vec<(NodeId, Version)>;
-
-impl Cluster {
-    pub(super) fn check_copies(&self, findings: &mut CheckResults) {
-        let mut held: BTreeMap<Key, Holders> = BTreeMap::new();
-        let unreadable: BTreeSet<NodeId> = self.unreadable().collect();
-        let (reads, unwritten_reads) = self.checkers.acks.reads();
-        let (mut values, mut unwritten) = (reads, unwritten_reads.to_vec());
-        let mut failed = Vec::new();
-        for (id, node) in self.simulation.nodes.iter().filter(|(id, _)| !unreadable.contains(id)) {
-            let cleared = self.topology_at(*id).map(|known| known.record().cleared_before);
-            let read = self.each_version(*id, &mut |key, entry| {
-                values += 1;
-                if self.checkers.values.failed.contains(&entry.version) {
-                    let (label, key) = (&node.label, shown(&key));
-                    failed.push(format!("KV-6 {label} holds version {} of {key}, whose put failed", entry.version));
-                }
-                if Some(entry.version) <= cleared {
-                    findings.violations.push(format!("KV-7 {} holds {} from before a clear", node.label, shown(&key)));
-                }
-                unwritten.extend(self.checkers.unwritten(&node.label, &key, &entry));
-                held.entry(key).or_default().push((*id, entry.version));
-            });
-            if let Err(error) = read {
-                findings.add("MOVE-6", 0, vec![format!("MOVE-6 {} cannot be read: {error}", node.label)]);
-            }
-        }
-        if self.ring_change().is_none() {
-            self.check_strays(&held, findings);
-            self.checkers.check_counts(&self.simulation, &held, &unreadable, findings);
-            self.checkers.check_deleted(&self.simulation, &held, &unreadable, findings);
-            self.checkers.check_equal(&self.simulation, &held, &unreadable, findings);
-        } else {
-            self.checkers.check_moves(&self.simulation, &held, &unreadable, findings);
-        }
-        self.checkers.check_acknowledged(&self.simulation, &held, &unreadable, findings);
-        findings.add("KV-4", if self.simulation.is_served { 0 } else { values }, unwritten);
-        findings.add("KV-6", self.checkers.values.failed.len() as u64, failed);
-    }
+/// The copies of every key on the readable nodes.
+struct CopyCensus<'a> {
+    sim: &'a Simulation,
+    acks: &'a AckHistory,
+    held: BTreeMap<Key, Vec<(NodeId, Version)>>,
+    /// The nodes that are down, or whose log has failed. They may hold anything.
+    unreadable: BTreeSet<NodeId>,
 }
 
-impl Checkers {
-    /// REP-2: after a pass of repair that left nobody out the replicas are equal, until a client or a hint changes one, a node
-    /// starts or ends, a log fails, or the ring changes.
-    fn check_equal(
-        &self,
-        sim: &Simulation,
-        held: &BTreeMap<Key, Holders>,
-        unreadable: &BTreeSet<NodeId>,
-        findings: &mut CheckResults,
-    ) {
-        let is_judged = self.equal_since.is_some_and(|(since, epoch)| {
-            self.last_put < since && sim.faults.last_disruption <= since && epoch == sim.topology.epoch()
-        });
-        let mut violations = Vec::new();
-        for (key, holders) in held.iter().filter(|_| is_judged) {
-            let replicas = sim.topology.replicas(key.token());
-            let of_replica =
-                |node: &NodeId| holders.iter().find(|(holder, _)| holder == node).map(|(_, version)| *version);
-            let sound = replicas.as_slice().iter().filter(|node| !unreadable.contains(node));
-            let versions: BTreeSet<Option<Version>> = sound.map(of_replica).collect();
-            if versions.len() > 1 {
-                violations.push(format!("REP-2 {}: its replicas differ after a repair", shown(key)));
+impl Cluster {
+    pub(super) fn check_copies(&self, report: &mut CheckReport) {
+        let (sim, acks, failed_puts) = (&self.simulation, &self.checkers.acks, &self.checkers.values.failed);
+        let unreadable = self.nodes.keys().copied().filter(|id| !self.is_readable(*id)).collect();
+        let mut census = CopyCensus { sim, acks, held: BTreeMap::new(), unreadable };
+        let (mut values, mut unwritten, mut failed) = (acks.reads, acks.unwritten_reads.clone(), Vec::new());
+        for (id, label, process) in self.running().filter(|(id, ..)| self.is_readable(*id)) {
+            let cleared_before = process.replica().topology().record().cleared_before;
+            let read = self.each_version(id, &mut |key, entry| {
+                values += 1;
+                let copy = || format!("{label} holds version {} of {}", entry.version, shown(&key));
+                if failed_puts.contains(&entry.version) {
+                    failed.push(format!("KV-6 {}, whose put failed", copy()));
+                }
+                if entry.version <= cleared_before {
+                    report.violations.push(format!("KV-7 {label} holds {} from before a clear", shown(&key)));
+                }
+                if !acks.is_written(&key, &entry) {
+                    unwritten.push(format!("KV-4 {} with a value or expiry that nobody wrote", copy()));
+                }
+                census.held.entry(key).or_default().push((id, entry.version));
+            });
+            if let Err(error) = read {
+                report.add("MOVE-6", 0, [format!("MOVE-6 {label} cannot be read: {error}")]);
             }
         }
-        findings.add("REP-2", if is_judged { held.len() as u64 } else { 0 }, violations);
+        let (record, live) = (self.topology.record(), || acks.live(self.latest_clock()));
+        if self.ring_change().is_none() {
+            census.check_orphans(report);
+            report.add_each("MOVE-6 (copies)", live().map(|(key, write)| census.check_count(key, write)));
+            let deletes = acks.acked().filter(|(key, write)| census.is_lasting_delete(key, write));
+            report.add_each("KV-7", deletes.map(|(key, delete)| census.check_deleted(key, delete.version)));
+            let repaired = census.held.keys().filter(|_| self.must_be_equal());
+            report.add_each("REP-2", repaired.map(|key| census.check_equal(key)));
+        } else if let Some((stage, members)) = record.change.as_ref().filter(|_| record.dead.is_empty()) {
+            // A forced removal is not checked, since it does not ask the dead.
+            let next = Ring::new(members, record.copies);
+            let writes = live().filter(|(key, write)| !acks.is_destroyed(key, write));
+            report
+                .add_each("MOVE-1 to MOVE-3", writes.map(|(key, write)| census.check_move(key, write, *stage, &next)));
+        }
+        census.check_acknowledged(report);
+        report.add("KV-4", if self.is_served { 0 } else { values }, unwritten);
+        report.add("KV-6", failed_puts.len() as u64, failed);
     }
 
-    /// MOVE-6: every acknowledged version is on as many replicas as confirmed it, or on all.
-    fn check_counts(
-        &self,
-        sim: &Simulation,
-        held: &BTreeMap<Key, Holders>,
-        unreadable: &BTreeSet<NodeId>,
-        findings: &mut CheckResults,
-    ) {
-        let mut violations = Vec::new();
-        let mut keys = 0;
-        for (key, account) in self.acks.keys() {
-            let Some(acknowledged) = &account.acked else { continue };
-            if account.may_be_gone(sim.latest_clock()) {
-                continue;
-            }
-            keys += 1;
-            let replicas = sim.topology.replicas(key.token());
-            let silent = replicas.as_slice().iter().filter(|id| unreadable.contains(id)).count();
-            let keeps = |node| !self.acks.has_lost(node, key, acknowledged.version);
-            let due = acknowledged.copies_due(replicas, keeps).saturating_sub(silent);
-            let holds = |id: &NodeId, version: &Version| replicas.contains(*id) && *version >= acknowledged.version;
-            let copies =
-                held.get(key).map_or(0, |holders| holders.iter().filter(|(id, version)| holds(id, version)).count());
-            if copies < due {
-                violations.push(format!("MOVE-6 {} is on {copies} replicas, not {due}", shown(key)));
-            }
-        }
-        findings.add("MOVE-6 (copies)", keys, violations);
-    }
-
-    /// KV-1: an acknowledged version, or a newer one, is there.
-    fn check_acknowledged(
-        &self,
-        sim: &Simulation,
-        held: &BTreeMap<Key, Holders>,
-        unreadable: &BTreeSet<NodeId>,
-        findings: &mut CheckResults,
-    ) {
-        let mut violations = Vec::new();
-        let (mut keys, mut unseen, mut destroyed) = (0, 0_u64, 0_u64);
-        for (key, account) in self.acks.keys() {
-            let Some(acknowledged) = &account.acked else { continue };
-            keys += 1;
-            let newest = newest(held.get(key));
-            if newest.is_some_and(|newest| newest >= acknowledged.version) {
-                continue;
-            }
-            // A tombstone does its work as long as nothing older is left.
-            if account.may_be_gone(sim.latest_clock()) && newest.is_none() {
-                continue;
-            }
-            // A node that cannot be read may hold it, as long as it had confirmed it or is one of its replicas now.
-            let may_hold =
-                |id: &NodeId| acknowledged.confirmed.contains(*id) || sim.topology.is_replica(*id, key.token());
-            if unreadable.iter().any(may_hold) {
-                unseen += 1;
-                continue;
-            }
-            if self.acks.is_destroyed(key, acknowledged) {
-                destroyed += 1;
-                continue;
-            }
-            let (key, version) = (shown(key), acknowledged.version);
-            let having = sim.labels_of(acknowledged.confirmed.as_slice()).join(" ");
-            violations.push(format!("KV-1 {key}: acknowledged version {version} is gone, which {having} had"));
-        }
-        if unseen > 0 {
-            findings.notes.push(format!("{unseen} acknowledged versions are only on nodes that are down or failed"));
-        }
-        if destroyed > 0 {
-            let writes = if destroyed == 1 {
-                "1 acknowledged write is".to_owned()
-            } else {
-                format!("{destroyed} acknowledged writes are")
-            };
-            findings.notes.push(format!(
-                "{writes} gone: power losses took the unsynced part of the log from every node that had confirmed it"
-            ));
-        }
-        findings.add("KV-1", keys, violations);
-    }
-
-    /// KV-7: no quorum of a key's replicas has only what was there before a delete that a quorum has confirmed. A delete
-    /// that fewer confirmed, or of which a power loss has taken a copy, is not judged.
-    fn check_deleted(
-        &self,
-        sim: &Simulation,
-        held: &BTreeMap<Key, Holders>,
-        unreadable: &BTreeSet<NodeId>,
-        findings: &mut CheckResults,
-    ) {
-        let mut violations = Vec::new();
-        let mut keys = 0;
-        for (key, account) in self.acks.keys() {
-            let Some(deleted) = account.acked.as_ref().filter(|told| told.is_tombstone) else { continue };
-            let is_quorum = deleted.guarantee.is_some_and(|(_, level)| matches!(level, Level::Quorum | Level::All));
-            let has_lost = |node: &NodeId| self.acks.has_lost(*node, key, deleted.version);
-            if !is_quorum || deleted.confirmed.as_slice().iter().any(has_lost) {
-                continue;
-            }
-            keys += 1;
-            let replicas = sim.topology.replicas(key.token());
-            let mut holders = held.get(key).into_iter().flatten();
-            let holds = |id: &NodeId| holders.clone().any(|(holder, at)| holder == id && *at >= deleted.version);
-            let is_read = |id: &NodeId| {
-                !unreadable.contains(id) && !sim.nodes.get(id).is_some_and(Host::is_recovering) && !holds(id)
-            };
-            let lacking: Vec<NodeId> = replicas.as_slice().iter().copied().filter(is_read).collect();
-            if lacking.len() < Level::Quorum.need(replicas.len()) {
-                continue;
-            }
-            let is_visible = |id: &NodeId| lacking.contains(id) && sim.shows(*id, key);
-            if let Some((id, at)) = holders.find(|(id, _)| is_visible(id)) {
-                let (label, deleted) = (sim.label(*id), deleted.version);
-                violations.push(format!("KV-7 {}: {label} shows version {at}, deleted at {deleted}", shown(key)));
-            }
-        }
-        findings.add("KV-7", keys, violations);
-    }
-
-    /// KV-4: every value held was written by a client.
-    fn unwritten(&self, label: &str, key: &Key, entry: &Entry) -> Option<String> {
-        let is_written = self.acks.is_written(key, entry);
-        (!is_written).then(|| {
-            format!(
-                "KV-4 {label} holds version {} of {} with a value or expiry that nobody wrote",
-                entry.version,
-                shown(key)
-            )
+    /// Returns true if a repair has reached every node, and there was no write, hint, start, stop or ring change since.
+    fn must_be_equal(&self) -> bool {
+        self.checkers.equal_since.is_some_and(|(since, epoch)| {
+            self.checkers.last_put < since && self.faults.last_disruption <= since && epoch == self.topology.epoch()
         })
     }
 }
 
-impl Simulation {
-    /// MOVE-6: a node holds only keys that it is a replica of.
-    fn check_strays(&self, held: &BTreeMap<Key, Holders>, findings: &mut CheckResults) {
-        let mut violations = Vec::new();
-        let mut copies = 0;
-        let mut owed: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for (key, holders) in held {
-            for (id, _) in holders {
-                copies += 1;
-                if self.topology.is_replica(*id, key.token()) {
-                    continue;
-                }
-                // One whose heirs are down, or that was out of reach, keeps what it could not hand over.
-                if self.down().next().is_some() || self.is_behind(*id) {
-                    *owed.entry(*id).or_default() += 1;
-                } else {
-                    violations.push(format!("MOVE-6 {} holds {}, which is not its own", self.label(*id), shown(key)));
-                }
+impl CopyCensus<'_> {
+    fn copies(&self, key: &Key) -> impl Iterator<Item = (NodeId, Version)> + Clone {
+        self.held.get(key).into_iter().flatten().copied()
+    }
+
+    fn version(&self, node: NodeId, key: &Key) -> Option<Version> {
+        self.copies(key).find_map(|(holder, version)| (holder == node).then_some(version))
+    }
+
+    /// Returns the replicas of a key that can be read.
+    fn readable(&self, key: &Key) -> impl Iterator<Item = NodeId> {
+        self.sim.topology.replicas(key.token()).as_slice().iter().copied().filter(|id| !self.unreadable.contains(id))
+    }
+
+    /// MOVE-6: checks that nodes hold only keys of which they are replicas.
+    fn check_orphans(&self, report: &mut CheckReport) {
+        let sim = self.sim;
+        // A node keeps what it could not hand over: because a receiver is down, or because it missed the end of a change.
+        let is_any_down = sim.processes().count() < sim.nodes.len();
+        let is_behind =
+            |replica: &Replica| replica.has_foreign_data() || replica.topology().epoch() < sim.topology.epoch();
+        let mut pending: BTreeMap<NodeId, u64> = BTreeMap::new();
+        let copies = self.held.iter().flat_map(|(key, holders)| holders.iter().map(move |(id, _)| (key, *id)));
+        let results = copies.map(|(key, id)| {
+            if sim.topology.is_replica(id, key.token()) {
+                None
+            } else if is_any_down || sim.process(id).is_some_and(|process| is_behind(process.replica())) {
+                *pending.entry(id).or_default() += 1;
+                None
+            } else {
+                Some(format!("MOVE-6 {} holds {}, which is not its own", sim.label(id), shown(key)))
             }
-        }
-        for (id, keys) in owed {
+        });
+        report.add_each("MOVE-6 (no orphans)", results);
+        for (id, keys) in pending {
             let noun = if keys == 1 { "key" } else { "keys" };
-            findings.notes.push(format!("{} still has to hand over {keys} {noun}", self.label(id)));
+            report.notes.push(format!("{} still has to hand over {keys} {noun}", sim.label(id)));
         }
-        findings.add("MOVE-6 (no orphans)", copies, violations);
     }
 
-    /// Whether a node was out of reach when a ring change ended, and has yet to hear of it or to hand over.
-    fn is_behind(&self, id: NodeId) -> bool {
-        let Some(process) = self.nodes.get(&id).and_then(|node| node.process.as_ref()) else { return false };
-        process.replica().has_foreign_data() || process.replica().topology().epoch() < self.topology.epoch()
+    /// MOVE-6: checks that a write is on as many replicas as confirmed it, or on all.
+    fn check_count(&self, key: &Key, write: &AckedWrite) -> Option<String> {
+        let replicas = self.sim.topology.replicas(key.token());
+        let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
+        let due = due.saturating_sub(replicas.len() - self.readable(key).count());
+        let copies = self.copies(key).filter(|(id, held)| replicas.contains(*id) && *held >= write.version).count();
+        (copies < due).then(|| format!("MOVE-6 {} is on {copies} replicas, not {due}", shown(key)))
     }
 
-    /// Whether a node holds a value of `key` that can be read.
-    fn shows(&self, id: NodeId, key: &Key) -> bool {
-        let process = self.nodes.get(&id).and_then(|node| node.process.as_ref());
-        let found = process.and_then(|process| process.replica().store().peek(key).ok().flatten());
-        found.is_some_and(|entry| entry.visible(self.now).is_some())
+    /// Returns true for a delete that a majority has confirmed, and of which no power loss has taken a copy.
+    fn is_lasting_delete(&self, key: &Key, write: &AckedWrite) -> bool {
+        write.is_tombstone
+            && write.guarantee.is_some_and(|(_, level)| is_majority(level))
+            && !write.confirmed.as_slice().iter().any(|node| self.acks.has_lost(*node, key, write.version))
     }
-}
 
-fn newest(holders: Option<&Holders>) -> Option<Version> {
-    holders?.iter().map(|(_, version)| *version).max()
+    /// KV-7: checks that no quorum could return a value from before a delete.
+    fn check_deleted(&self, key: &Key, deleted: Version) -> Option<String> {
+        let sim = self.sim;
+        let is_stale = |id: &NodeId| !sim.is_recovering(*id) && self.version(*id, key) < Some(deleted);
+        let stale: Vec<NodeId> = self.readable(key).filter(is_stale).collect();
+        if stale.len() < Level::Quorum.need(sim.topology.replicas(key.token()).len()) {
+            return None;
+        }
+        let entry = |id| sim.store(id)?.peek(key).ok()?;
+        let shows = |id| stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(sim.now).is_some());
+        let (id, version) = self.copies(key).find(|(id, _)| shows(*id))?;
+        Some(format!("KV-7 {}: {} shows version {version}, deleted at {deleted}", shown(key), sim.label(id)))
+    }
+
+    /// REP-2: checks that the replicas of a key are equal.
+    fn check_equal(&self, key: &Key) -> Option<String> {
+        let versions: BTreeSet<Option<Version>> = self.readable(key).map(|node| self.version(node, key)).collect();
+        (versions.len() > 1).then(|| format!("REP-2 {}: its replicas differ after a repair", shown(key)))
+    }
+
+    /// MOVE-1 to MOVE-3, as far as one moment of a ring change shows them. The observer checks them as they happen.
+    fn check_move(&self, key: &Key, write: &AckedWrite, stage: Stage, next: &Ring) -> Option<String> {
+        let ((epoch, level), version, name) = (write.guarantee?, write.version, shown(key));
+        let (old, new) = (self.sim.topology.ring().owners(key.token()), next.owners(key.token()));
+        let is_confirmed = |level, owners| shortfall(level, owners, |node| write.confirmed.contains(node)).is_none();
+        // Writes go to both rings during the first three epochs of a change.
+        let into_change = epoch.0.checked_sub(self.sim.topology.first_epoch().0);
+        if matches!(into_change, Some(0..3)) && !(is_confirmed(level, old) && is_confirmed(level, new)) {
+            return Some(format!("MOVE-1 {name}: version {version} was acknowledged without enough of both rings"));
+        }
+        if needed(level, old) < needed(Level::Quorum, old) || !is_confirmed(Level::Quorum, old) {
+            return None;
+        }
+        // A node that cannot be read may hold it. One that has lost it to a power loss is not at fault.
+        let holds = |node| self.version(node, key) >= Some(version) || self.unreadable.contains(&node);
+        let short = |level, owners| shortfall(level, owners, |id| holds(id) || self.acks.has_lost(id, key, version));
+        // Of a write from within the change, the new owners need no more copies than its level asked for.
+        let due = if into_change.is_some() { level } else { Level::Quorum };
+        if let Some((having, _)) = short(Level::Quorum, new).and(short(due, new)).filter(|_| stage >= Stage::ReadBoth) {
+            return Some(format!("MOVE-2 {name}: {having} of the new owners, who are asked, hold {version}"));
+        }
+        let (having, _) = short(Level::Quorum, old).filter(|_| stage < Stage::Retiring)?;
+        Some(format!("MOVE-3 {name}: {having} of the old owners, who are still asked, hold {version}"))
+    }
+
+    /// KV-1: checks that some node holds each acknowledged version, or a newer one.
+    fn check_acknowledged(&self, report: &mut CheckReport) {
+        let (sim, mut unseen, mut destroyed) = (self.sim, 0_u64, 0_u64);
+        let results = self.acks.acked().map(|(key, write)| {
+            let (version, newest) = (write.version, self.copies(key).map(|(_, version)| version).max());
+            // A tombstone may go once nothing older is left.
+            if newest >= Some(version) || newest.is_none() && self.acks.get(key)?.may_be_gone(sim.latest_clock()) {
+                return None;
+            }
+            if self
+                .unreadable
+                .iter()
+                .any(|id| write.confirmed.contains(*id) || sim.topology.is_replica(*id, key.token()))
+            {
+                unseen += 1;
+            } else if self.acks.is_destroyed(key, write) {
+                destroyed += 1;
+            } else {
+                let holders = sim.labels_of(write.confirmed.as_slice()).join(" ");
+                return Some(format!(
+                    "KV-1 {}: acknowledged version {version} is gone, which {holders} had",
+                    shown(key)
+                ));
+            }
+            None
+        });
+        report.add_each("KV-1", results);
+        if unseen > 0 {
+            report.notes.push(format!("{unseen} acknowledged versions are only on nodes that are down or failed"));
+        }
+        if destroyed > 0 {
+            let writes = if destroyed == 1 { "write is" } else { "writes are" };
+            let why = "power losses took the unsynced part of the log from every node that had confirmed it";
+            report.notes.push(format!("{destroyed} acknowledged {writes} gone: {why}"));
+        }
+    }
 }

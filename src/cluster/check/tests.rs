@@ -17,7 +17,7 @@ use crate::storage::directory::LockedDir;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault};
 use crate::storage::store::Store;
 use crate::topology::{Stage, Topology};
-use crate::types::{Entry, Key, Level, Time, TokenRange, Version};
+use crate::types::{Entry, Key, Level, NodeId, Time, TokenRange, Version};
 
 fn cluster() -> Cluster {
     cluster_on(Backing::Memory)

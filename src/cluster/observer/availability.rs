@@ -1,75 +1,149 @@
-//! AV-1: an operation succeeds if enough of its replicas were up, reachable and in time, whatever else is broken.
+//! AV-1: an operation succeeds if enough of its replicas were up, reachable and fast enough, whatever else is broken.
 //!
-//! Caveats: a coordinator refuses at once what it believes hopeless (KV-6), so such a refusal is wrong only when gossip has had
-//! time to tell it better. A write may stay in doubt if a clear, or a repair that collects tombstones, overtakes it: replicas
-//! then refuse its version, and it cannot take a new one because somebody may have read it.
+//! The checker derives what must work from the injected faults, not from what nodes say.
+//!
+//! Caveats: a coordinator refuses at once if it believes that too few replicas are alive (KV-6). That is wrong only after
+//! gossip has had time to correct it. A write may stay indeterminate if a clear, or a repair that collects tombstones,
+//! overtakes it: replicas then refuse its version, and it cannot take a new one because a client may have read it.
 
-use super::super::{Checkers, NodeId, Probe, Simulation};
-use super::Observer;
-use super::impairments::Impairment;
+use std::collections::BTreeMap;
+
+use crate::cluster::{Checkers, DiskFault, Fault, Probe, Simulation};
 use crate::node::ClientAnswer;
-use crate::protocol::operation::Outcome;
+use crate::protocol::{hlc::MAX_AHEAD, operation::Outcome};
 use crate::sim::checkers::{Finding, shown};
-use crate::types::{Epoch, Replicas, Time};
+use crate::sim::latency::Latency;
+use crate::types::{Epoch, NodeId, Replicas, Time};
 
 impl Checkers {
-    /// A coordinator answers an operation that it got at the time `started`, when it knew the topology of `epoch`.
-    pub(in crate::cluster) fn check_available(
+    /// Checks the answer to an operation that its coordinator got at the time `started`, when it knew `epoch`.
+    pub fn check_available(
         &mut self,
         sim: &Simulation,
         coordinator: NodeId,
         answer: &ClientAnswer,
         (started, epoch): (Time, Epoch),
     ) {
-        let Some(watch) = self.observer.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
+        let Some(observer) = self.observer.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
+        let is_overtaken = || answer.written.as_ref().is_some_and(|entry| observer.overtaken.contains(&entry.version));
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
                 return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
             }
-            Ok(Outcome::Indeterminate(_))
-                if answer.written.as_ref().is_some_and(|entry| watch.overtaken.contains(&entry.version)) =>
-            {
-                return;
-            }
+            Ok(Outcome::Indeterminate(_)) if is_overtaken() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
             Ok(Outcome::Failed(_)) | Err(_) => "refuses",
         };
-        let troubles = &watch.troubles;
-        if troubles.running_since(sim, coordinator).max(troubles.ended(&[Impairment::Network])) >= started {
-            return;
+        let impairments = &observer.impairments;
+        let able_since = impairments.running_since(sim, coordinator).max(impairments.ended(&[Impairment::Network]));
+        let is_usable = |node: &&NodeId| impairments.usable_since(sim, coordinator, **node, answer) < started;
+        let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= answer.level.need(set.len());
+        if able_since < started && observer.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
+            let kind = if answer.is_write { "write" } else { "read" };
+            let operation = format!("the {kind} of {} at {}", shown(&answer.key), answer.level.name());
+            let what =
+                format!("{how} {operation} that began at {} us, though it could reach enough replicas", started.0);
+            self.violations.report(sim, [Finding::new("AV-1", &[coordinator], what)]);
         }
-        let is_enough = |owners: Replicas| {
-            let able =
-                owners.as_slice().iter().filter(|node| watch.able_since(sim, coordinator, **node, answer) < started);
-            able.count() >= answer.level.need(owners.len())
-        };
-        if watch.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
-            let (kind, key, level) =
-                (if answer.is_write { "write" } else { "read" }, shown(&answer.key), answer.level.name());
-            let what = format!(
-                "{how} the {kind} of {key} at {level} that began at {} us, though it could reach enough replicas",
-                started.0
-            );
-            self.report(sim, [Finding::new("AV-1", &[coordinator], what)]);
+    }
+
+    /// Notes that a fault or a process has begun or ended.
+    pub fn on_faults_changed(&mut self, sim: &Simulation) {
+        let Some(observer) = &mut self.observer else { return };
+        for (node, confirmations) in &mut observer.confirmed {
+            confirmations.age(observer.impairments.running_since(sim, *node), sim.now);
         }
+        observer.impairments.update(sim);
     }
 }
 
-impl Observer {
-    /// Returns since when the coordinator of an operation could count on `replica`.
-    fn able_since(&self, sim: &Simulation, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
-        let troubles = &self.troubles;
+/// A reason why something need not work.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Impairment {
+    /// The node is down, paused or slow.
+    Absent(NodeId),
+    /// Its disk is full or fails, or did so since its process started.
+    Disk(NodeId),
+    /// Its clock is so far behind another that it may refuse writes.
+    Clock(NodeId),
+    /// It answers no reads, because it may have lost data.
+    Recovering(NodeId),
+    /// A partition separates the first node from the second.
+    Cut(NodeId, NodeId),
+    /// The network loses or delays so much that retries may not succeed in time.
+    Network,
+    /// Gossip is lost or damaged at random.
+    Gossip,
+}
+
+/// The history of the injected faults.
+#[derive(Debug, Default)]
+pub(super) struct Impairments {
+    /// The last end of each impairment; [`Time::NEVER`] while it lasts.
+    ended: BTreeMap<Impairment, Time>,
+    /// The most that any clock was ahead, in microseconds. Its versions outlive the fault.
+    max_skew: i64,
+}
+
+impl Impairments {
+    /// Returns the last end of any of `impairments`: 0 if there never was one, [`Time::NEVER`] if one lasts.
+    pub fn ended(&self, impairments: &[Impairment]) -> Time {
+        impairments.iter().filter_map(|impairment| self.ended.get(impairment).copied()).max().unwrap_or_default()
+    }
+
+    /// Returns the time since which `node` has run at full speed on a sound disk.
+    fn running_since(&self, sim: &Simulation, node: NodeId) -> Time {
+        let slow_until = sim.nodes.get(&node).map_or(Time::NEVER, |host| host.slow_until);
+        self.ended(&[Impairment::Absent(node), Impairment::Disk(node)]).max(slow_until)
+    }
+
+    /// Returns the time since which the coordinator of an operation could count on `replica`.
+    fn usable_since(&self, sim: &Simulation, coordinator: NodeId, replica: NodeId, answer: &ClientAnswer) -> Time {
         let cuts = [Impairment::Cut(coordinator, replica), Impairment::Cut(replica, coordinator)];
-        let reached = troubles.running_since(sim, replica).max(troubles.ended(&cuts));
+        let reachable = self.running_since(sim, replica).max(self.ended(&cuts));
         if answer.outcome.is_err() {
-            let heard = troubles
-                .ended(&[Impairment::Network, Impairment::Gossip])
-                .max(troubles.running_since(sim, coordinator));
-            return reached.max(heard).plus(sim.belief_bound());
+            let gossip = self.ended(&[Impairment::Network, Impairment::Gossip]);
+            return reachable.max(gossip).max(self.running_since(sim, coordinator)).plus(sim.belief_bound());
         }
-        // The read of a delete may have used up its time.
+        // A delete reads first, which may use up its time.
         let reads = answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
-        let recovered = if reads { troubles.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
-        reached.max(recovered).max(troubles.ended(&[Impairment::Clock(replica)]))
+        let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
+        reachable.max(recovered).max(self.ended(&[Impairment::Clock(replica)]))
+    }
+
+    fn update(&mut self, sim: &Simulation) {
+        let network = &sim.network;
+        let mut lasting: Vec<Impairment> = network.cuts.iter().map(|(from, to)| Impairment::Cut(*from, *to)).collect();
+        let mut add_if = |is_on: bool, impairment| lasting.extend(is_on.then_some(impairment));
+        add_if(network.drop.probability > MAX_LOSS || !is_fast(network.latency()), Impairment::Network);
+        add_if(network.drop.probability > 0.0 || network.corrupt.probability > 0.0, Impairment::Gossip);
+        self.max_skew = sim.nodes.keys().map(|node| sim.faults.skew(*node)).fold(self.max_skew, i64::max);
+        for (&node, host) in sim.nodes.iter() {
+            let disk = Impairment::Disk(node);
+            add_if(host.process.is_none(), Impairment::Absent(node));
+            add_if(host.process.is_some() && self.ended(&[disk]) == Time::NEVER, disk);
+            add_if(sim.is_recovering(node), Impairment::Recovering(node));
+            add_if(self.max_skew.abs_diff(sim.faults.skew(node)) >= MAX_AHEAD.0, Impairment::Clock(node));
+            for fault in sim.faults_of(node) {
+                let breaks_disk =
+                    matches!(fault, Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. });
+                let impairs = matches!(fault, Fault::Disk { .. } | Fault::Pause { .. } | Fault::Slow { .. });
+                add_if(impairs, if breaks_disk { disk } else { Impairment::Absent(node) });
+            }
+        }
+        self.ended.values_mut().for_each(|ended| *ended = sim.now.min(*ended));
+        self.ended.extend(lasting.into_iter().map(|impairment| (impairment, Time::NEVER)));
     }
 }
+
+/// Returns true if a message takes at most 5 ms on average, without a heavy tail.
+fn is_fast(latency: &Latency) -> bool {
+    match latency {
+        Latency::Constant { ms } | Latency::Uniform { to: ms, .. } => *ms <= 5.0,
+        Latency::Exponential { rate } => *rate >= 0.2,
+        other => *other == Latency::NETWORK,
+    }
+}
+
+/// Operations must still succeed if this share of messages is lost. They try twenty times in their second.
+const MAX_LOSS: f64 = 0.1;

@@ -1,168 +1,133 @@
-//! MOVE-1 to MOVE-3, event by event: what is acknowledged, copied and dropped while the ring changes.
+//! MOVE-1 to MOVE-3, event by event: the versions that are acknowledged, copied and dropped while the ring changes.
 
-use super::super::{Checkers, NodeId, Simulation};
-use super::disks::DurableVersions;
-use super::holds;
+use std::collections::BTreeMap;
+
+use super::{Observer, values::claim};
+use crate::cluster::{Checkers, Simulation, ack_history::AckHistory};
 use crate::node::{ClientAnswer, Replica};
 use crate::protocol::message::Request;
-use crate::sim::checkers::Finding;
-use crate::sim::checkers::moves::{DroppedCopy, MovingWrite, RebalanceChecker};
+use crate::sim::checkers::{Finding, QuorumClaim};
 use crate::topology::{Stage, Topology};
-use crate::types::{Key, Level, Version};
+use crate::types::{Epoch, Key, Level, NodeId, TokenRange, Version};
 
-/// A node that had a version when the copying began, and the number of its process then.
-pub(super) type Holder = (NodeId, Option<u64>);
+/// A version that a quorum of the old owners held when copying began; its holders then, each with its generation.
+pub(super) type VersionToCopy = (Key, Version, BTreeMap<NodeId, u64>);
 
 impl Checkers {
-    /// MOVE-2: the copying begins, or is over.
-    pub(super) fn watch_copying(&mut self, sim: &Simulation, topology: &Topology) {
-        let Some(mut watch) = self.observer.take() else { return };
-        let (epoch, record) = (topology.epoch(), topology.record());
-        let life = |node| sim.nodes.get(&node).map(|host| host.generation);
-        match topology.stage().filter(|_| record.dead.is_empty()) {
-            Some(Stage::Copying) => {
-                let told = self.acks.keys().filter_map(|(key, account)| Some((key, account.acked.as_ref()?.version)));
-                let due = told.filter(|(key, version)| {
-                    let holds = |node| sim.sound(node).is_some_and(|store| holds(store, key, *version));
-                    watch.moves.is_to_be_copied(epoch, key.token(), holds)
-                });
-                let holders = |key: &Key, version| {
-                    let has_it = |node: &NodeId| sim.sound(*node).is_some_and(|store| holds(store, key, version));
-                    sim.nodes.keys().copied().filter(has_it).map(|node| (node, life(node))).collect()
-                };
-                watch.to_copy = due.map(|(key, version)| (key.clone(), version, holders(key, version))).collect();
-            }
-            Some(Stage::ReadBoth) => {
-                let mut found = Vec::new();
-                let on_disks = DurableVersions::of(sim);
-                for (key, version, holders) in std::mem::take(&mut watch.to_copy) {
-                    let told = self.acks.get(&key).and_then(|account| account.acked.as_ref());
-                    let Some(told) = told.filter(|told| !told.is_tombstone && !told.is_expired(sim.now)) else {
-                        continue;
-                    };
-                    // Who is down, or has to get back what it lost, is believed what it confirmed, was seen to have, has on its
-                    // disk, or lost with its power.
-                    let has_it = |node: NodeId| {
-                        let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
-                        process.is_some_and(|process| holds(process.replica().store(), &key, version))
-                            || sim.sound(node).is_none()
-                                && (told.confirmed.contains(node)
-                                    || holders.iter().any(|(holder, _)| *holder == node)
-                                    || self.had_lost(sim, node, &key, version))
-                            || sim.is_down(node) && on_disks.version(node, &key).is_some_and(|at| at >= version)
-                    };
-                    // A version that was never committed ends with its process. KV-2 judges what a restart may take.
-                    let has_kept = |node| {
-                        holders.iter().any(|(holder, then)| *holder == node && (*then == life(node) || has_it(node)))
-                    };
-                    if watch.moves.is_to_be_copied(epoch, key.token(), has_kept) {
-                        found.extend(watch.moves.on_copied(epoch, key.token(), version, has_it));
-                    }
-                }
-                self.observer = Some(watch);
-                return self.report(sim, found);
-            }
-            Some(Stage::Fencing | Stage::Retiring) | None => watch.to_copy.clear(),
-        }
-        self.observer = Some(watch);
-    }
-
-    /// A coordinator is about to tell its client that a write is stored.
-    pub(in crate::cluster) fn on_acknowledged(&mut self, sim: &Simulation, coordinator: NodeId, answer: &ClientAnswer) {
-        let Some(version) = answer.written.as_ref().map(|entry| entry.version) else { return };
-        let Some(mut watch) = self.observer.take() else { return };
-        let (level, epoch) = (answer.level, answer.planned.epoch);
-        let (key, token) = (&answer.key, answer.key.token());
-        // Who is past the epoch may have handed it over; who is down, or has lost data, is believed what it said, also where a
+    /// MOVE-1: checks a write that a coordinator is about to acknowledge.
+    pub fn on_acknowledged(&mut self, sim: &Simulation, coordinator: NodeId, answer: &ClientAnswer) {
+        let (Some(observer), Some(entry)) = (&mut self.observer, &answer.written) else { return };
+        let write @ QuorumClaim { key, version, epoch, .. } = claim(coordinator, answer, entry.version);
+        // A clear or a repair may have deleted it since the node confirmed it.
+        let is_deleted =
+            |replica: &Replica| Some(version) <= observer.floor && replica.knows_deleted(key, version).is_some();
+        // A node past the epoch may have handed it over. One that is down or has lost data is taken at its word, also if a
         // damaged log hides the loss from the node itself.
-        let has_it = |node: NodeId| {
-            let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
-            let is_here = |replica: &Replica| replica.topology().epoch() == epoch && !replica.is_recovering();
-            let here = process.filter(|process| is_here(process.replica()));
-            // A clear or a repair may have deleted it since the node confirmed it.
-            let is_deleted =
-                |replica: &Replica| Some(version) <= watch.floor && replica.knows_deleted(key, version).is_some();
-            here.is_none_or(|process| holds(process.replica().store(), key, version) || is_deleted(process.replica()))
-                || self.had_lost(sim, node, key, version)
+        let holds = |node| {
+            sim.replica_at_epoch(node, epoch).is_none_or(|replica| sim.holds(node, key, version) || is_deleted(replica))
+                || self.acks.may_have_lost(sim, node, key, version)
         };
-        let write = MovingWrite { coordinator, epoch, token, level, version };
-        let found = watch.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && has_it(node));
-        self.observer = Some(watch);
-        self.report(sim, found);
+        let findings = observer.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
+        self.violations.report(sim, findings);
     }
 
-    /// A replica is about to be asked.
-    pub(in crate::cluster) fn before_request(&mut self, sim: &Simulation, node: NodeId, request: &Request) {
-        if let (Some(watch), Request::Promise { version, .. }) = (&mut self.observer, request) {
-            watch.floor = watch.floor.max(Some(*version));
+    /// Looks at a request before a replica serves it. MOVE-3: checks the copies that it is about to drop.
+    pub fn before_request(&mut self, sim: &Simulation, node: NodeId, request: &Request) {
+        let Some(observer) = &mut self.observer else { return };
+        if let Request::Promise { version, .. } = request {
+            observer.floor = observer.floor.max(Some(*version));
         }
         let Request::Discard { epoch, ranges } = request else { return };
-        let is_taken = sim.topology_at(node).is_some_and(|topology| topology.epoch() == *epoch);
-        if self.observer.is_none() || !is_taken {
-            return;
+        let Some(process) = sim.process(node).filter(|up| up.replica().topology().epoch() == *epoch) else { return };
+        let on_disk = sim.durable_versions();
+        for (key, version) in process.replica().store().versions(ranges, None, usize::MAX).0 {
+            let copy = QuorumClaim { node, key: &key, version, epoch: *epoch, level: Level::Quorum };
+            self.violations.report(sim, observer.check_dropped(sim, &self.acks, copy, |node| on_disk(node, &key)));
         }
-        let Some(process) = sim.nodes.get(&node).and_then(|node| node.process.as_ref()) else { return };
-        let versions = process.replica().store().versions(ranges, None, usize::MAX).0;
-        if versions.is_empty() {
-            return;
+    }
+}
+
+impl Observer {
+    /// MOVE-2: notes the versions to copy when copying begins, and checks them when it is over.
+    pub(super) fn on_stage(&mut self, sim: &Simulation, acks: &AckHistory, topology: &Topology) -> Vec<Finding> {
+        let (epoch, to_copy) = (topology.epoch(), std::mem::take(&mut self.to_copy));
+        let stage = topology.stage().filter(|_| topology.record().dead.is_empty());
+        if stage == Some(Stage::Copying) {
+            for (key, write) in acks.acked() {
+                let holds = |node| sim.sound_replica(node).is_some() && sim.holds(node, key, write.version);
+                if self.moves.is_to_be_copied(epoch, key.token(), holds) {
+                    let holders = sim.nodes.iter().filter(|(node, _)| holds(**node));
+                    let holders = holders.map(|(node, host)| (*node, host.generation)).collect();
+                    self.to_copy.push((key.clone(), write.version, holders));
+                }
+            }
         }
-        let Some(mut watch) = self.observer.take() else { return };
-        let on_disks = DurableVersions::of(sim);
-        let mut found = Vec::new();
-        for (key, version) in versions {
-            let dropped = DroppedCopy { donor: node, epoch: *epoch, token: key.token(), version };
-            found.extend(self.judge_dropped(sim, &mut watch.moves, &key, dropped, &on_disks));
+        let (on_disk, mut findings) = (sim.durable_versions(), Vec::new());
+        for (key, version, holders) in to_copy.into_iter().filter(|_| stage == Some(Stage::ReadBoth)) {
+            let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(sim.now)) else { continue };
+            let had = |node| write.confirmed.contains(node) || holders.contains_key(&node);
+            // A node that is down or recovering counts if it had the version, has lost it to a fault, or has it on its disk.
+            let holds = |node| {
+                sim.holds(node, &key, version)
+                    || sim.sound_replica(node).is_none() && (had(node) || acks.may_have_lost(sim, node, &key, version))
+                    || sim.is_down(node) && on_disk(node, &key) >= Some(version)
+            };
+            // A version that was never committed ends with its process. KV-2 checks what a restart may take.
+            let is_same_process = |node| holders.get(&node) == sim.nodes.get(&node).map(|host| &host.generation);
+            let has_kept = |node| holders.contains_key(&node) && (is_same_process(node) || holds(node));
+            if self.moves.is_to_be_copied(epoch, key.token(), has_kept) {
+                findings.extend(self.moves.on_copied(epoch, key.token(), version, holds));
+            }
         }
-        self.observer = Some(watch);
-        self.report(sim, found);
+        findings
     }
 
-    /// Whether a node had it, and a loss of power or a damaged disk took it; of the latter before it is started again.
-    pub(super) fn had_lost(&self, sim: &Simulation, node: NodeId, key: &Key, version: Version) -> bool {
-        let damaged = sim.nodes.get(&node).filter(|node| node.was_disk_damaged);
-        let held = damaged.and_then(|node| node.held_at_power_loss.as_ref()?.1.get(key).copied());
-        held.is_some_and(|held| held >= version) || self.acks.has_lost(node, key, version)
-    }
-
-    pub(super) fn judge_dropped(
-        &self,
+    /// MOVE-3: checks a copy that is about to be dropped. `on_disk` gives the version of its key on a node's disk.
+    pub(super) fn check_dropped(
+        &mut self,
         sim: &Simulation,
-        moves: &mut RebalanceChecker,
-        key: &Key,
-        dropped: DroppedCopy,
-        on_disks: &DurableVersions<'_>,
+        acks: &AckHistory,
+        copy: QuorumClaim,
+        on_disk: impl Fn(NodeId) -> Option<Version>,
     ) -> Option<Finding> {
-        let on_disk = |node: NodeId| on_disks.version(node, key);
-        let acknowledged = self.acks.get(key).and_then(|account| account.acked.as_ref());
-        if !moves.is_called_off(dropped.epoch) {
-            // Who has confirmed it to a client holds it as its policy promises; who was given it by others, synced; and what
-            // a power loss took from an owner it had had.
-            let is_confirmed = |node| {
-                acknowledged.is_some_and(|told| told.version == dropped.version && told.confirmed.contains(node))
-                    && sim.sound(node).is_some_and(|store| holds(store, key, dropped.version))
-            };
-            let has_it = |node| {
-                is_confirmed(node)
-                    || self.had_lost(sim, node, key, dropped.version)
-                    || on_disk(node).is_some_and(|at| at >= dropped.version)
-            };
-            return moves.on_dropped(&dropped, Level::Quorum, has_it);
+        let (key, write) = (copy.key, acks.newest(copy.key));
+        let was_durable = |node, version| acks.may_have_lost(sim, node, key, version) || on_disk(node) >= Some(version);
+        if !self.moves.is_abort(copy.epoch) {
+            // An owner that has confirmed it to a client need only hold it as its sync policy promises.
+            let write = write.filter(|write| write.version == copy.version);
+            let has_confirmed = |node| write.is_some_and(|write| write.confirmed.contains(node));
+            let holds = |node| sim.sound_replica(node).is_some() && sim.holds(node, key, copy.version);
+            let counts = |node| has_confirmed(node) && holds(node) || was_durable(node, copy.version);
+            return self.moves.on_dropped(&copy, counts);
         }
-        // A change that was called off left the old owners what they were: what they have is as safe as it ever was,
-        // and what no client was told is stored may go.
-        let acknowledged = acknowledged?;
-        let is_gone = acknowledged.is_tombstone || acknowledged.is_expired(sim.now);
-        if is_gone || self.acks.is_destroyed(key, acknowledged) || acknowledged.confirmed.is_empty() {
-            return None;
-        }
-        let version = acknowledged.version;
-        let has_it = |node: NodeId| {
-            let process = sim.nodes.get(&node).and_then(|node| node.process.as_ref());
-            process.is_some_and(|process| holds(process.replica().store(), key, version))
-                || self.had_lost(sim, node, key, version)
-                || process.is_none() && acknowledged.confirmed.contains(node)
-                || on_disk(node).is_some_and(|at| at >= version)
-        };
-        moves.on_dropped(&DroppedCopy { version, ..dropped }, Level::One, has_it)
+        // An aborted change leaves the old owners as they were, so one copy of the acknowledged version is enough.
+        let write = write.filter(|write| !write.is_gone(sim.now) && !write.confirmed.is_empty())?;
+        let version = acks.due(key)?;
+        let holds = |node| sim.holds(node, key, version) || sim.is_down(node) && write.confirmed.contains(node);
+        let copy = QuorumClaim { version, level: Level::One, ..copy };
+        self.moves.on_dropped(&copy, |node| holds(node) || was_durable(node, version))
+    }
+}
+
+impl AckHistory {
+    /// Returns true if a power loss has taken a version from `node`, or if a damaged disk will have at its next start.
+    pub(super) fn may_have_lost(&self, sim: &Simulation, node: NodeId, key: &Key, version: Version) -> bool {
+        let damaged = sim.nodes.get(&node).filter(|host| host.was_disk_damaged);
+        let held = damaged.and_then(|host| host.held_at_power_loss.as_ref()?.1.get(key).copied());
+        held >= Some(version) || self.has_lost(node, key, version)
+    }
+}
+
+impl Simulation {
+    /// Returns the replica of a node that is up, is not recovering, and is at `epoch`.
+    pub(super) fn replica_at_epoch(&self, node: NodeId, epoch: Epoch) -> Option<&Replica> {
+        self.sound_replica(node).filter(|replica| replica.topology().epoch() == epoch)
+    }
+
+    /// Returns true if the table of a running node has this version of `key` or a newer one, even if its log has failed.
+    fn holds(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        let range = [TokenRange { first: key.token(), last: key.token() }];
+        let mut entries = self.store(node).into_iter().flat_map(|store| store.versions(&range, None, usize::MAX).0);
+        entries.any(|(held_key, held)| held_key == *key && held >= version)
     }
 }

@@ -1,20 +1,18 @@
-//! Each thing the observer looks at with a fault planted that its judge must find.
+//! Each check of the observer gets a planted fault that it must find.
 
-use std::cell::RefCell;
 use std::sync::Arc;
 
-use super::disks::DurableVersions;
 use super::*;
 use crate::cluster::ack_history::UnsyncedLoss;
 use crate::cluster::{Backing, ClusterConfig, OperationId, RequestOptions};
 use crate::node::{ClientOp, ClientRequest, Durability, NodeOutput};
 use crate::protocol::envelope::RequestId;
 use crate::protocol::message::Request;
-use crate::sim::checkers::moves::DroppedCopy;
+use crate::sim::checkers::QuorumClaim;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
 use crate::topology::Stage;
-use crate::types::Level;
+use crate::types::{Key, Level, TokenRange};
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
@@ -38,16 +36,22 @@ fn cluster() -> Cluster {
 
 /// The invariants that the observer, and nobody else, has found violated.
 fn caught(cluster: &Cluster) -> Vec<&str> {
-    cluster.checkers.violations.iter().filter_map(|(_, violation)| violation.split(' ').next()).collect()
+    cluster.checkers.violations.0.iter().filter_map(|(_, violation)| violation.split(' ').next()).collect()
 }
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
-    let body = Body::Agent(agent::AgentMessage::Election(message));
+    let body = Body::Agent(AgentMessage::Election(message));
     cluster.checkers.on_send(&cluster.simulation, &Envelope { from, to: B, request_id: RequestId::Agent, body });
 }
 
+/// Has the observer check a view of node A.
+fn believe(cluster: &mut Cluster, view: &[MemberBelief]) {
+    let findings = cluster.checkers.observer.as_mut().unwrap().check_beliefs(&cluster.simulation, A, view);
+    cluster.checkers.violations.report(&cluster.simulation, findings);
+}
+
 #[test]
-fn a_quiet_cluster_is_judged_and_sound() {
+fn a_quiet_cluster_is_checked_and_sound() {
     let cluster = cluster();
     let watch = cluster.checkers.observer.as_ref().unwrap();
     assert!(watch.elections.promises > 10 && watch.memberships.beliefs > 100 && watch.moves.agreed > 10);
@@ -86,9 +90,9 @@ fn two_leaders_and_one_of_a_minority() {
 fn a_stale_message_that_changes_something() {
     let mut cluster = cluster();
     let stale = ElectionMessage::Heartbeat { term: 0, committed: None };
-    let before = cluster.checkers.before_message(&cluster.simulation, B, &agent::AgentMessage::Election(stale), false);
+    let before = cluster.checkers.before_message(&cluster.simulation, B, &AgentMessage::Election(stale), false);
     let newer = ElectionMessage::Heartbeat { term: 99, committed: None };
-    let body = Body::Agent(agent::AgentMessage::Election(newer));
+    let body = Body::Agent(AgentMessage::Election(newer));
     let envelope = Envelope { from: A, to: B, request_id: RequestId::Agent, body };
     cluster.with_node(B, |node, now| node.receive(now, envelope));
     cluster.checkers.after_message(&cluster.simulation, B, before);
@@ -99,7 +103,7 @@ fn a_stale_message_that_changes_something() {
 #[test]
 fn damaged_gossip_that_is_not_dropped() {
     let mut cluster = cluster();
-    let gossip = agent::AgentMessage::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
+    let gossip = AgentMessage::Gossip { bytes: Arc::from([0_u8; 9]), leader: None };
     let before = cluster.checkers.before_message(&cluster.simulation, B, &gossip, true);
     cluster.checkers.after_message(&cluster.simulation, B, before);
     assert_eq!(caught(&cluster), ["MEM-5"]);
@@ -111,12 +115,12 @@ fn damaged_gossip_that_is_not_dropped() {
 fn beliefs_that_nothing_bears_out() {
     let mut cluster = cluster();
     let believed = |incarnation, is_dead| MemberBelief { node: B, incarnation, is_dead, is_up: !is_dead };
-    cluster.checkers.watch_beliefs(&cluster.simulation, A, &[believed(99, false)]);
+    believe(&mut cluster, &[believed(99, false)]);
     assert_eq!(caught(&cluster), ["MEM-3"]);
-    cluster.checkers.watch_beliefs(&cluster.simulation, A, &[believed(1, true)]);
+    believe(&mut cluster, &[believed(1, true)]);
     assert_eq!(caught(&cluster), ["MEM-3", "MEM-2"]);
     cluster.remove_node("b", false).unwrap();
-    cluster.checkers.watch_beliefs(&cluster.simulation, A, &[believed(1, false)]);
+    believe(&mut cluster, &[believed(1, false)]);
     assert_eq!(caught(&cluster), ["MEM-3", "MEM-2", "MEM-4"]);
 }
 
@@ -126,10 +130,10 @@ fn a_death_that_is_not_seen_and_a_leader_that_is_not_elected() {
     assert!(!cluster.electing().is_empty(), "it is calm");
     let alive = [MemberBelief { node: B, incarnation: 1, is_dead: false, is_up: true }];
     cluster.kill("b").unwrap();
-    cluster.checkers.watch_beliefs(&cluster.simulation, A, &alive);
+    believe(&mut cluster, &alive);
     assert!(cluster.electing().is_empty() && caught(&cluster).is_empty(), "there was no time to see it");
     cluster.advance(Time(30_000_000));
-    cluster.checkers.watch_beliefs(&cluster.simulation, A, &alive);
+    believe(&mut cluster, &alive);
     assert_eq!(caught(&cluster), ["MEM-1"]);
 }
 
@@ -152,26 +156,22 @@ fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
     let keys =
         cluster.checkers.acks.keys().map(|(key, account)| (key.clone(), account.acked.as_ref().unwrap().version));
     let (key, version) = keys.into_iter().find(|(key, _)| owned_by_founders(key)).unwrap();
-    let dropped = DroppedCopy { donor: NodeId(9), epoch: cluster.topology.epoch(), token: key.token(), version };
-    let judge = |cluster: &Cluster| {
-        let mut moves = RebalanceChecker::default();
-        moves.begin(cluster.topology.record());
-        let empty = cluster.nodes.keys().map(|node| (*node, BTreeMap::new())).collect();
-        let on_disks = DurableVersions { simulation: &cluster.simulation, read: RefCell::new(empty) };
-        cluster
-            .checkers
-            .judge_dropped(&cluster.simulation, &mut moves, &key, dropped, &on_disks)
-            .map(|finding| finding.invariant)
+    let copy =
+        QuorumClaim { node: NodeId(9), key: &key, version, epoch: cluster.topology.epoch(), level: Level::Quorum };
+    let check = |cluster: &Cluster| {
+        let mut observer = Observer::default();
+        observer.moves.insert(cluster.topology.record());
+        observer.check_dropped(cluster, &cluster.checkers.acks, copy, |_| None).map(|finding| finding.invariant)
     };
-    assert_eq!(judge(&cluster), None, "confirmed, though on no disk yet");
+    assert_eq!(check(&cluster), None, "confirmed, though on no disk yet");
     let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
-    assert_eq!(judge(&cluster), Some("MOVE-3"), "confirmed, and not there");
+    assert_eq!(check(&cluster), Some("MOVE-3"), "confirmed, and not there");
     cluster
         .checkers
         .acks
         .on_power_loss(key.clone(), UnsyncedLoss { node: B, had: version, kept: Version::ZERO, quorum: 2 });
-    assert_eq!(judge(&cluster), None, "what a power loss took it had had");
+    assert_eq!(check(&cluster), None, "what a power loss took it had had");
 }
 
 #[test]
@@ -200,8 +200,10 @@ fn who_dies_with_its_copies_on_its_disk_has_them() {
     }
     let topology = Arc::clone(&cluster.topology);
     let again = |cluster: &mut Cluster| {
-        cluster.checkers.observer.as_mut().unwrap().to_copy.clone_from(&to_copy);
-        cluster.checkers.watch_copying(&cluster.simulation, &topology);
+        let observer = cluster.checkers.observer.as_mut().unwrap();
+        observer.to_copy.clone_from(&to_copy);
+        let findings = observer.on_stage(&cluster.simulation, &cluster.checkers.acks, &topology);
+        cluster.checkers.violations.report(&cluster.simulation, findings);
         caught(cluster).len()
     };
     cluster.power_loss("d").unwrap();

@@ -1,14 +1,13 @@
-//! What is told to the judge of values: the answers to clients, and, where an observer watches, what replicas hold then
-//! and what each merge makes of it.
+//! Feeds the [`ValueChecker`] with the answers to clients, and, if the observer is on, with the versions on replicas.
+//!
+//! The checker's memory grows with the operations, so it is not fed in a cluster that is served to real clients.
 
-use super::super::{Checkers, Cluster, NodeId, OperationId, Simulation};
+use crate::cluster::{Checkers, Cluster, OperationId, Simulation};
 use crate::node::ClientAnswer;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
-use crate::protocol::hlc::MAX_AHEAD;
-use crate::protocol::message::Request;
-use crate::sim::checkers::values::{ReportedVersion, ValueChecker};
-use crate::sim::checkers::{Finding, shown};
-use crate::types::{Entry, Epoch, Key, Level, Time, Version};
+use crate::protocol::{hlc::MAX_AHEAD, message::Request};
+use crate::sim::checkers::{Finding, QuorumClaim, shown, values::ValueChecker};
+use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
 
 /// A version that a replica is given, and the one that it held before.
 pub(in crate::cluster) struct IncomingVersion {
@@ -20,148 +19,105 @@ pub(in crate::cluster) struct IncomingVersion {
 }
 
 impl Cluster {
-    /// A coordinator gives a write of `key` its version.
+    /// KV-10: checks the version that a coordinator gives a write of `key`.
     pub(in crate::cluster) fn check_new_version(&mut self, node: NodeId, key: &Key, version: Version) {
-        if self.is_watched() {
-            let now = self.clients_now_at(node);
-            let held = self.held_of(node, key).map(|(held, _)| held).filter(|held| held.time.since(now) <= MAX_AHEAD);
-            self.checkers.judge(&self.simulation, |_, values| values.on_stamped(node, version, held));
+        let (sim, Checkers { observer, values, violations, .. }) = (&self.simulation, &mut self.checkers);
+        if observer.is_some() && !sim.is_served {
+            let held = sim.version_at(node, key).filter(|held| held.time.since(sim.clients_now_at(node)) <= MAX_AHEAD);
+            violations.report(sim, values.on_new_version(node, version, held));
         }
     }
 
-    /// A put has failed, for good.
+    /// KV-6: checks a put that has definitely failed.
     pub(in crate::cluster) fn check_failed_put(&mut self, node: NodeId, answer: &ClientAnswer) {
-        let Some(version) = answer.written.as_ref().map(|entry| entry.version) else { return };
-        let key = &answer.key;
-        self.checkers.acks.on_failed(key, version);
-        // A network that repeats messages leaves one case open: see the operation's page.
-        if self.simulation.network.counts().duplicated > 0 {
-            return;
+        let (sim, Checkers { observer, values, violations, acks, .. }) = (&self.simulation, &mut self.checkers);
+        let Some(Entry { version, .. }) = answer.written else { return };
+        acks.on_failed(&answer.key, version);
+        // If the network duplicates messages, a failed put may take effect after all: see `protocol::operation`.
+        if sim.network.counts().duplicated == 0 && !sim.is_served {
+            let holds = |node: &NodeId| observer.is_some() && sim.version_at(*node, &answer.key) == Some(version);
+            let holders: Vec<NodeId> = sim.nodes.keys().copied().filter(holds).collect();
+            violations.report(sim, values.on_failed(node, version, &holders));
         }
-        let simulation = &self.simulation;
-        self.checkers.judge(simulation, |checkers, values| {
-            let holds = |node: &&NodeId| {
-                checkers.observer.is_some() && simulation.held_of(**node, key).is_some_and(|held| held.0 == version)
-            };
-            let holders: Vec<NodeId> = simulation.nodes.keys().filter(holds).copied().collect();
-            values.on_failed(node, version, &holders)
-        });
     }
 }
 
 impl Checkers {
-    fn judge(&mut self, sim: &Simulation, judge: impl FnOnce(&Checkers, &mut ValueChecker) -> Option<Finding>) {
-        // What a judge has to remember grows with the operations.
-        if sim.is_served {
-            return;
+    /// Notes the request of a client.
+    pub fn on_request(&mut self, sim: &Simulation, operation: OperationId, key: &Key, level: Level) {
+        if !sim.is_served {
+            self.values.on_request(operation.0, key, level, self.acks.newest(key).map(|write| write.version));
         }
-        let mut values = std::mem::take(&mut self.values);
-        let found = judge(self, &mut values);
-        self.values = values;
-        self.report(sim, found);
     }
 
-    /// A coordinator is about to tell its client that a write is stored.
-    pub(in crate::cluster) fn on_stored(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer) {
-        let Some(version) = answer.written.as_ref().map(|entry| entry.version) else { return };
-        let (level, epoch, key, confirmed) = (answer.level, answer.planned.epoch, &answer.key, answer.confirmed);
-        self.judge(sim, |checkers, values| {
-            let write = ReportedVersion { coordinator: node, key, version, level };
-            // Where a newer version has come since, the record of this one was in the log before it.
-            let is_durable = |(held, is_written)| held > version || held == version && is_written;
-            let holds = |node: NodeId| {
-                confirmed.contains(node) && checkers.may_hold(sim, node, key, version, epoch, is_durable)
-            };
-            let owners = checkers.observer.as_ref().and_then(|watch| watch.moves.owners(epoch, key.token()));
-            values.on_stored(&write, owners.as_ref(), holds)
-        });
-    }
-
-    /// A coordinator is about to tell its client what it has found.
-    pub(in crate::cluster) fn on_returned(
-        &mut self,
-        sim: &Simulation,
-        node: NodeId,
-        answer: &ClientAnswer,
-        version: Version,
-    ) {
-        let (level, epoch, key) = (answer.level, answer.planned.epoch, &answer.key);
-        let Some(watch) = &self.observer else { return };
-        let read = ReportedVersion { coordinator: node, key, version, level };
-        let holds = |node: NodeId| self.has_held(node, key, version);
-        let sets = || watch.moves.write_sets(epoch, key.token());
-        let found = sets().find_map(|owners| ValueChecker::on_returned(&read, &owners, holds));
-        // ONE is a majority of a single replica, and none of the two that it takes over from.
-        let found = found.filter(|_| sets().all(|owners| 2 * level.need(owners.len()) > owners.len()));
-        self.report(sim, found);
-    }
-
-    /// Whether `node` holds a version, as `is_it` says of what is there. A node that is down, has lost data, or is past the
-    /// epoch must have held it once.
-    fn may_hold(
-        &self,
-        sim: &Simulation,
-        node: NodeId,
-        key: &Key,
-        version: Version,
-        epoch: Epoch,
-        is_it: impl FnOnce((Version, bool)) -> bool,
-    ) -> bool {
-        let up = sim.nodes.get(&node).and_then(|node| node.process.as_ref()).map(|up| up.replica());
-        let Some(replica) = up.filter(|replica| replica.topology().epoch() == epoch && !replica.is_recovering()) else {
-            return self.has_held(node, key, version);
+    /// KV-2: checks a write that a coordinator is about to acknowledge.
+    pub fn on_stored(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer) {
+        let Some(entry) = answer.written.as_ref().filter(|_| !sim.is_served) else { return };
+        let write @ QuorumClaim { key, version, epoch, .. } = claim(node, answer, entry.version);
+        let holds = |node: &NodeId| {
+            // A node that is down, has lost data, or is past the epoch must have held it once.
+            let Some(replica) = sim.replica_at_epoch(*node, epoch) else { return self.has_held(*node, key, version) };
+            // It is in the log, or a newer version has come since; or a floor has replaced its tombstone.
+            sim.held_of(*node, key) >= Some((version, true))
+                || replica.knows_deleted(key, version).is_some()
+                || self.acks.has_lost(*node, key, version)
         };
-        // A tombstone may have been collected meanwhile: the floor does its work.
-        sim.held_of(node, key).is_some_and(is_it)
-            || replica.knows_deleted(key, version).is_some()
-            || self.acks.has_lost(node, key, version)
+        let owners = self.observer.as_ref().and_then(|observer| observer.moves.stable_owners(epoch, key.token()));
+        let confirmed = owners.iter().flat_map(Replicas::as_slice).filter(|node| answer.confirmed.contains(**node));
+        let holders: Replicas = confirmed.copied().filter(holds).collect();
+        self.violations.report(sim, self.values.on_stored(&write, owners, |node| holders.contains(node)));
     }
 
-    /// A client asks for a key.
-    pub(in crate::cluster) fn on_request(&mut self, sim: &Simulation, operation: OperationId, key: &Key, level: Level) {
-        let told = self.acks.get(key).and_then(|account| account.acked.as_ref());
-        let told = told.map(|told| told.version);
-        self.judge(sim, |_, values| {
-            values.on_asked(operation.0, key, level, told);
-            None
-        });
+    /// KV-5: checks the version that a coordinator is about to return to its client.
+    pub fn on_returned(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer, version: Version) {
+        let (Some(observer), read) = (&self.observer, claim(node, answer, version)) else { return };
+        let holds = |node| self.has_held(node, read.key, version);
+        let sets = || observer.moves.write_sets(read.epoch, read.key.token());
+        let finding = sets().find_map(|owners| ValueChecker::on_returned(&read, &owners, holds));
+        // ONE is a majority of a single replica, but not of the two that it takes over from.
+        let finding = finding.filter(|_| sets().all(|owners| 2 * read.level.need(owners.len()) > owners.len()));
+        self.violations.report(sim, finding);
     }
 
-    /// A client is about to be told what was found.
-    pub(in crate::cluster) fn on_found(
-        &mut self,
-        sim: &Simulation,
-        operation: OperationId,
-        node: NodeId,
-        key: &Key,
-        found: Option<Version>,
-    ) {
-        self.judge(sim, |checkers, values| {
-            values.on_found(operation.0, key, node, found, |bound| checkers.is_excused(sim, key, bound, found))
-        });
+    /// KV-3: checks that the version which a read has `found` is not stale.
+    pub fn on_found(&mut self, sim: &Simulation, id: OperationId, node: NodeId, key: &Key, found: Option<Version>) {
+        // A version may be missed if it was cleared, removed with its nodes, deleted, or taken by too many power losses.
+        let is_excused = |bound| {
+            let (Some(history), Some(write)) = (self.acks.get(key), self.acks.newest(key)) else { return true };
+            let now = sim.latest_clock();
+            let is_unaware = |node| sim.nodes.get(&node).is_some_and(|host| host.has_lost_unnoticed);
+            bound <= sim.topology.record().cleared_before
+                || found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now))
+                || self.acks.has_lost_majority(key, write, bound, is_unaware)
+        };
+        if !sim.is_served {
+            self.violations.report(sim, self.values.on_found(id.0, key, node, found, is_excused));
+        }
     }
 
-    /// Whether nobody has to find a version that was acknowledged: it was cleared, lost with its nodes, deleted for good, or
-    /// past what is promised of power losses.
-    fn is_excused(&self, sim: &Simulation, key: &Key, bound: Version, found: Option<Version>) -> bool {
-        let account = self.acks.get(key);
-        let is_gone = account.is_some_and(|account| {
-            account.may_be_gone(sim.latest_clock()) || account.may_be_deleted_since(bound, sim.latest_clock())
-        });
-        let is_cleared = bound <= sim.topology.record().cleared_before;
-        let told = account.and_then(|account| account.acked.as_ref());
-        is_cleared
-            || told.is_none_or(|told| {
-                let is_unaware = |node| sim.nodes.get(&node).is_some_and(|node| node.has_lost_unnoticed);
-                (is_gone && found.is_none()) || self.acks.has_lost_majority(key, told, bound, is_unaware)
-            })
+    /// KV-11: checks that a client was answered in time.
+    pub fn on_answered(&mut self, sim: &Simulation, id: OperationId, coordinator: NodeId, took: Time) {
+        // A timer that is already due fires in the next microsecond.
+        let timeout = sim.config.timeout.plus(Time(1));
+        if !sim.is_served {
+            self.violations.report(sim, self.values.on_answered(id.0, coordinator, took, timeout));
+        }
     }
 
-    /// A replica is about to be given versions. KV-4: clients wrote them just so.
-    pub(in crate::cluster) fn before_merge(&mut self, sim: &Simulation, envelope: &Envelope) -> Vec<IncomingVersion> {
+    /// KV-4: checks that an entry which `node` has sent has the value and the expiry that its client wrote.
+    pub fn check_entry(&mut self, sim: &Simulation, node: NodeId, key: &Key, entry: &Entry) {
+        if self.observer.is_some() && !self.acks.is_written(key, entry) {
+            let (key, version) = (shown(key), entry.version);
+            let what = format!("sends version {version} of {key} with a value or expiry that nobody wrote");
+            self.violations.report(sim, [Finding::new("KV-4", &[node], what)]);
+        }
+    }
+
+    /// Checks the entries of a request before a replica merges them, and returns what [`Checkers::after_merge`] needs.
+    pub fn before_merge(&mut self, sim: &Simulation, envelope: &Envelope) -> Vec<IncomingVersion> {
         let mut incoming = |epoch: Epoch, key: &Key, entry: &Entry, is_put: bool| {
             self.check_entry(sim, envelope.from, key, entry);
-            let before = sim.held_of(envelope.to, key).map(|(held, _)| held);
+            let before = sim.version_at(envelope.to, key);
             IncomingVersion { key: key.clone(), version: entry.version, epoch, is_put, before }
         };
         match &envelope.body {
@@ -173,17 +129,8 @@ impl Checkers {
         }
     }
 
-    /// KV-4: a version that `node` has sent has the value and the expiry that its client wrote.
-    pub(in crate::cluster) fn check_entry(&mut self, sim: &Simulation, node: NodeId, key: &Key, entry: &Entry) {
-        if self.observer.is_some() && !self.acks.is_written(key, entry) {
-            let what =
-                format!("sends version {} of {} with a value or expiry that nobody wrote", entry.version, shown(key));
-            self.report(sim, [Finding::new("KV-4", &[node], what)]);
-        }
-    }
-
-    /// `node` was given them by a `request` of another node.
-    pub(in crate::cluster) fn after_merge(
+    /// Checks the result of merging the `versions` of a request, which is given by its sender and id.
+    pub fn after_merge(
         &mut self,
         sim: &Simulation,
         node: NodeId,
@@ -191,42 +138,23 @@ impl Checkers {
         versions: Vec<IncomingVersion>,
     ) {
         for IncomingVersion { key, version, epoch, is_put, before } in versions {
-            let (Some(watch), Some(process)) = (&mut self.observer, sim.process(node)) else { return };
-            let after = sim.held_of(node, &key).map(|(held, _)| held);
-            let confirmations = watch.confirmed.entry(node).or_default();
-            let mut misplaced = None;
+            let (Some(observer), Some(process)) = (&mut self.observer, sim.process(node)) else { return };
+            let (after, confirmations) = (sim.version_at(node, &key), observer.confirmed.entry(node).or_default());
+            self.violations.report(sim, self.values.on_merged(node, before, after));
             if after != before {
                 confirmations.on_held(&key, after);
-                misplaced = watch.moves.on_taken(node, process.replica().topology_epoch(), key.token());
+                let misplaced = observer.moves.on_taken(node, process.replica().topology_epoch(), key.token());
+                self.violations.report(sim, misplaced);
             }
             // The answer to a page does not say which of its versions a floor has refused.
-            if is_put || after.is_some() || Some(version) > watch.floor {
-                confirmations.on_given(request, key, (version, epoch));
+            if is_put || after.is_some() || Some(version) > observer.floor {
+                confirmations.unanswered.push((request, key, (version, epoch)));
             }
-            let fallen = self.values.on_merged(node, before, after);
-            self.report(sim, fallen.into_iter().chain(misplaced));
         }
-    }
-
-    /// A client was answered.
-    pub(in crate::cluster) fn on_answered(
-        &mut self,
-        sim: &Simulation,
-        operation: OperationId,
-        coordinator: NodeId,
-        took: Time,
-    ) {
-        // A timer that is due already rings in the next microsecond: time must pass.
-        let timeout = sim.config.timeout.plus(Time(1));
-        self.judge(sim, |_, values| values.on_answered(operation.0, coordinator, took, timeout));
     }
 }
 
-impl Simulation {
-    /// The version of a key that a node holds, and whether it is in its log.
-    pub(in crate::cluster) fn held_of(&self, node: NodeId, key: &Key) -> Option<(Version, bool)> {
-        let store = self.nodes.get(&node)?.process.as_ref()?.replica().store();
-        let version = store.version(store.epoch(), key).ok()?;
-        Some((version.found?, version.staged.is_none()))
-    }
+/// Returns the claim that the coordinator `node` makes by giving its client `version`.
+pub(super) fn claim(node: NodeId, answer: &ClientAnswer, version: Version) -> QuorumClaim<'_> {
+    QuorumClaim { node, key: &answer.key, version, epoch: answer.planned.epoch, level: answer.level }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::tape::Tape;
+use super::{Recorder, mark, tape::Tape};
 use crate::cluster::{Fault, Simulation};
 use crate::node::Node;
 use crate::protocol::membership::MemberState;
@@ -16,112 +16,83 @@ pub(super) struct StateRecorder {
     nodes: BTreeMap<NodeId, RecordedEvent>,
     figures: BTreeMap<NodeId, RecordedEvent>,
     views: BTreeMap<Label, NodeView>,
-    pub(super) figures_limit: RateLimit,
-    pub(super) views_limit: RateLimit,
+    pub figures_limit: RateLimit,
+    pub views_limit: RateLimit,
 }
 
-/// Limits the bytes that are recorded of something which can change all the time: a token bucket.
+/// A token bucket that limits the bytes recorded of something which can change all the time.
 #[derive(Debug, Default)]
 pub(super) struct RateLimit {
-    pub(super) has_changed: bool,
+    pub has_changed: bool,
     next: Time,
     /// The time at which the bucket is full again.
     full_at: Time,
-    /// Bytes recorded at the ends of commands, which do not wait for the bucket.
-    pub(super) forced: u64,
+    /// The bytes recorded at the ends of commands, which do not wait for the bucket.
+    pub forced: u64,
 }
 
 impl RateLimit {
-    /// Calls `record` if that is due. It returns roughly how many bytes it has recorded.
-    pub(super) fn run(mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) -> RateLimit {
-        if !self.has_changed {
-            return self;
-        }
-        if is_forced && self.forced < MAX_FORCED_BYTES {
+    /// Calls `record` if something has changed and the limit allows it. `record` returns the number of bytes recorded.
+    pub fn run(&mut self, now: Time, is_forced: bool, record: impl FnOnce() -> usize) {
+        if self.has_changed && is_forced && self.forced < MAX_FORCED_BYTES {
             self.forced += record() as u64;
-        } else if now >= self.next {
+            self.has_changed = false;
+        } else if self.has_changed && now >= self.next {
             self.full_at = self.full_at.max(now).plus(Time(record() as u64 * MICROS_PER_BYTE));
             self.next = self.full_at.since(Time(BURST_BYTES * MICROS_PER_BYTE)).max(now.plus(MIN_INTERVAL));
-        } else {
-            return self;
+            self.has_changed = false;
         }
-        RateLimit { has_changed: false, ..self }
     }
 }
 
 impl StateRecorder {
     /// Records the ring, the faults and the state of each node, where they have changed.
-    pub(super) fn record_shape(&mut self, simulation: &Simulation, tape: &mut Tape) {
-        let now = simulation.now;
-        let ring = RecordedEvent::ring(&simulation.topology);
-        if self.ring.replace(ring.clone()).as_ref() != Some(&ring) {
-            tape.keep(now, ring);
+    pub fn record_shape(&mut self, sim: &Simulation, tape: &mut Tape) {
+        let ring = RecordedEvent::ring(&sim.topology);
+        tape.keep(sim.now, if_new(self.ring.replace(ring.clone()), ring));
+        let (old, new) = (std::mem::replace(&mut self.faults, sim.faults()), &self.faults);
+        tape.keep(sim.now, if_new(Some(network_event(&old)), network_event(new)));
+        self.nodes.retain(|id, _| sim.nodes.contains_key(id));
+        for (id, host) in sim.nodes.iter() {
+            let faults = sim.faults_of(*id).iter().map(Fault::short).collect();
+            let node = RecordedEvent::Node { node: host.label.clone(), state: sim.state(*id), faults };
+            tape.keep(sim.now, if_new(self.nodes.insert(*id, node.clone()), node));
         }
-        let old = std::mem::replace(&mut self.faults, simulation.faults());
-        if network_event(&old) != network_event(&self.faults) {
-            tape.keep(now, network_event(&self.faults));
-        }
-        self.nodes.retain(|id, _| simulation.nodes.get(id).is_some());
-        for (id, host) in simulation.nodes.iter() {
-            let faults = simulation.faults_of(*id).iter().map(Fault::short).collect();
-            let node = RecordedEvent::Node { node: host.label.clone(), state: simulation.state(*id), faults };
-            if self.nodes.insert(*id, node.clone()).as_ref() != Some(&node) {
-                tape.keep(now, node);
-            }
-        }
-        for fault in old.iter().filter(|fault| !self.faults.contains(fault)) {
-            tape.keep(now, super::mark("heal", format!("ended: {fault}")));
-        }
-        for fault in self.faults.iter().filter(|fault| !old.contains(fault)) {
-            tape.keep(now, super::mark("fault", fault.to_string()));
-        }
+        let ended =
+            old.iter().filter(|fault| !new.contains(fault)).map(|fault| mark("heal", format!("ended: {fault}")));
+        let begun = new.iter().filter(|fault| !old.contains(fault)).map(|fault| mark("fault", fault.to_string()));
+        tape.keep(sim.now, ended.chain(begun));
         (self.figures_limit.has_changed, self.views_limit.has_changed) = (true, true);
     }
 
     /// Records the figures and views that have changed, as often as their limits allow.
-    pub(super) fn record_details(&mut self, simulation: &Simulation, tape: &mut Tape, is_forced: bool) {
-        let limit = std::mem::take(&mut self.figures_limit);
-        self.figures_limit = limit.run(simulation.now, is_forced, || self.record_figures(simulation, tape));
-        let limit = std::mem::take(&mut self.views_limit);
-        self.views_limit = limit.run(simulation.now, is_forced, || self.record_views(simulation, tape));
-    }
-
-    /// Notices that a node has learned of another leader or term. No event tells of that.
-    pub(super) fn check_leader(&mut self, simulation: &Simulation, id: NodeId) {
-        let (Some(agent), Some(host)) = (simulation.agent(id), simulation.nodes.get(&id)) else { return };
-        let known = self.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
-        self.views_limit.has_changed |= known != Some((agent.leader().is_some(), agent.election().term()));
-    }
-
-    fn record_figures(&mut self, simulation: &Simulation, tape: &mut Tape) -> usize {
-        let mut bytes = 0;
-        for node in simulation.running_nodes() {
-            let figures = figures_event(node, |id| simulation.shared_label(id));
-            if self.figures.insert(node.id(), figures.clone()).as_ref() != Some(&figures) {
-                bytes += json_len(&figures);
-                tape.keep(simulation.now, figures);
+    pub fn record_details(&mut self, sim: &Simulation, tape: &mut Tape, is_forced: bool) {
+        let label = |id| sim.shared_label(id);
+        self.figures_limit.run(sim.now, is_forced, || {
+            let figures = sim.running().map(|(id, _, process)| (id, figures_event(&process.node, label)));
+            tape.keep(sim.now, figures.filter_map(|(id, event)| if_new(self.figures.insert(id, event.clone()), event)))
+        });
+        self.views_limit.run(sim.now, is_forced, || {
+            let old = std::mem::take(&mut self.views);
+            let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
+            for (id, name, process) in sim.running() {
+                let view = view_of(&process.node, sim.monotonic(), label);
+                if old.get(name) != Some(&view) {
+                    changed.entry(view.clone()).or_default().push(label(id));
+                }
+                self.views.insert(label(id), view);
             }
-        }
-        bytes
+            tape.keep(sim.now, changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }))
+        });
     }
+}
 
-    fn record_views(&mut self, simulation: &Simulation, tape: &mut Tape) -> usize {
-        let old = std::mem::take(&mut self.views);
-        let mut changed: BTreeMap<NodeView, Vec<Label>> = BTreeMap::new();
-        for node in simulation.running_nodes() {
-            let label = simulation.shared_label(node.id());
-            let view = view_of(node, simulation.monotonic(), |id| simulation.shared_label(id));
-            if old.get(&label) != Some(&view) {
-                changed.entry(view.clone()).or_default().push(label.clone());
-            }
-            self.views.insert(label, view);
-        }
-        let mut bytes = 0;
-        for event in changed.into_iter().map(|(view, nodes)| RecordedEvent::Beliefs { nodes, view }) {
-            bytes += json_len(&event);
-            tape.keep(simulation.now, event);
-        }
-        bytes
+impl Recorder {
+    /// Notices that a node has learned of another leader or term. No trace event tells of that.
+    pub fn after_agent(&mut self, sim: &Simulation, id: NodeId) {
+        let (Some(agent), Some(host)) = (sim.agent(id), sim.nodes.get(&id)) else { return };
+        let known = self.state.views.get(&host.label).map(|view| (view.leader.is_some(), view.term));
+        self.state.views_limit.has_changed |= known != Some((agent.leader().is_some(), agent.election().term()));
     }
 }
 
@@ -136,9 +107,9 @@ impl Simulation {
     }
 }
 
-/// Returns the size of an event in a file, with its time and a separator.
-pub(super) fn json_len(event: &RecordedEvent) -> usize {
-    r#""virtual_us":600000000,,"#.len() + serde_json::to_vec(event).map_or(0, |json| json.len())
+/// Returns `event` unless it equals the one recorded `last`.
+fn if_new(last: Option<RecordedEvent>, event: RecordedEvent) -> Option<RecordedEvent> {
+    (last.as_ref() != Some(&event)).then_some(event)
 }
 
 /// Returns the event for the network's part of `faults`.
@@ -163,11 +134,9 @@ pub fn figures_event(node: &Node, label: impl Fn(NodeId) -> Label) -> RecordedEv
 /// Returns a node's view of the others. `now` is its monotonic time.
 pub fn view_of(node: &Node, now: Time, label: impl Fn(NodeId) -> Label) -> NodeView {
     let agent = node.agent();
-    let those = |wanted| {
-        let standings = agent.membership().states(now);
-        standings.filter(|(.., standing)| *standing == wanted).map(|(id, ..)| label(id)).collect()
-    };
-    let (suspects, dead) = (those(MemberState::Suspect), those(MemberState::Down));
+    let members_in = |wanted| agent.membership().states(now).filter(move |(.., state)| *state == wanted);
+    let labels = |state| members_in(state).map(|(id, ..)| label(id)).collect();
+    let (suspects, dead) = (labels(MemberState::Suspect), labels(MemberState::Down));
     NodeView { leader: agent.leader().map(&label), term: agent.election().term(), suspects, dead }
 }
 

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::state::json_len;
-use super::traffic::TrafficCounter;
+use super::traffic::{TimeSeries, TrafficCounter};
+use crate::sim::push_bounded;
 use crate::sim::recording::{Activity, RecordedEvent, TimedEvent};
 use crate::types::{Time, Version};
 
@@ -28,10 +28,7 @@ pub(super) struct Tape {
     /// The operations that ended last, and those that were typed last.
     recent: VecDeque<u64>,
     typed: VecDeque<u64>,
-    /// Counts by the number of their span of time.
-    counts: Vec<(u64, Activity)>,
-    /// A span lasts 2 to this power milliseconds.
-    span_bits: u32,
+    activity: TimeSeries<Activity>,
     traffic: TrafficCounter,
 }
 
@@ -106,21 +103,25 @@ impl EventGroup {
 
 impl Tape {
     /// Gives an event its place in the order of all events.
-    pub(super) fn timed(&mut self, at: Time, event: RecordedEvent) -> TimedEvent {
+    pub fn timed(&mut self, at: Time, event: RecordedEvent) -> TimedEvent {
         self.sequence += 1;
         TimedEvent { virtual_us: at, sequence: self.sequence - 1, event }
     }
 
-    /// Adds an event that is never dropped.
-    pub(super) fn keep(&mut self, at: Time, event: RecordedEvent) {
-        self.permanent_bytes += json_len(&event);
-        let event = self.timed(at, event);
-        self.permanent.push(event);
-        self.shrink();
+    /// Adds events that are never dropped. Returns their size in bytes.
+    pub fn keep(&mut self, at: Time, events: impl IntoIterator<Item = RecordedEvent>) -> usize {
+        let before = self.permanent_bytes;
+        for event in events {
+            self.permanent_bytes += json_len(&event);
+            let event = self.timed(at, event);
+            self.permanent.push(event);
+            self.shrink();
+        }
+        self.permanent_bytes - before
     }
 
     /// Adds an event to a group, if the group is still there.
-    pub(super) fn push(&mut self, id: GroupId, at: Time, event: impl FnOnce() -> RecordedEvent) {
+    pub fn push(&mut self, id: GroupId, at: Time, event: impl FnOnce() -> RecordedEvent) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         let event = event();
         let bytes = if group.sample.is_some() { json_len(&event) } else { 0 };
@@ -132,13 +133,13 @@ impl Tape {
         }
     }
 
-    /// Checks that a group takes another message. An operation with a long timeout retries without end.
-    pub(super) fn has_room(&self, id: GroupId) -> bool {
+    /// Returns true if a group takes another message. An operation with a long timeout retries without end.
+    pub fn has_room(&self, id: GroupId) -> bool {
         self.groups.get(&id).is_some_and(|group| group.events.len() < MAX_GROUP_EVENTS)
     }
 
     /// Draws the rank of the next candidate for a sample; `None` if it is not to be kept. The first one always is.
-    pub(super) fn draw(&mut self, sample: Sample) -> Option<u32> {
+    pub fn draw(&mut self, sample: Sample) -> Option<u32> {
         let state = self.samples.entry(sample).or_default();
         let rank = if state.offered == 0 { u32::MAX } else { xxh3_64(&state.offered.to_le_bytes()) as u32 };
         state.offered += 1;
@@ -146,14 +147,14 @@ impl Tape {
     }
 
     /// Offers a group to a sample. It is created if it is taken and new.
-    pub(super) fn offer(&mut self, id: GroupId, sample: Sample) {
+    pub fn offer(&mut self, id: GroupId, sample: Sample) {
         if let Some(rank) = self.draw(sample) {
             self.place(id, sample, rank);
         }
     }
 
     /// Puts a group into a sample.
-    pub(super) fn place(&mut self, id: GroupId, sample: Sample, rank: u32) {
+    pub fn place(&mut self, id: GroupId, sample: Sample, rank: u32) {
         let group = self.groups.entry(id).or_default();
         if group.sample >= Some((sample, rank)) {
             return;
@@ -177,11 +178,9 @@ impl Tape {
             let sampled: usize = self.samples.values().map(|state| state.bytes).sum();
             let typed = self.typed.len() * TYPED_OPERATION_BYTES;
             let is_tight = self.permanent_bytes + typed + sampled + self.traffic.bytes > BUDGET_BYTES;
-            let full = self
-                .samples
-                .iter_mut()
-                .filter(|(sample, state)| state.bytes > sample.max_bytes(is_tight) && state.min_rank < u32::MAX)
-                .max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
+            let shrinkable = self.samples.iter_mut().filter(|(_, state)| state.min_rank < u32::MAX);
+            let full = shrinkable.filter(|(sample, state)| state.bytes > sample.max_bytes(is_tight));
+            let full = full.max_by_key(|(sample, state)| (!sample.is_marked(), state.bytes));
             if is_tight && self.traffic.bytes > MIN_TRAFFIC_BYTES && (full.is_none() || self.traffic.is_long()) {
                 self.traffic.join();
                 continue;
@@ -198,43 +197,34 @@ impl Tape {
         }
     }
 
-    pub(super) fn explain_operation(&mut self, op: u64) {
+    pub fn explain_operation(&mut self, op: u64) {
         self.offer(GroupId::Operation(op), Sample::Explained);
         self.change(op, |group| group.is_explained = true);
     }
 
     /// Returns the number of stale, failed, lost and explained operations that are not shown with their messages.
-    pub(super) fn only_counted(&self) -> u64 {
+    pub fn only_counted(&self) -> u64 {
         let is_shown = |op: &u64| self.groups.get(&GroupId::Operation(*op)).is_some_and(EventGroup::is_shown);
-        let is_kept = |timed: &&TimedEvent| match &timed.event {
-            RecordedEvent::Mark { ops, .. } => ops.first().is_some_and(is_shown),
-            _ => false,
-        };
+        let is_kept = |event: &RecordedEvent| matches!(event, RecordedEvent::Mark { ops, .. } if ops.first().is_some_and(is_shown));
+        let marks = |group: &EventGroup| group.events.iter().filter(|timed| is_kept(&timed.event)).count() as u64;
         let shown = self.groups.values().filter(|group| group.is_shown());
-        let kept =
-            shown.map(|group| group.events.iter().filter(is_kept).count() as u64 + u64::from(group.is_explained));
+        let kept = shown.map(|group| marks(group) + u64::from(group.is_explained));
         let marked = self.samples.iter().filter(|(sample, _)| sample.is_marked()).map(|(_, state)| state.offered);
         marked.sum::<u64>().saturating_sub(kept.sum())
     }
 
-    pub(super) fn start_operation(&mut self, op: u64, is_typed: bool) {
+    pub fn start_operation(&mut self, op: u64, is_typed: bool) {
         let group = EventGroup { events: Vec::with_capacity(18), is_typed, is_recent: true, ..EventGroup::default() };
         self.groups.insert(GroupId::Operation(op), group);
         self.offer(GroupId::Operation(op), Sample::Operations);
-        self.typed.extend(is_typed.then_some(op));
-        if self.typed.len() > MAX_TYPED_OPERATIONS
-            && let Some(oldest) = self.typed.pop_front()
-        {
+        if is_typed && let Some(oldest) = push_bounded(&mut self.typed, op, MAX_TYPED_OPERATIONS) {
             self.change(oldest, |group| group.is_typed = false);
         }
     }
 
-    pub(super) fn end_operation(&mut self, op: u64, written: Option<Version>) {
+    pub fn end_operation(&mut self, op: u64, written: Option<Version>) {
         self.change(op, |group| group.version = written);
-        self.recent.push_back(op);
-        if self.recent.len() > RECENT_OPERATIONS
-            && let Some(oldest) = self.recent.pop_front()
-        {
+        if let Some(oldest) = push_bounded(&mut self.recent, op, RECENT_OPERATIONS) {
             self.change(oldest, |group| group.is_recent = false);
         }
     }
@@ -247,51 +237,49 @@ impl Tape {
         }
     }
 
-    pub(super) fn is_typed(&self, op: u64) -> bool {
+    pub fn is_typed(&self, op: u64) -> bool {
         self.typed.binary_search(&op).is_ok()
     }
 
     /// Finds the operation that wrote a version, if it is still there.
-    pub(super) fn writer_of(&self, version: Version) -> Option<u64> {
+    pub fn writer_of(&self, version: Version) -> Option<u64> {
         self.groups.iter().rev().find_map(|(id, group)| match id {
             GroupId::Operation(op) if group.version == Some(version) => Some(*op),
             _ => None,
         })
     }
 
-    pub(super) fn count(&mut self, at: Time, activity: Activity) {
+    pub fn count(&mut self, at: Time, activity: Activity) {
         if activity.messages > 0 && self.traffic.add(at, activity.messages) {
             self.shrink();
         }
-        let span = (at.0 / 1_000) >> self.span_bits;
-        match self.counts.last_mut() {
-            Some((last, counts)) if *last == span => counts.add(activity),
-            _ => self.counts.push((span, activity)),
-        }
-        while self.counts.len() > MAX_SPANS {
-            self.span_bits += 1;
-            self.counts.iter_mut().for_each(|(span, _)| *span /= 2);
-            self.counts
-                .dedup_by(|(span, counts), (earlier, sum)| (span == earlier).then(|| sum.add(*counts)).is_some());
+        self.activity.add(at, activity);
+        while self.activity.spans.len() > MAX_SPANS {
+            self.activity.join();
         }
     }
 
-    pub(super) fn totals(&self) -> Activity {
+    pub fn totals(&self) -> Activity {
         let mut totals = Activity::default();
-        self.counts.iter().for_each(|(_, counts)| totals.add(*counts));
+        self.activity.spans.iter().for_each(|(_, counts)| totals += *counts);
         totals
     }
 
     /// Returns the events that are shown, unsorted.
-    pub(super) fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
+    pub fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
         let grouped = self.groups.values().filter(|group| group.is_shown()).flat_map(|group| &group.events);
-        let counts = self.counts.iter().map(move |&(span, counts)| {
-            let [start, end] = [span, span + 1].map(|span| (span << self.span_bits).saturating_mul(1_000).min(now.0));
+        let counts = self.activity.spans.iter().map(move |&(span, counts)| {
+            let [start, end] = [span, span + 1].map(|span| self.activity.start(span).min(now).0);
             let event = RecordedEvent::Counts { ms: (end - start).div_ceil(1_000).max(1), counts };
             TimedEvent { virtual_us: Time(end), sequence: u64::MAX, event }
         });
         self.permanent.iter().chain(grouped).cloned().chain(counts).chain(self.traffic.events(now))
     }
+}
+
+/// Returns the size of an event in a file, with its time and a separator.
+fn json_len(event: &RecordedEvent) -> usize {
+    r#""virtual_us":600000000,,"#.len() + serde_json::to_vec(event).map_or(0, |json| json.len())
 }
 
 /// The last operations that were typed are all kept; older ones only as samples.

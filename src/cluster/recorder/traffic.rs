@@ -3,15 +3,46 @@
 //! A count is written as its difference from a running mean, in an adaptive Rice code (as in JPEG-LS). A zero is followed
 //! by the length of the silence, so that costs a few bytes however long it is. `model/traffic.ts` of the page decodes it.
 
+use std::ops::AddAssign;
+
 use crate::sim::recording::{RecordedEvent, TimedEvent};
 use crate::types::Time;
 
+/// Sums over equal spans of time.
+#[derive(Debug, Default)]
+pub(super) struct TimeSeries<T> {
+    /// The spans that have anything: the number of each, and its sum.
+    pub spans: Vec<(u64, T)>,
+    /// A span lasts 2 to this power milliseconds.
+    bits: u32,
+}
+
+impl<T: Copy + AddAssign> TimeSeries<T> {
+    /// Adds `count` to the span of the time `at`. Returns true if that span is new.
+    pub fn add(&mut self, at: Time, count: T) -> bool {
+        let (span, before) = ((at.0 / 1_000) >> self.bits, self.spans.len());
+        match self.spans.last_mut() {
+            Some((last, sum)) if *last == span => *sum += count,
+            _ => self.spans.push((span, count)),
+        }
+        self.spans.len() > before
+    }
+
+    /// Doubles the length of a span.
+    pub fn join(&mut self) {
+        self.bits += 1;
+        self.spans.iter_mut().for_each(|(span, _)| *span /= 2);
+        self.spans.dedup_by(|(span, count), (earlier, sum)| (span == earlier).then(|| *sum += *count).is_some());
+    }
+
+    pub fn start(&self, span: u64) -> Time {
+        Time((span << self.bits).saturating_mul(1_000))
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct TrafficCounter {
-    /// The spans of time that have messages: the number of each, and its count.
-    counts: Vec<(u64, u64)>,
-    /// A span lasts 2 to this power milliseconds.
-    span_bits: u32,
+    counts: TimeSeries<u64>,
     /// The code of each full block of counts.
     blocks: Vec<String>,
     /// The size of their events.
@@ -20,47 +51,41 @@ pub(super) struct TrafficCounter {
 
 impl TrafficCounter {
     /// Counts messages. Returns true if `bytes` has changed.
-    pub(super) fn add(&mut self, at: Time, messages: u64) -> bool {
-        let (span, before) = ((at.0 / 1_000) >> self.span_bits, self.bytes);
-        match self.counts.last_mut() {
-            Some((last, count)) if *last == span => *count += messages,
-            _ => {
-                self.counts.push((span, messages));
-                if self.counts.len() > MAX_SPANS { self.join() } else { self.close_blocks() }
-            }
+    pub fn add(&mut self, at: Time, messages: u64) -> bool {
+        let before = self.bytes;
+        if self.counts.add(at, messages) {
+            if self.counts.spans.len() > MAX_SPANS { self.join() } else { self.close_blocks() }
         }
         self.bytes != before
     }
 
-    /// Checks whether the session has lasted far more spans than ten minutes have milliseconds.
-    pub(super) fn is_long(&self) -> bool {
-        self.counts.first().zip(self.counts.last()).is_some_and(|(first, last)| last.0 - first.0 > MAX_SPANS as u64)
+    /// Returns true if the session has lasted far more spans than ten minutes have milliseconds.
+    pub fn is_long(&self) -> bool {
+        matches!(self.counts.spans[..], [(first, _), .., (last, _)] if last - first > MAX_SPANS as u64)
     }
 
     /// Doubles the length of a span.
-    pub(super) fn join(&mut self) {
-        self.span_bits += 1;
-        self.counts.iter_mut().for_each(|(span, _)| *span /= 2);
-        self.counts.dedup_by(|(span, count), (earlier, sum)| (span == earlier).then(|| *sum += *count).is_some());
+    pub fn join(&mut self) {
+        self.counts.join();
         (self.blocks, self.bytes) = (Vec::new(), 0);
         self.close_blocks();
     }
 
     /// Encodes all blocks but the last, which can still change.
     fn close_blocks(&mut self) {
-        while self.counts.len() > (self.blocks.len() + 1) * BLOCK_SPANS {
-            let code = encode(&self.counts[self.blocks.len() * BLOCK_SPANS..][..BLOCK_SPANS]);
+        while self.counts.spans.len() > (self.blocks.len() + 1) * BLOCK_SPANS {
+            let code = encode(&self.counts.spans[self.blocks.len() * BLOCK_SPANS..][..BLOCK_SPANS]);
             self.bytes += code.len() + EVENT_BYTES;
             self.blocks.push(code);
         }
     }
 
-    pub(super) fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
-        self.counts.chunks(BLOCK_SPANS).enumerate().map(move |(block, counts)| {
-            let (first, end, ms) = (counts[0].0, counts[counts.len() - 1].0 + 1, 1 << self.span_bits);
+    pub fn events(&self, now: Time) -> impl Iterator<Item = TimedEvent> {
+        self.counts.spans.chunks(BLOCK_SPANS).enumerate().map(move |(block, counts)| {
+            let (first, end, ms) = (counts[0].0, counts[counts.len() - 1].0 + 1, 1 << self.counts.bits);
             let code = self.blocks.get(block).cloned().unwrap_or_else(|| encode(counts));
             let event = RecordedEvent::Traffic { from_ms: first * ms, ms, spans: end - first, code };
-            TimedEvent { virtual_us: Time((end * ms).saturating_mul(1_000)).min(now), sequence: u64::MAX, event }
+            TimedEvent { virtual_us: self.counts.start(end).min(now), sequence: u64::MAX, event }
         })
     }
 }

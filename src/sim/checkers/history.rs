@@ -1,16 +1,16 @@
-//! Whether a history of reads and writes is linearizable, key by key, in near-linear time: the zone check of Gibbons
-//! and Korach ("Testing Shared Memories", 1997).
+//! Checks that a history of reads and writes is linearizable, key by key, in O(n log n): the zone check of Gibbons and
+//! Korach ("Testing Shared Memories", 1997).
 //!
-//! Every write writes a value of its own. A write and the reads that returned its value form a cluster, with f its
-//! earliest finish and s its latest start. Where f < s the value must have been the newest one from f to s: a forward
-//! zone. Otherwise some moment between s and f is enough: a backward zone. The history is legal exactly if no read
-//! finished before its write began, no two forward zones overlap, and no backward zone lies inside a forward one.
+//! Every write writes a value of its own. Take a write and the reads that returned its value, with f their earliest
+//! finish and s their latest start. If f < s, the value must have been the newest one from f to s: a forward zone.
+//! Otherwise some moment between s and f is enough: a backward zone. The history is legal exactly if no read finished
+//! before its write began, no two forward zones overlap, and no backward zone lies inside a forward one.
 //!
-//! A write without an answer may take effect at any time, or never: it counts as finishing at the end of time, and not
-//! at all if no read returned it. Reads without an answer say nothing and are left out by the caller.
+//! A write without an answer may take effect at any time, or never, so it counts as finishing at the end of time. The
+//! caller leaves out reads without an answer.
 //!
-//! Caveats: deletes are not values of their own; a history with them is cut into one between each two, or left to
-//! another checker. Times are ticks of any one clock; operations that touch in one tick count as concurrent.
+//! Caveats: a delete has no value of its own, so keys with deletes need another checker. Times are ticks of any one
+//! clock; operations that touch in one tick count as concurrent.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +19,15 @@ use std::collections::BTreeMap;
 pub struct Observation<K> {
     /// The key, or a number that stands for it.
     pub key: K,
-    /// When the client asked.
+    /// The time of the request.
     pub start: u64,
-    /// When it had the answer. `None` for a write that may or may not have taken effect.
+    /// The time of the answer. `None` for a write that may or may not have taken effect.
     pub finish: Option<u64>,
-    /// What it did.
+    /// The value written or read.
     pub action: HistoryAction,
 }
 
-/// What an operation did. Each write of one key writes another number.
+/// A write or a read. Each write of a key writes another number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HistoryAction {
     /// Wrote this value.
@@ -36,50 +36,28 @@ pub enum HistoryAction {
     Read(Option<u64>),
 }
 
-/// Why a history is not linearizable.
+/// The reason why the history of a key is not linearizable. Each variant has the key and the values involved.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Anomaly<K> {
     /// The value read was never written.
-    #[error("{key}: read {value}, which nobody wrote")]
-    Unwritten {
-        /// The key.
-        key: K,
-        /// The value.
-        value: u64,
-    },
-    /// Two writes of one value: the history cannot be judged.
-    #[error("{key}: {value} was written twice")]
-    WrittenTwice {
-        /// The key.
-        key: K,
-        /// The value.
-        value: u64,
-    },
+    #[error("{0}: read {1}, which nobody wrote")]
+    Unwritten(K, u64),
+    /// Two writes have the same value, so the history cannot be checked.
+    #[error("{0}: {1} was written twice")]
+    WrittenTwice(K, u64),
     /// The value was read before its write began.
-    #[error("{key}: {value} was read before it was written")]
-    FromTheFuture {
-        /// The key.
-        key: K,
-        /// The value.
-        value: u64,
-    },
+    #[error("{0}: {1} was read before it was written")]
+    FromTheFuture(K, u64),
     /// Both values were the newest at one time, or one came back after the other had replaced it.
-    #[error("{key}: {} and {} were each read or written both before and after the other", or_nil(*.one), or_nil(*.other))]
-    Contradiction {
-        /// The key.
-        key: K,
-        /// A value; `None` stands for no value yet.
-        one: Option<u64>,
-        /// Another.
-        other: Option<u64>,
-    },
+    #[error("{0}: {one} and {other} were each read or written both before and after the other", one = or_nil(*.1), other = or_nil(*.2))]
+    Contradiction(K, Option<u64>, Option<u64>),
 }
 
 fn or_nil(value: Option<u64>) -> String {
     value.map_or_else(|| "(nil)".to_owned(), |value| value.to_string())
 }
 
-/// Judges a history in any order. The first violation of each key is given, by key. O(n log n).
+/// Returns the first anomaly of each key, ordered by key. The history may be in any order.
 pub fn check<K: Ord + Clone>(history: &[Observation<K>]) -> Vec<Anomaly<K>> {
     let mut by_key: BTreeMap<&K, Vec<&Observation<K>>> = BTreeMap::new();
     for observation in history {
@@ -88,88 +66,50 @@ pub fn check<K: Ord + Clone>(history: &[Observation<K>]) -> Vec<Anomaly<K>> {
     by_key.into_iter().filter_map(|(key, observations)| check_key(key, &observations).err()).collect()
 }
 
-/// A value's write and reads.
-#[derive(Clone, Copy, Debug)]
+/// The zone of a value. The default is the zone of "no value yet", which is written before all time.
+#[derive(Clone, Copy, Debug, Default)]
 struct ValueZone {
-    /// `None` stands for no value yet, written before all time.
     value: Option<u64>,
     write_start: u64,
     earliest_finish: u64,
     latest_start: u64,
-    was_read: bool,
-    is_certain: bool,
-}
-
-impl ValueZone {
-    fn is_forward(&self) -> bool {
-        self.earliest_finish < self.latest_start
-    }
 }
 
 fn check_key<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<(), Anomaly<K>> {
-    let clusters = clusters(key, observations)?;
-    let mut forward: Vec<ValueZone> = clusters.iter().filter(|cluster| cluster.is_forward()).copied().collect();
-    forward.sort_by_key(|cluster| cluster.earliest_finish);
-    for pair in forward.windows(2) {
-        if let [one, other] = pair
-            && other.earliest_finish < one.latest_start
-        {
-            return Err(Anomaly::Contradiction { key: key.clone(), one: one.value, other: other.value });
-        }
-    }
-    for backward in clusters.iter().filter(|cluster| !cluster.is_forward()) {
-        // Forward zones do not overlap, so only the last one that begins before can surround this one.
-        let before = forward.partition_point(|zone| zone.earliest_finish < backward.latest_start);
-        if let Some(zone) = before.checked_sub(1).and_then(|at| forward.get(at))
-            && backward.earliest_finish < zone.latest_start
-        {
-            return Err(Anomaly::Contradiction { key: key.clone(), one: zone.value, other: backward.value });
-        }
-    }
-    Ok(())
+    let zones = zones(key, observations)?.into_values();
+    let (mut forward, backward): (Vec<_>, Vec<_>) = zones.partition(|zone| zone.earliest_finish < zone.latest_start);
+    forward.sort_by_key(|zone| zone.earliest_finish);
+    let neighbours = forward.iter().zip(forward.iter().skip(1));
+    // If no forward zones overlap, only the last one that begins before a backward zone can surround it.
+    let nested = backward.iter().filter_map(|inner| {
+        let earlier = forward.partition_point(|zone| zone.earliest_finish < inner.latest_start);
+        Some((forward[..earlier].last()?, inner))
+    });
+    let clash = neighbours.chain(nested).find(|(one, other)| other.earliest_finish < one.latest_start);
+    clash.map_or(Ok(()), |(one, other)| Err(Anomaly::Contradiction(key.clone(), one.value, other.value)))
 }
 
-fn clusters<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<Vec<ValueZone>, Anomaly<K>> {
-    let nothing = ValueZone {
-        value: None,
-        write_start: 0,
-        earliest_finish: 0,
-        latest_start: 0,
-        was_read: false,
-        is_certain: true,
-    };
-    let mut clusters = BTreeMap::from([(None, nothing)]);
-    for observation in observations {
-        if let HistoryAction::Write(value) = observation.action {
-            let cluster = ValueZone {
-                value: Some(value),
-                write_start: observation.start,
-                earliest_finish: observation.finish.unwrap_or(u64::MAX),
-                latest_start: observation.start,
-                was_read: false,
-                is_certain: observation.finish.is_some(),
-            };
-            if clusters.insert(Some(value), cluster).is_some() {
-                return Err(Anomaly::WrittenTwice { key: key.clone(), value });
-            }
+fn zones<K: Clone>(key: &K, observations: &[&Observation<K>]) -> Result<BTreeMap<Option<u64>, ValueZone>, Anomaly<K>> {
+    let mut zones = BTreeMap::from([(None, ValueZone::default())]);
+    for &&Observation { start, finish, action, .. } in observations {
+        let HistoryAction::Write(value) = action else { continue };
+        let earliest_finish = finish.unwrap_or(u64::MAX);
+        let zone = ValueZone { value: Some(value), write_start: start, earliest_finish, latest_start: start };
+        if zones.insert(Some(value), zone).is_some() {
+            return Err(Anomaly::WrittenTwice(key.clone(), value));
         }
     }
-    for observation in observations {
-        if let HistoryAction::Read(value) = observation.action {
-            let unwritten = || Anomaly::Unwritten { key: key.clone(), value: value.unwrap_or_default() };
-            let cluster = clusters.get_mut(&value).ok_or_else(unwritten)?;
-            let finish = observation.finish.unwrap_or(u64::MAX);
-            if let Some(value) = value
-                && finish < cluster.write_start
-            {
-                return Err(Anomaly::FromTheFuture { key: key.clone(), value });
-            }
-            cluster.earliest_finish = cluster.earliest_finish.min(finish);
-            cluster.latest_start = cluster.latest_start.max(observation.start);
-            cluster.was_read = true;
+    for &&Observation { start, finish, action, .. } in observations {
+        let HistoryAction::Read(value) = action else { continue };
+        let (number, finish) = (value.unwrap_or_default(), finish.unwrap_or(u64::MAX));
+        let zone = zones.get_mut(&value).ok_or_else(|| Anomaly::Unwritten(key.clone(), number))?;
+        if finish < zone.write_start {
+            return Err(Anomaly::FromTheFuture(key.clone(), number));
         }
+        zone.earliest_finish = zone.earliest_finish.min(finish);
+        zone.latest_start = zone.latest_start.max(start);
     }
-    Ok(clusters.into_values().filter(|cluster| cluster.is_certain || cluster.was_read).collect())
+    Ok(zones)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! Judges of a run that share no code with what they judge.
+//! The rules that a run must obey. They share no code with the nodes that they check.
 //!
-//! They are told plain facts by whoever sees the whole run: what was said, what the disks hold, what is believed. They
-//! answer with what must never happen and did.
+//! An observer of the whole run gives them plain facts: messages, the contents of disks, the views of nodes. They return
+//! a [`Finding`] for each violated invariant. The [guide](mod@crate::guide::testing) lists the invariants by name.
 
 pub mod election;
 pub mod history;
@@ -9,14 +9,16 @@ pub mod membership;
 pub mod moves;
 pub mod values;
 
-use crate::types::{Key, NodeId};
+use std::fmt::Display;
 
-/// Something that must never happen, and did.
+use crate::types::{Epoch, Key, Level, NodeId, Replicas, Version};
+
+/// A violation of an invariant.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
-    /// The invariant's name, as `ELECT-1`.
+    /// The invariant's name, such as `ELECT-1`.
     pub invariant: &'static str,
-    /// Who has to do with it, the one at fault first.
+    /// The nodes involved, the one at fault first.
     pub nodes: Vec<NodeId>,
     /// The rest of the sentence.
     pub what: String,
@@ -27,14 +29,59 @@ impl Finding {
         Finding { invariant, nodes: nodes.to_vec(), what: what.into() }
     }
 
-    /// As one sentence, with names instead of numbers.
-    pub fn describe(&self, name: impl Fn(NodeId) -> String) -> String {
-        let nodes: Vec<String> = self.nodes.iter().map(|node| name(*node)).collect();
+    /// Returns the whole sentence, with the `label` of each node.
+    pub fn describe(&self, label: impl Fn(NodeId) -> String) -> String {
+        let nodes: Vec<String> = self.nodes.iter().copied().map(label).collect();
         format!("{} {}: {}", self.invariant, nodes.join(", "), self.what)
     }
 }
 
-/// Returns a key as violations name it.
-pub(crate) fn shown(key: &Key) -> String {
-    key.bytes().escape_ascii().to_string()
+/// A step that is correct only if enough replicas hold a version: acknowledging it, returning it, or dropping a copy.
+#[derive(Clone, Copy, Debug)]
+pub struct QuorumClaim<'a> {
+    /// The node that takes the step.
+    pub node: NodeId,
+    /// The key.
+    pub key: &'a Key,
+    /// The version of the key.
+    pub version: Version,
+    /// The epoch by which the node goes.
+    pub epoch: Epoch,
+    /// The number of replicas that must hold the version.
+    pub level: Level,
+}
+
+/// A function that tells whether a node holds the version in question.
+pub trait Holds: Fn(NodeId) -> bool {}
+
+impl<F: Fn(NodeId) -> bool> Holds for F {}
+
+/// Returns the number of `owners` that `level` needs; all of them if it asks for more.
+pub fn needed(level: Level, owners: &Replicas) -> usize {
+    let wanted = match level {
+        Level::One => 1,
+        Level::Two => 2,
+        Level::Three => 3,
+        Level::Quorum => owners.len() / 2 + 1,
+        Level::All => owners.len(),
+    };
+    wanted.min(owners.len())
+}
+
+/// If too few `owners` hold a version for `level`, returns how many do and how many should.
+pub fn shortfall(level: Level, owners: &Replicas, holds: impl Holds) -> Option<(usize, usize)> {
+    let needed = needed(level, owners);
+    // Asking a node may mean reading its disk, so no more are asked than necessary.
+    let having = owners.as_slice().iter().filter(|node| holds(**node)).take(needed).count();
+    (having < needed).then_some((having, needed))
+}
+
+/// Returns true for the levels that are a majority of any number of replicas.
+pub fn is_majority(level: Level) -> bool {
+    matches!(level, Level::Quorum | Level::All)
+}
+
+/// Displays a key as violations name it.
+pub(crate) fn shown(key: &Key) -> impl Display {
+    key.bytes().escape_ascii()
 }

@@ -28,10 +28,10 @@ fn every_message_is_accounted_for() {
 #[test]
 fn a_cut_has_a_direction() {
     let mut network = network();
-    network.set_cuts([(A, B)].into());
+    network.cuts = [(A, B)].into();
     assert_eq!(network.send(A, B, Traffic::Data), MessageFate::Cut);
     assert!(matches!(network.send(B, A, Traffic::Data), MessageFate::InFlight { again: None, .. }));
-    network.set_cuts(BTreeSet::new());
+    network.cuts = BTreeSet::new();
     assert!(matches!(network.send(A, B, Traffic::Data), MessageFate::InFlight { .. }));
     assert_eq!((network.counts().dropped, network.counts().in_flight), (1, 2));
 }
@@ -39,15 +39,15 @@ fn a_cut_has_a_direction() {
 #[test]
 fn as_many_are_lost_and_repeated_as_asked_for_and_all_are_accounted_for() {
     let mut network = network();
-    network.set_drop(0.2);
-    network.set_duplicate(0.1);
+    network.drop.probability = 0.2;
+    network.duplicate.probability = 0.1;
     let fates: Vec<MessageFate> = (0..10_000).map(|_| network.send(A, B, Traffic::Data)).collect();
     let dropped = fates.iter().filter(|fate| **fate == MessageFate::Dropped).count() as u64;
     let twice = fates.iter().filter(|fate| matches!(fate, MessageFate::InFlight { again: Some(_), .. })).count() as u64;
     assert!((1_850..2_150).contains(&dropped) && (700..900).contains(&twice), "{dropped}, {twice}");
     let counts = network.counts();
     assert_eq!((counts.dropped, counts.duplicated), (dropped, twice));
-    assert_eq!(network.random_faults(), RandomFaults { dropped, duplicated: twice, corrupted: 0 });
+    assert_eq!((network.drop.hits, network.duplicate.hits, network.corrupt.hits), (dropped, twice, 0));
     assert_eq!(counts.sent + counts.duplicated, counts.delivered + counts.dropped + counts.in_flight);
 }
 
@@ -57,13 +57,13 @@ fn a_fault_that_was_on_leaves_the_times_that_follow_as_they_are() {
         |network: &mut Network| -> Vec<Time> { (0..50).map(|_| delay(network.send(A, B, Traffic::Data))).collect() };
     let plain = delays(&mut network());
     let mut faulty = network();
-    faulty.set_duplicate(0.5);
+    faulty.duplicate.probability = 0.5;
     faulty.set_slow(NodeId(3), 10.0);
     assert_eq!(delays(&mut faulty), plain, "a second copy is drawn from a stream of its own");
     let mut healed = network();
-    healed.set_drop(1.0);
+    healed.drop.probability = 1.0;
     assert!((0..50).all(|_| healed.send(A, B, Traffic::Data) == MessageFate::Dropped));
-    healed.set_drop(0.0);
+    healed.drop.probability = 0.0;
     assert_eq!(delays(&mut healed), plain);
 }
 

@@ -15,11 +15,11 @@ fn events_come_by_time_and_then_by_arrival() {
 #[test]
 fn what_was_called_off_never_happens() {
     let mut queue = EventQueue::new();
-    let ticket = queue.schedule(Time(1), "timer");
+    let id = queue.schedule(Time(1), "timer");
     queue.schedule(Time(2), "message");
-    assert_eq!(ticket.at(), Time(1));
-    assert!(queue.cancel(ticket));
-    assert!(!queue.cancel(ticket));
+    assert_eq!(id.at(), Time(1));
+    assert!(queue.cancel(id));
+    assert!(!queue.cancel(id));
     assert_eq!(queue.next_at(), Some(Time(2)));
     assert_eq!(queue.pop(), Some((Time(2), "message")));
     assert_eq!(queue.pop(), None);
@@ -67,20 +67,20 @@ fn act() -> impl Strategy<Value = Act> {
 proptest! {
     #[test]
     fn whatever_is_called_off_the_rest_comes_in_order(acts in prop::collection::vec(act(), 1..600)) {
-        let (mut queue, mut list, mut tickets) = (EventQueue::new(), List::default(), Vec::new());
+        let (mut queue, mut list, mut ids) = (EventQueue::new(), List::default(), Vec::new());
         for act in acts {
             match act {
                 Act::Schedule(at) => {
-                    tickets.push((queue.schedule(Time(at), list.next), list.next));
+                    ids.push((queue.schedule(Time(at), list.next), list.next));
                     list.events.push((Time(at), list.next));
                     list.events.sort_unstable();
                     list.next += 1;
                 }
                 Act::Cancel(index) => {
-                    let Some((ticket, event)) = tickets.get(index % tickets.len().max(1)).copied() else { continue };
+                    let Some((id, event)) = ids.get(index % ids.len().max(1)).copied() else { continue };
                     let before = list.events.len();
                     list.events.retain(|(_, other)| *other != event);
-                    prop_assert_eq!(queue.cancel(ticket), list.events.len() < before);
+                    prop_assert_eq!(queue.cancel(id), list.events.len() < before);
                 }
                 Act::Pop => {
                     let first = (!list.events.is_empty()).then(|| list.events.remove(0));
@@ -89,7 +89,7 @@ proptest! {
             }
             prop_assert_eq!(queue.next_at(), list.events.first().map(|(at, _)| *at));
             prop_assert_eq!(queue.iter().count(), list.events.len());
-            prop_assert!(queue.order.len() <= 2 * list.events.len() + FEW + 1, "{} tickets", queue.order.len());
+            prop_assert!(queue.order.len() <= 2 * list.events.len() + MIN_STALE + 1, "{} ids", queue.order.len());
         }
         let rest: Vec<_> = std::iter::from_fn(|| queue.pop()).collect();
         prop_assert_eq!(rest, list.events);

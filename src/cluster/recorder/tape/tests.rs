@@ -34,7 +34,7 @@ fn ten_minutes_fit_and_keep_their_milliseconds_if_they_can() {
             tape.count(at, Activity { messages: 22 + random % range + (random >> 32) % range, ..Activity::default() });
             match (ms % 200, ms % 3_000, ms % 60_000) {
                 (0, ..) => operate(&mut tape, ms, Some((Sample::Stale, "stale"))),
-                (_, 1, _) => tape.keep(at, RecordedEvent::Command { text: "state".repeat(200) }),
+                (_, 1, _) => _ = tape.keep(at, [RecordedEvent::Command { text: "state".repeat(200) }]),
                 (.., 2) => operate(&mut tape, ms, Some((Sample::Lost, "lost"))),
                 _ => {}
             }

@@ -23,14 +23,15 @@ fn legal_histories_pass() {
 
 #[test]
 fn each_kind_of_violation_is_found() {
-    assert_eq!(check(&[read(7, 1, 2)]), [Anomaly::Unwritten { key: 0, value: 7 }]);
-    assert_eq!(check(&[write(7, 1, 2), write(7, 3, 4)]), [Anomaly::WrittenTwice { key: 0, value: 7 }]);
-    assert_eq!(check(&[read(7, 1, 2), write(7, 3, 4)]), [Anomaly::FromTheFuture { key: 0, value: 7 }]);
+    assert_eq!(check(&[read(7, 1, 2)]), [Anomaly::Unwritten(0, 7)]);
+    assert_eq!(check(&[write(7, 1, 2), write(7, 3, 4)]), [Anomaly::WrittenTwice(0, 7)]);
+    assert_eq!(check(&[read(7, 1, 2), write(7, 3, 4)]), [Anomaly::FromTheFuture(0, 7)]);
     // A lost write.
     let lost = [write(1, 1, 2), write(2, 3, 4), read(1, 5, 6)];
-    assert_eq!(check(&lost), [Anomaly::Contradiction { key: 0, one: Some(1), other: Some(2) }]);
+    assert_eq!(check(&lost), [Anomaly::Contradiction(0, Some(1), Some(2))]);
     let gone = [write(1, 1, 2), read(None, 3, 4)];
-    assert_eq!(check(&gone), [Anomaly::Contradiction { key: 0, one: None, other: Some(1) }]);
+    assert_eq!(check(&gone), [Anomaly::Contradiction(0, None, Some(1))]);
+    assert_eq!(check(&gone)[0].to_string(), "0: (nil) and 1 were each read or written both before and after the other");
     // A value that comes, goes and comes again.
     let flicker = [write(1, 1, 2), write(2, 3, 20), read(2, 5, 6), read(1, 7, 8)];
     assert_eq!(check(&flicker).len(), 1);
