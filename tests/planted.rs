@@ -17,9 +17,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use kvsim::campaign::plan::Plan;
+use kvsim::campaign::plan::SeedPlan;
 use kvsim::campaign::profile::Profile;
-use kvsim::campaign::seed_run::{Outcome, play};
+use kvsim::campaign::seed_run::{SeedOutcome, play};
 use kvsim::command::{Query, grammar};
 use kvsim::planted::{Bug, choose};
 
@@ -199,7 +199,7 @@ fn each_bug_is_caught_by_its_check() {
 /// Only a build with bugs has failing seeds. This is no test of its own, because the chosen bug is global.
 fn inevitable_explains_a_failing_seed() {
     choose(Some(Bug::B21));
-    let fails = |seed: &u64| play(&Plan::draw(*seed, Profile::Disk, None, 60)).violation.is_some();
+    let fails = |seed: &u64| play(&SeedPlan::draw(*seed, Profile::Disk, None, 60)).violation.is_some();
     let seed = (1..2_000).find(fails).expect("a failing seed");
     let flags = vec![
         ("--seed", seed.to_string()),
@@ -269,8 +269,8 @@ fn from_start(bug: Bug, runs: Runs, start: usize) -> Searched {
 impl Runs {
     /// The violations of a seed, sentences that begin with the invariant. A campaign ends a seed at the first.
     fn play(&self, seed: u64) -> Vec<String> {
-        let run = |profile, ops| play(&Plan::draw(seed, profile, None, ops));
-        let what = |outcome: Outcome| outcome.violation.into_iter().map(|violation| violation.what).collect();
+        let run = |profile, ops| play(&SeedPlan::draw(seed, profile, None, ops));
+        let what = |outcome: SeedOutcome| outcome.violation.into_iter().map(|violation| violation.what).collect();
         match self.kind {
             Kind::Campaign(profile, ops) => what(run(profile, ops)),
             Kind::Twice(profile, ops) => {

@@ -1,4 +1,4 @@
-//! The clients of a run: what they asked, what they were told, and whether one copy of the data could have told it.
+//! The clients of a run: their requests, the answers, and whether a single copy of the data could have given them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,101 +8,91 @@ use crate::error::Error;
 use crate::sim::checkers::history::{self, HistoryAction, Observation};
 use crate::types::{Time, Value};
 
-/// What is waited for, and what was answered.
+/// The requests of a plan that were started so far.
 #[derive(Debug, Default)]
 pub(super) struct PlanClients {
-    open: BTreeMap<OperationId, OpenRequest>,
-    /// Of the keys without deletes that are read and written at quorum.
+    /// The requests without an answer, each with its start.
+    pub open: BTreeMap<OperationId, (PlanRequest, Time)>,
+    /// The operations on the keys that are [checked for linearizability](PlanRequest::is_in_history).
     history: Vec<Observation<String>>,
-    /// Every key that was asked for.
-    keys: BTreeSet<String>,
-    /// Whether a fault has ended the promise of KV-5: later reads are not checked.
-    pub(super) is_history_over: bool,
+    /// Every key of a request.
+    pub keys: BTreeSet<String>,
+    /// True once a fault has ended the promise of KV-5: later reads are not checked.
+    pub is_history_over: bool,
     /// The most that a clock was wrong.
-    pub(super) max_skew: Time,
-    /// Answers by their code, `ok` for those without.
-    pub(super) answers: BTreeMap<&'static str, u64>,
-}
-
-#[derive(Debug)]
-struct OpenRequest {
-    ask: PlanRequest,
-    start: Time,
+    pub max_skew: Time,
+    /// The number of answers by error code, and under `ok` the successes.
+    pub answers: BTreeMap<&'static str, u64>,
 }
 
 impl PlanClients {
-    /// A client asks.
-    pub(super) fn ask(&mut self, cluster: &mut Cluster, ask: &PlanRequest) {
-        let options = RequestOptions { level: Some(ask.level), via: ask.via.clone(), ttl: None };
-        let key = ask.key.as_bytes();
-        if !self.keys.contains(&ask.key) {
-            self.keys.insert(ask.key.clone());
+    /// Starts a request, and does not wait for its answer.
+    pub fn start(&mut self, cluster: &mut Cluster, request: &PlanRequest) {
+        let ttl = if let PlanOp::Put(_, ttl) = request.op { ttl } else { None };
+        let options = RequestOptions { level: Some(request.level), via: request.via.clone(), ttl };
+        if !self.keys.contains(&request.key) {
+            self.keys.insert(request.key.clone());
         }
-        let started = match ask.op {
-            PlanOp::Put(number, ttl) => {
-                cluster.start_put(key, value_of(number).as_bytes(), &RequestOptions { ttl, ..options })
-            }
-            PlanOp::Get => cluster.start_get(key, &options),
-            PlanOp::Delete => cluster.start_delete(key, &options),
+        let started = match request.op {
+            PlanOp::Put(number, _) => cluster.start_put(request.key.as_bytes(), value_of(number).as_bytes(), &options),
+            PlanOp::Get => cluster.start_get(request.key.as_bytes(), &options),
+            PlanOp::Delete => cluster.start_delete(request.key.as_bytes(), &options),
         };
         match started {
-            Ok(id) => drop(self.open.insert(id, OpenRequest { ask: ask.clone(), start: cluster.now() })),
-            Err(error) => self.count(error.code()),
+            Ok(id) => drop(self.open.insert(id, (request.clone(), cluster.now()))),
+            Err(error) => *self.answers.entry(error.code()).or_default() += 1,
         }
     }
 
-    /// Takes the answers that are there. `None`, or the violation that one of them is.
-    pub(super) fn collect(&mut self, cluster: &mut Cluster) -> Option<String> {
+    /// Takes the answers that have arrived. Returns a violation if one of them is wrong or overdue.
+    pub fn collect(&mut self, cluster: &mut Cluster) -> Option<String> {
         let now = cluster.now();
         for (id, answer) in cluster.take_answers(|_| true) {
-            if let Some(open) = self.open.remove(&id) {
-                if matches!(&answer, Ok(OpReport::Read(read)) if self.ignores_expiry(read, open.start)) {
-                    return Some(format!(
-                        "KV-4 {}: a read shows an expired value, or hides one too early",
-                        open.ask.key
-                    ));
+            let Some((request, start)) = self.open.remove(&id) else { continue };
+            if matches!(&answer, Ok(OpReport::Read(read)) if self.ignores_expiry(read, start)) {
+                return Some(format!("KV-4 {}: a read shows an expired value, or hides one too early", request.key));
+            }
+            *self.answers.entry(answer.as_ref().map_or_else(Error::code, |_| "ok")).or_default() += 1;
+            let (action, finish) = match (request.op, answer) {
+                _ if !request.is_in_history() => continue,
+                (PlanOp::Put(value, _), Ok(_)) => (HistoryAction::Write(value), Some(now.0)),
+                // It may have taken effect, or may do so later.
+                (PlanOp::Put(value, _), Err(Error::WriteTimeout { .. })) => (HistoryAction::Write(value), None),
+                (PlanOp::Get, Ok(OpReport::Read(read))) if !self.is_history_over => {
+                    (HistoryAction::Read(read.value.map(number_of)), Some(now.0))
                 }
-                self.note(open, answer, now);
-            }
+                _ => continue,
+            };
+            self.history.push(Observation { key: request.key, start: start.0, finish, action });
         }
-        // Whoever asked first is late first.
-        let first = self.open.values().next();
-        let late = first.filter(|open| open.start.plus(cluster.config().timeout).plus(GRACE) < now);
-        late.map(|open| format!("KV-11 {}: a client has no answer though its deadline is over", open.ask.key))
+        // The oldest request is the first to be overdue.
+        let (oldest, start) = self.open.values().next()?;
+        let is_overdue = start.plus(cluster.config().timeout).plus(GRACE) < now;
+        is_overdue.then(|| format!("KV-11 {}: a client has no answer though its deadline is over", oldest.key))
     }
 
-    /// Whether nobody waits any more.
-    pub(super) fn is_idle(&self) -> bool {
-        self.open.is_empty()
-    }
-
-    /// Every key.
-    pub(super) fn keys(&self) -> &BTreeSet<String> {
-        &self.keys
-    }
-
-    /// KV-5: whether one copy of the data could have given the answers at quorum. Returns the first read that it could
-    /// not have given: when it was answered, and why.
-    pub(super) fn judge(&self) -> Option<(Time, String)> {
-        // What has no answer yet may have been read.
-        let open = self.open.values().filter_map(|OpenRequest { ask, start }| match ask.op {
-            PlanOp::Put(value, _) if ask.is_in_history() => {
-                let key = ask.key.clone();
-                Some(Observation { key, start: start.0, finish: None, action: HistoryAction::Write(value) })
-            }
-            _ => None,
+    /// KV-5: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.
+    pub fn check_history(&self) -> Option<(Time, String)> {
+        // A write without an answer may have been read.
+        let open = self.open.values().filter(|(request, _)| request.is_in_history()).filter_map(|(request, start)| {
+            let PlanOp::Put(value, _) = request.op else { return None };
+            Some(Observation {
+                key: request.key.clone(),
+                start: start.0,
+                finish: None,
+                action: HistoryAction::Write(value),
+            })
         });
-        let history: Vec<Observation<String>> = self.history.iter().cloned().chain(open).collect();
-        history::check(&history).first()?;
-        let is_read = |observation: &Observation<String>| matches!(observation.action, HistoryAction::Read(_));
-        let until = |time: u64| {
+        let all: Vec<Observation<String>> = self.history.iter().cloned().chain(open).collect();
+        history::check(&all).first()?;
+        let anomaly_by = |time: u64| {
             let earlier =
-                history.iter().filter(|observation| !is_read(observation) || observation.finish <= Some(time));
+                all.iter().filter(|op| matches!(op.action, HistoryAction::Write(_)) || op.finish <= Some(time));
             history::check(&earlier.cloned().collect::<Vec<_>>()).into_iter().next()
         };
-        let times: Vec<u64> = history.iter().filter_map(|observation| observation.finish).collect();
-        let time = *times.get(times.partition_point(|time| until(*time).is_none()))?;
-        Some((Time(time), format!("KV-5 {}", until(time)?)))
+        let times: Vec<u64> = all.iter().filter_map(|op| op.finish).collect();
+        let time = *times.get(times.partition_point(|time| anomaly_by(*time).is_none()))?;
+        Some((Time(time), format!("KV-5 {}", anomaly_by(time)?)))
     }
 
     fn ignores_expiry(&self, read: &ReadReport, start: Time) -> bool {
@@ -112,31 +102,12 @@ impl PlanClients {
             None => expires > answered.plus(self.max_skew),
         })
     }
-
-    fn note(&mut self, open: OpenRequest, answer: Result<OpReport, Error>, now: Time) {
-        self.count(answer.as_ref().map_or_else(Error::code, |_| "ok"));
-        let OpenRequest { ask, start } = open;
-        if !ask.is_in_history() {
-            return;
-        }
-        let (action, finish) = match (ask.op, answer) {
-            (PlanOp::Put(value, _), Ok(_)) => (HistoryAction::Write(value), Some(now.0)),
-            // It may have taken effect, or will.
-            (PlanOp::Put(value, _), Err(Error::WriteTimeout { .. })) => (HistoryAction::Write(value), None),
-            (PlanOp::Get, Ok(OpReport::Read(report))) if !self.is_history_over => {
-                let number = |value: Value| std::str::from_utf8(&value).ok()?.trim_end_matches('.').parse().ok();
-                // What is no number nobody wrote.
-                (HistoryAction::Read(report.value.map(|value| number(value).unwrap_or(u64::MAX))), Some(now.0))
-            }
-            _ => return,
-        };
-        self.history.push(Observation { key: ask.key, start: start.0, finish, action });
-    }
-
-    fn count(&mut self, answer: &'static str) {
-        *self.answers.entry(answer).or_default() += 1;
-    }
 }
 
-/// A client whose coordinator died hears of it a moment after its deadline.
+/// The inverse of [`value_of`]. Any other value gives a number that no put writes.
+fn number_of(value: Value) -> u64 {
+    std::str::from_utf8(&value).ok().and_then(|text| text.trim_end_matches('.').parse().ok()).unwrap_or(u64::MAX)
+}
+
+/// A client whose coordinator has died learns of that shortly after its deadline.
 const GRACE: Time = Time(1_000_000);

@@ -1,16 +1,17 @@
-//! Draws the plan of a seed.
+//! Draws the plan of a seed. The order of the draws is part of what a seed means: any change here changes every plan.
 
 use super::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{NemesisKind, Profile};
-use crate::cluster::{DiskCorruption, DiskFault, Fault, HealScope, KillStage, Trap, TrapEffect};
+use crate::cluster::{ClusterConfig, DiskCorruption, DiskFault, Fault, HealScope, KillStage, Trap, TrapEffect};
 use crate::sim::latency::Latency;
+use crate::storage::log::SyncPolicy;
 use crate::types::rng::{Rng, RngStreams};
 use crate::types::{Level, Limits, Time};
 
 impl SeedPlan {
-    /// The plan of a seed: `ops` questions, and what is done to the cluster between them.
+    /// Draws the plan of a seed: `ops` requests, and the faults and admin commands between them.
     pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
-        SeedPlan::draw_with_state(seed, profile, nodes, ops).0
+        SeedPlan::draw_with_generator(seed, profile, nodes, ops).0
     }
 
     /// Returns this plan with the same requests, and with faults from `rng` after the first `kept` steps. `profile` and
@@ -20,56 +21,59 @@ impl SeedPlan {
         let ends_in_fault = matches!(self.steps.iter().take(kept).next_back(), Some(PlanStep::Nemesis(_)));
         let mut plan = self.clone();
         let later = plan.steps.split_off(self.steps.len().min(kept + usize::from(ends_in_fault)));
-        let mut drawing =
-            PlanGenerator { rng, ..SeedPlan::draw_with_state(self.seed, profile, nodes, plan.ops() as u64).1 };
+        let (_, mut generator) = SeedPlan::draw_with_generator(self.config.seed, profile, nodes, plan.ops() as u64);
+        generator.rng = rng;
         for mut step in later.into_iter().filter(|step| !matches!(step, PlanStep::Nemesis(_))) {
-            if let PlanStep::Request(ask) = &mut step {
-                plan.steps.extend(drawing.disturbance().map(PlanStep::Nemesis));
-                ask.via.take_if(|node| drawing.down.contains(node) || !drawing.members.contains(node));
+            if let PlanStep::Request(request) = &mut step {
+                plan.steps.extend(generator.nemesis_op().map(PlanStep::Nemesis));
+                request.via.take_if(|node| generator.down.contains(node) || !generator.members.contains(node));
             }
             plan.steps.push(step);
         }
         if kept <= self.steps.len() {
-            plan.outage = outage(&mut drawing.rng);
+            plan.outage = outage(&mut generator.rng);
         }
         plan
     }
 
-    fn draw_with_state(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> (SeedPlan, PlanGenerator) {
+    fn draw_with_generator(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> (SeedPlan, PlanGenerator) {
         let streams = RngStreams::new(seed);
         let mut rng = streams.stream("swarm");
-        let nodes = nodes.unwrap_or(3 + rng.below(4) as u32);
-        let copies = [3, 3, 3, 3, 2, 5][rng.below(6) as usize];
-        let vnodes = [4, 8, 16, 64][rng.below(4) as usize];
-        let sync = profile.sync(&mut rng);
-        let hints_for = pick(&mut rng, &[Time(2_000_000), Time(60_000_000)]);
-        // A run waits for a repair at its end, so long intervals are expensive.
-        let repair_every = Time(if rng.below(8) == 0 { 12_000_000 } else { 3_000_000 });
-        let segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
-        let recover_prefix = rng.below(2) == 0;
-        let mut drawing = PlanGenerator::new(rng, profile, nodes);
-        drawing.spares_disks = !recover_prefix && drawing.changes_the_ring();
-        let steps = drawing.steps(ops);
-        let rng = &mut streams.stream("limits");
-        let plan = SeedPlan {
-            seed,
-            nodes,
-            copies,
-            vnodes,
-            segment_bytes,
-            recover_prefix,
-            sync,
-            hints_for,
-            repair_every,
-            max_hints: if rng.below(2) == 0 { tiny(rng) } else { usize::MAX },
-            cache_entries: tiny(rng),
-            limits: limits(rng, vnodes),
-            rare_branches: rng.below(4) == 0,
-            steps,
-            outage: outage(rng),
-            damages_all: drawing.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0,
+        // There are few keys. Two shards are enough to try the code that spans shards.
+        let mut config = ClusterConfig { seed, table_shards: 2, ..ClusterConfig::default() };
+        config.nodes = nodes.unwrap_or(3 + rng.below(4) as u32) as usize;
+        config.copies = pick(&mut rng, &[3, 3, 3, 3, 2, 5]);
+        config.vnodes = pick(&mut rng, &[4, 8, 16, 64]);
+        config.sync = match profile {
+            Profile::BeyondBudget => pick(&mut rng, &[SyncPolicy::Interval, SyncPolicy::Never, SyncPolicy::Interval]),
+            _ => pick(&mut rng, &[SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never]),
         };
-        (plan, drawing)
+        config.hints.ttl = pick(&mut rng, &[Time(2_000_000), Time(60_000_000)]);
+        // A run waits for a repair at its end, so long intervals are expensive.
+        config.agents.repair_every = Time(if rng.below(8) == 0 { 12_000_000 } else { 3_000_000 });
+        config.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
+        config.recover_prefix = rng.below(2) == 0;
+        let mut generator = PlanGenerator::new(rng, profile, &config);
+        let steps = generator.steps(ops);
+
+        let rng = &mut streams.stream("limits");
+        config.hints.capacity = if rng.below(2) == 0 { tiny(rng) } else { usize::MAX };
+        config.cache_entries = tiny(rng);
+        config.limits = Limits {
+            page_keys: tiny(rng),
+            page_bytes: tiny(rng) * ENTRY_BYTES,
+            streams: tiny(rng),
+            hint_window: tiny(rng),
+            repair_parts: tiny(rng).max(2),
+            repair_versions: tiny(rng) as u64,
+            // A node owns about three ranges for each of its tokens.
+            digest_ranges: tiny(rng) * usize::from(config.vnodes),
+            merge_records: tiny(rng),
+        };
+        config.rare_branches = rng.below(4) == 0;
+        let outage = outage(rng);
+        let damages_all = generator.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0;
+        (SeedPlan { config, steps, outage, damages_all }, generator)
     }
 }
 
@@ -77,258 +81,175 @@ fn outage(rng: &mut Rng) -> Option<Outage> {
     (rng.below(4) == 0).then(|| pick(rng, &[Outage::Dead, Outage::Dead, Outage::Deaf, Outage::Mute]))
 }
 
-fn limits(rng: &mut Rng, vnodes: u16) -> Limits {
-    Limits {
-        page_keys: tiny(rng),
-        page_bytes: tiny(rng) * ENTRY_BYTES,
-        streams: tiny(rng),
-        hint_window: tiny(rng),
-        repair_parts: tiny(rng).max(2),
-        repair_versions: tiny(rng) as u64,
-        // A node owns about three ranges for each of its tokens.
-        digest_ranges: tiny(rng) * usize::from(vnodes),
-        merge_records: tiny(rng),
-    }
-}
-
 /// Draws a size from 1 to 4.
 fn tiny(rng: &mut Rng) -> usize {
     1 + rng.below(4) as usize
 }
 
-/// A plan on its way, with a guess at what the cluster will be like.
+/// Draws steps. It tracks a guess at the state of the cluster, so that most steps make sense when they are played.
 struct PlanGenerator {
     rng: Rng,
-    /// What this seed turns on, with its weight.
+    /// The kinds that this seed turns on, each with its weight.
     kinds: Vec<(NemesisKind, u64)>,
-    /// Questions between two disturbances, on the average.
+    /// The mean number of requests between two nemesis operations.
     calm: u64,
-    /// Microseconds between two questions, on the average.
+    /// The mean time between two requests, in microseconds.
     gap: u64,
-    levels: Vec<Level>,
+    levels: &'static [Level],
     keys: u64,
+    /// The percentage of reads among the requests.
     reads: u64,
+    /// The percentage of deletes among the writes of the keys that have deletes.
     deletes: u64,
-    /// Of 100 puts of the keys with deletes.
+    /// The percentage of puts of those keys that expire.
     expiring: u64,
-    /// Of 100 operations: they name their coordinator.
+    /// The percentage of requests that name their coordinator.
     routed: u64,
-    next_value: u64,
-    next_node: u32,
+    last_value: u64,
+    last_node: usize,
     members: Vec<String>,
     down: Vec<String>,
-    /// Whether no disk is damaged any more: with two that are, nobody might be left to ask; and a ring change that needs a node
-    /// which is gone for good never ends.
-    spares_disks: bool,
     paused: Vec<String>,
+    /// True if no more disks are damaged. With two damaged disks no copy might be left; and a ring change that needs a node
+    /// which refuses its log never ends.
+    spares_disks: bool,
 }
 
 impl PlanGenerator {
-    fn new(mut rng: Rng, profile: Profile, nodes: u32) -> PlanGenerator {
+    fn new(mut rng: Rng, profile: Profile, config: &ClusterConfig) -> PlanGenerator {
         let kinds = profile.swarm(&mut rng);
-        let level_sets: [&[Level]; 4] = [
-            &[Level::Quorum],
-            &[Level::Quorum, Level::One],
-            &[Level::Quorum],
-            &[Level::One, Level::All, Level::Quorum],
-        ];
+        let ring_changes = [NemesisKind::Join, NemesisKind::Leave, NemesisKind::ForcedRemoval];
         PlanGenerator {
             calm: pick(&mut rng, &[4, 8, 16]),
             gap: pick(&mut rng, &[200, 1_000, 5_000, 20_000]),
-            levels: pick(&mut rng, &level_sets).to_vec(),
+            levels: pick(&mut rng, &LEVEL_SETS),
             keys: 2 + rng.below(20),
             reads: 20 + rng.below(60),
             deletes: pick(&mut rng, &[0, 0, 10, 30]),
             expiring: pick(&mut rng, &[0, 30]),
             routed: pick(&mut rng, &[0, 30]),
-            next_value: 0,
-            next_node: nodes + 1,
-            members: (1..=nodes).map(|number| format!("node{number}")).collect(),
+            last_value: 0,
+            last_node: config.nodes,
+            members: (1..=config.nodes).map(|number| format!("node{number}")).collect(),
             down: Vec::new(),
-            spares_disks: false,
             paused: Vec::new(),
+            spares_disks: !config.recover_prefix && kinds.iter().any(|(kind, _)| ring_changes.contains(kind)),
             kinds,
             rng,
         }
     }
 
-    fn changes_the_ring(&self) -> bool {
-        self.kinds
-            .iter()
-            .any(|(kind, _)| matches!(kind, NemesisKind::Join | NemesisKind::Leave | NemesisKind::ForcedRemoval))
-    }
-
     fn steps(&mut self, ops: u64) -> Vec<PlanStep> {
         let mut steps = Vec::new();
-        for op in 0..ops {
-            steps.extend(self.disturbance().map(PlanStep::Nemesis));
-            steps.push(PlanStep::Request(self.ask()));
-            // Some questions come together.
+        for op in 1..=ops {
+            steps.extend(self.nemesis_op().map(PlanStep::Nemesis));
+            steps.push(PlanStep::Request(self.request()));
+            // Some requests come at the same time.
             if self.rng.below(4) > 0 {
-                steps.push(PlanStep::Advance(self.pause()));
+                // A rare pause is long enough for failure detection, elections and retries.
+                let (least, spread) = if self.rng.below(300) == 0 { (500_000, 5_000_000) } else { (0, 2 * self.gap) };
+                steps.push(PlanStep::Advance(Time(least + self.rng.below(spread))));
             }
-            // The last comes with the end of the plan.
-            if (op + 1).is_multiple_of((ops / CHECKS).max(1)) && op + 1 < ops {
-                steps.push(PlanStep::Check);
-            }
+            // The last check comes with the end of the plan.
+            steps.extend((op.is_multiple_of((ops / CHECKS).max(1)) && op < ops).then_some(PlanStep::Check));
         }
         steps
     }
 
-    fn pause(&mut self) -> Time {
-        match self.rng.below(300) {
-            // Long enough for deaths to be noticed, elections, retries.
-            0 => Time(500_000 + self.rng.below(5_000_000)),
-            _ => Time(self.rng.below(2 * self.gap)),
-        }
-    }
-
-    fn ask(&mut self) -> PlanRequest {
+    fn request(&mut self) -> PlanRequest {
         let number = self.rng.below(self.keys);
         let level = self.levels[number as usize % self.levels.len()];
-        let is_read = self.rng.below(100) < self.reads;
-        // A history with deletes is judged by other rules, so these keys are apart.
+        // A history with deletes is checked by other rules, so only some keys have them.
         let has_deletes = self.deletes + self.expiring > 0 && number % 5 < 2;
         let key = format!("{}{}{number}", if has_deletes { "d" } else { "" }, level.name());
-        let wish = match is_read {
-            true => PlanOp::Get,
-            false if has_deletes && self.rng.below(100) < self.deletes => PlanOp::Delete,
-            false => {
-                self.next_value += 1;
-                let expires = has_deletes && self.rng.below(100) < self.expiring;
-                PlanOp::Put(
-                    self.next_value,
-                    expires.then(|| Time(pick(&mut self.rng, &[1, 50, 1_000, 60_000]) * 1_000)),
-                )
-            }
+        let op = if self.rng.below(100) < self.reads {
+            PlanOp::Get
+        } else if has_deletes && self.rng.below(100) < self.deletes {
+            PlanOp::Delete
+        } else {
+            self.last_value += 1;
+            let expires = has_deletes && self.rng.below(100) < self.expiring;
+            PlanOp::Put(self.last_value, expires.then(|| Time(pick(&mut self.rng, &[1, 50, 1_000, 60_000]) * 1_000)))
         };
-        let via = if self.rng.below(100) < self.routed { pick_any(&mut self.rng, &self.members) } else { None };
-        PlanRequest { key, level, via: via.filter(|node| !self.down.contains(node)), op: wish }
+        let via = if self.rng.below(100) < self.routed { pick_node(&mut self.rng, &self.members) } else { None };
+        PlanRequest { key, level, via: via.filter(|node| !self.down.contains(node)), op }
     }
 
-    fn disturbance(&mut self) -> Option<NemesisOp> {
+    fn nemesis_op(&mut self) -> Option<NemesisOp> {
         if self.rng.below(self.calm) > 0 || self.kinds.is_empty() {
             return None;
         }
-        let total: u64 = self.kinds.iter().map(|(_, weight)| weight).sum();
-        let mut at = self.rng.below(total);
-        let kind = self.kinds.iter().find(|(_, weight)| {
-            let is_it = at < *weight;
-            at = at.saturating_sub(*weight);
-            is_it
-        });
-        let kind = kind.map(|(kind, _)| *kind)?;
-        // With too many down nothing could be learned any more.
+        let lots = || self.kinds.iter().flat_map(|(kind, weight)| std::iter::repeat_n(*kind, *weight as usize));
+        let kind = lots().nth(self.rng.below(lots().count() as u64) as usize)?;
+        // A run in which most nodes are down shows little.
         let is_deadly = matches!(kind, NemesisKind::Kill | NemesisKind::PowerLoss | NemesisKind::Doom);
-        if is_deadly && self.down.len() * 2 >= self.members.len() && self.rng.below(4) > 0 {
-            return self.draw(NemesisKind::Restart);
-        }
-        self.draw(kind)
+        let restarts = is_deadly && self.down.len() * 2 >= self.members.len() && self.rng.below(4) > 0;
+        self.draw(if restarts { NemesisKind::Restart } else { kind })
     }
 
+    /// Draws an operation of a kind; `None` if that is not possible now.
     fn draw(&mut self, kind: NemesisKind) -> Option<NemesisOp> {
-        let node = pick_any(&mut self.rng, &self.members)?;
-        let fault = match kind {
-            NemesisKind::Partition | NemesisKind::OneWay => {
-                Fault::Partition { sides: self.sides()?, is_one_way: kind == NemesisKind::OneWay }
-            }
-            NemesisKind::Drop => Fault::Drop { percent: 1.0 + self.rng.below(25) as f64 },
-            NemesisKind::Duplicate => Fault::Duplicate { percent: 1.0 + self.rng.below(25) as f64 },
-            NemesisKind::Latency => Fault::Latency(self.latency()),
-            NemesisKind::Slow => Fault::Slow { node, factor: 2.0 + self.rng.below(50) as f64 },
-            NemesisKind::Skew => Fault::Skew { node, us: self.rng.below(800_000) as i64 - 400_000 },
-            NemesisKind::DiskFull => Fault::Disk { node, fault: Some(DiskFault::Full) },
-            NemesisKind::DiskFailing => Fault::Disk { node, fault: Some(DiskFault::Failing) },
-            NemesisKind::DiskSlow => Fault::Disk { node, fault: Some(DiskFault::Slow) },
-            NemesisKind::Pause => {
-                self.paused.push(node.clone());
-                Fault::Pause { node }
-            }
-            NemesisKind::Doom => {
-                let at = pick(&mut self.rng, &KillStage::ALL);
-                Fault::ScheduledKill { node, at, power_loss: self.rng.below(2) == 0 }
-            }
-            _ => return self.draw_other(kind, node),
-        };
-        Some(NemesisOp::Fault(fault))
-    }
-
-    fn draw_other(&mut self, kind: NemesisKind, node: String) -> Option<NemesisOp> {
+        let PlanGenerator { rng, members, down, paused, .. } = self;
+        let node = pick_node(rng, members)?;
         Some(match kind {
-            NemesisKind::Corrupt => NemesisOp::Corrupt(self.rng.below(40) as f64),
-            NemesisKind::Kill | NemesisKind::PowerLoss => {
-                self.down.push(node.clone());
-                NemesisOp::Kill { node, power_loss: kind == NemesisKind::PowerLoss }
+            NemesisKind::Partition | NemesisKind::OneWay => {
+                // The third group is on neither side.
+                let mut sides = vec![Vec::new(); 3];
+                members.iter().for_each(|member| sides[rng.below(3) as usize].push(member.clone()));
+                sides.pop();
+                let is_one_way = kind == NemesisKind::OneWay;
+                (!sides.iter().any(Vec::is_empty))
+                    .then_some(NemesisOp::Fault(Fault::Partition { sides, is_one_way }))?
             }
-            NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && self.members.len() >= MIN_MEMBERS => {
+            NemesisKind::Drop => NemesisOp::Fault(Fault::Drop { percent: 1.0 + rng.below(25) as f64 }),
+            NemesisKind::Duplicate => NemesisOp::Fault(Fault::Duplicate { percent: 1.0 + rng.below(25) as f64 }),
+            NemesisKind::Latency => NemesisOp::Fault(Fault::Latency(Latency::parse(pick(rng, &LATENCIES)).ok()?)),
+            NemesisKind::Slow => NemesisOp::Fault(Fault::Slow { node, factor: 2.0 + rng.below(50) as f64 }),
+            NemesisKind::Skew => NemesisOp::Fault(Fault::Skew { node, us: rng.below(800_000) as i64 - 400_000 }),
+            NemesisKind::DiskFull => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Full) }),
+            NemesisKind::DiskFailing => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Failing) }),
+            NemesisKind::DiskSlow => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Slow) }),
+            NemesisKind::Pause => NemesisOp::Fault(Fault::Pause { node: add(paused, node) }),
+            NemesisKind::Resume => NemesisOp::Resume(take_node(rng, paused)?),
+            NemesisKind::Doom => {
+                let at = pick(rng, &KillStage::ALL);
+                NemesisOp::Fault(Fault::ScheduledKill { node, at, power_loss: rng.below(2) == 0 })
+            }
+            NemesisKind::Corrupt => NemesisOp::Corrupt(rng.below(40) as f64),
+            NemesisKind::Kill => NemesisOp::Kill { node: add(down, node), power_loss: false },
+            NemesisKind::PowerLoss => NemesisOp::Kill { node: add(down, node), power_loss: true },
+            NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && members.len() >= MIN_MEMBERS => {
                 self.spares_disks = true;
-                self.down.push(node.clone());
-                NemesisOp::Damage {
-                    node,
-                    damage: if kind == NemesisKind::Rot { DiskCorruption::Rot } else { DiskCorruption::Wiped },
-                }
+                let damage = if kind == NemesisKind::Rot { DiskCorruption::Rot } else { DiskCorruption::Wiped };
+                NemesisOp::Damage { node: add(down, node), damage }
             }
-            NemesisKind::Restart => {
-                let node = pick_any(&mut self.rng, &self.down)?;
-                self.down.retain(|down| *down != node);
-                NemesisOp::Restart(node)
+            NemesisKind::Restart => NemesisOp::Restart(take_node(rng, down)?),
+            NemesisKind::Join if members.len() < MAX_MEMBERS => {
+                self.last_node += 1;
+                NemesisOp::Join(add(members, format!("node{}", self.last_node)), pick(rng, &[1.0, 1.0, 0.25, 2.0]))
             }
-            NemesisKind::Resume => {
-                let node = pick_any(&mut self.rng, &self.paused)?;
-                self.paused.retain(|paused| *paused != node);
-                NemesisOp::Resume(node)
-            }
-            NemesisKind::Join if self.members.len() < MAX_MEMBERS => {
-                let label = format!("node{}", self.next_node);
-                self.next_node += 1;
-                self.members.push(label.clone());
-                NemesisOp::Join(label, pick(&mut self.rng, &[1.0, 1.0, 0.25, 2.0]))
-            }
-            NemesisKind::Leave | NemesisKind::ForcedRemoval if self.members.len() > MIN_MEMBERS => {
+            NemesisKind::Leave | NemesisKind::ForcedRemoval if members.len() > MIN_MEMBERS => {
                 let force = kind == NemesisKind::ForcedRemoval;
-                let node = if force { pick_any(&mut self.rng, &self.down)? } else { node };
-                self.members.retain(|member| *member != node);
-                self.down.retain(|down| *down != node);
+                let node = if force { pick_node(rng, down)? } else { node };
+                members.retain(|other| *other != node);
+                down.retain(|other| *other != node);
                 NemesisOp::Leave { node, force }
             }
             NemesisKind::MessageTrap | NemesisKind::KillTrap => {
-                NemesisOp::Trap(self.trap(node, kind == NemesisKind::KillTrap))
+                let time = Time(pick(rng, &[1, 20, 150, 700]) * 1_000);
+                let effect = match (kind, rng.below(2) == 0) {
+                    (NemesisKind::KillTrap, power_loss) => TrapEffect::Kill { power_loss, down_for: time },
+                    (_, true) => TrapEffect::Lose,
+                    (_, false) => TrapEffect::Delay(time),
+                };
+                NemesisOp::Trap(Trap { node, message: pick(rng, &TRAPPED), nth: tiny(rng) as u32, effect })
             }
-            // Rare, for it takes with it what other faults have done to the data.
-            NemesisKind::Clear if self.rng.below(4) == 0 => NemesisOp::Clear,
+            // A clear is rare, since it also deletes the harm that other faults have done to the data.
+            NemesisKind::Clear if rng.below(4) == 0 => NemesisOp::Clear,
             NemesisKind::Repair => NemesisOp::Repair,
-            NemesisKind::Heal => {
-                let scopes = [HealScope::Network, HealScope::All, HealScope::Disk, HealScope::Clock];
-                NemesisOp::Heal(pick(&mut self.rng, &scopes))
-            }
+            NemesisKind::Heal => NemesisOp::Heal(pick(rng, &HEAL_SCOPES)),
             _ => return None,
         })
-    }
-
-    fn trap(&mut self, node: String, kills: bool) -> Trap {
-        let time = Time(pick(&mut self.rng, &[1, 20, 150, 700]) * 1_000);
-        let effect = match (kills, self.rng.below(2) == 0) {
-            (true, power_loss) => TrapEffect::Kill { power_loss, down_for: time },
-            (false, true) => TrapEffect::Lose,
-            (false, false) => TrapEffect::Delay(time),
-        };
-        Trap { node, message: pick(&mut self.rng, &TRAPPED), nth: tiny(&mut self.rng) as u32, effect }
-    }
-
-    /// Two sides, and maybe some nodes on neither.
-    fn sides(&mut self) -> Option<Vec<Vec<String>>> {
-        let mut sides = vec![Vec::new(), Vec::new()];
-        for member in &self.members {
-            if let Some(side) = sides.get_mut(self.rng.below(3) as usize) {
-                side.push(member.clone());
-            }
-        }
-        sides.iter().all(|side| !side.is_empty()).then_some(sides)
-    }
-
-    fn latency(&mut self) -> Latency {
-        let specs = ["uniform:1,3", "const:5", "exp:0.2", "uniform:0.1,50"];
-        Latency::parse(pick(&mut self.rng, &specs)).unwrap_or(Latency::NETWORK)
     }
 }
 
@@ -336,10 +257,24 @@ fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.below(choices.len() as u64) as usize]
 }
 
-fn pick_any(rng: &mut Rng, names: &[String]) -> Option<String> {
-    names.get(rng.below(names.len() as u64) as usize).cloned()
+fn pick_node(rng: &mut Rng, nodes: &[String]) -> Option<String> {
+    nodes.get(rng.below(nodes.len() as u64) as usize).cloned()
 }
 
+/// Picks a node, and removes it from the list.
+fn take_node(rng: &mut Rng, nodes: &mut Vec<String>) -> Option<String> {
+    pick_node(rng, nodes).inspect(|node| nodes.retain(|other| other != node))
+}
+
+/// Adds a node to a list, and returns it.
+fn add(nodes: &mut Vec<String>, node: String) -> String {
+    nodes.push_mut(node).clone()
+}
+
+const LEVEL_SETS: [&[Level]; 4] =
+    [&[Level::Quorum], &[Level::Quorum, Level::One], &[Level::Quorum], &[Level::One, Level::All, Level::Quorum]];
+const LATENCIES: [&str; 4] = ["uniform:1,3", "const:5", "exp:0.2", "uniform:0.1,50"];
+const HEAL_SCOPES: [HealScope; 4] = [HealScope::Network, HealScope::All, HealScope::Disk, HealScope::Clock];
 /// The messages that traps wait for: those of elections, ring changes, repairs and hints.
 const TRAPPED: [&str; 20] = [
     "pre-vote",
@@ -363,11 +298,11 @@ const TRAPPED: [&str; 20] = [
     "hint",
     "write back",
 ];
-/// A key and its value take about so many bytes.
+/// The approximate size of a key with its value.
 const ENTRY_BYTES: usize = 24;
-/// How often a run is checked on its way.
+/// The number of full checks during the steps of a run.
 const CHECKS: u64 = 4;
-/// A cluster grows no further than this: more nodes only cost time.
+/// More nodes would only cost time.
 const MAX_MEMBERS: usize = 9;
-/// A cluster shrinks no further than this: two copies of three can be lost at once only where there are others.
+/// With fewer nodes, none would be left when two copies are lost at once.
 const MIN_MEMBERS: usize = 3;

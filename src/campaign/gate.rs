@@ -1,9 +1,66 @@
-//! Floors: a campaign that did too little, or was never where it is dangerous, proves nothing, however clean it ended.
+//! Sums up what a campaign has done, and compares it with a required minimum. A clean campaign proves nothing if it was too
+//! small, or never reached the dangerous situations.
 
-use super::report::Totals;
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::seed_run::SeedOutcome;
 use crate::cluster::Probe;
 
-/// How much a campaign has to have done.
+/// The sums of the [outcomes](SeedOutcome) of seeds.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Totals {
+    pub seeds: u64,
+    pub answers: BTreeMap<&'static str, u64>,
+    pub faults: BTreeMap<&'static str, u64>,
+    pub mended: BTreeMap<&'static str, u64>,
+    pub probes: BTreeMap<Probe, u64>,
+    pub messages: u64,
+    pub checks: u64,
+    pub virtual_us: u64,
+    /// The number of seeds that ended [without a leader](SeedOutcome::is_stranded).
+    pub stranded: u64,
+    /// A hash over the hashes of all seeds, in order.
+    pub hash: u64,
+}
+
+impl Totals {
+    /// Adds the next seed.
+    pub fn add(&mut self, outcome: &SeedOutcome) {
+        self.seeds += 1;
+        add_counts(&mut self.answers, &outcome.answers);
+        add_counts(&mut self.faults, &outcome.faults);
+        add_counts(&mut self.mended, &outcome.mended);
+        add_counts(&mut self.probes, &outcome.probes);
+        self.messages += outcome.messages;
+        self.checks += outcome.checks;
+        self.virtual_us += outcome.took.0;
+        self.stranded += u64::from(outcome.is_stranded);
+        self.hash = xxh3_64_with_seed(&outcome.hash.to_le_bytes(), self.hash);
+    }
+
+    /// Returns the number of operations that were answered.
+    pub fn ops(&self) -> u64 {
+        self.answers.values().sum()
+    }
+
+    /// Returns the number of injected faults, including each message lost, duplicated or damaged at random.
+    pub fn faults(&self) -> u64 {
+        self.faults.values().sum()
+    }
+
+    /// Returns the names of the probes without a hit.
+    pub fn unmet(&self) -> Vec<&'static str> {
+        Probe::ALL.into_iter().filter(|probe| !self.probes.contains_key(probe)).map(Probe::name).collect()
+    }
+}
+
+fn add_counts<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, counts: &BTreeMap<K, u64>) {
+    counts.iter().for_each(|(name, count)| *sums.entry(*name).or_default() += count);
+}
+
+/// The minimum that a campaign has to do.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CoverageGate {
     /// 2,000 seeds, 300,000 faults, four probes in five: minutes
@@ -13,47 +70,31 @@ pub enum CoverageGate {
 }
 
 impl CoverageGate {
-    /// How many seeds are played.
-    pub fn seeds(self) -> u64 {
+    /// Returns the required numbers of seeds and of faults, and the required percentage of probes.
+    pub(super) fn minimum(self) -> (u64, u64, usize) {
         match self {
-            CoverageGate::Ci => 2_000,
-            CoverageGate::Hour => 80_000,
+            CoverageGate::Ci => (2_000, 300_000, 80),
+            CoverageGate::Hour => (80_000, 13_000_000, 100),
         }
     }
 
-    fn faults(self) -> u64 {
-        match self {
-            CoverageGate::Ci => 300_000,
-            CoverageGate::Hour => 13_000_000,
-        }
-    }
-
-    /// Of 100 probes.
-    fn probes(self) -> usize {
-        match self {
-            CoverageGate::Ci => 80,
-            CoverageGate::Hour => 100,
-        }
-    }
-
-    /// What `totals` lack of operations, a thousand a seed, of faults and of probes: a sentence each.
+    /// Returns a sentence for each requirement that `totals` miss.
     pub(super) fn lacks(self, totals: &Totals) -> Vec<String> {
         let short = |what: &str, has: u64, floor: u64| (has < floor).then(|| format!("{what}: {has} of {floor}"));
-        let met = Probe::ALL.len() - totals.unmet().count();
-        let floor = (Probe::ALL.len() * self.probes()).div_ceil(100);
-        let probes = || {
-            let unmet: Vec<&str> = totals.unmet().map(Probe::name).collect();
-            format!("probes: {met} of {floor}; never: {}", unmet.join(", "))
-        };
-        let ops = short("operations", totals.ops(), self.seeds() * OPS_A_SEED);
-        let faults = short("faults", totals.faults(), self.faults());
-        // A seed that ends without a leader skips the checks of the healing.
-        let healed = short("seeds that healed", totals.seeds - totals.stranded, totals.seeds - totals.seeds / 100);
-        ops.into_iter().chain(faults).chain(healed).chain((met < floor).then(probes)).collect()
+        let (seeds, faults, percent) = self.minimum();
+        let probes = short("probes", totals.probes.len() as u64, (Probe::ALL.len() * percent).div_ceil(100) as u64);
+        let lacks = [
+            short("operations", totals.ops(), seeds * OPS_PER_SEED),
+            short("faults", totals.faults(), faults),
+            // A seed that ends without a leader skips the checks of the healing.
+            short("seeds that healed", totals.seeds - totals.stranded, totals.seeds - totals.seeds / 100),
+            probes.map(|probes| format!("{probes}; never: {}", totals.unmet().join(", "))),
+        ];
+        lacks.into_iter().flatten().collect()
     }
 }
 
-const OPS_A_SEED: u64 = 1_000;
+const OPS_PER_SEED: u64 = 1_000;
 
 #[cfg(test)]
 mod tests;

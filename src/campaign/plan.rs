@@ -1,52 +1,35 @@
-//! What one seed does: a list of steps that is drawn before anything runs, so that a failing one can be played again without
-//! some of them.
+//! The plan of one seed: a list of steps that is drawn before anything runs, so that a failing plan can be played again
+//! without some of them.
 //!
-//! Each seed turns on a random part of what its [profile](super::profile::Profile) allows, at random intensity (Groce et al., "Swarm Testing",
-//! 2012): a fault that is always there hides what needs its absence.
+//! Each seed turns on a random part of the faults that its [profile](super::profile::Profile) allows, at a random intensity
+//! (Groce et al., "Swarm Testing", 2012): a fault that is always on hides the bugs that need its absence.
 //!
-//! Caveat: a step may be refused when its time comes, as the removal of a node that never joined. That is part of it.
+//! Caveat: a step may be refused when its time comes, such as the removal of a node that never joined. That is intended.
 
 use std::fmt;
 
-use crate::cluster::{DiskCorruption, DiskFault, Fault, HealScope, Trap};
-use crate::storage::log::SyncPolicy;
-use crate::types::{Level, Limits, Time};
+use crate::cluster::{Cluster, ClusterConfig, DiskCorruption, DiskFault, Fault, HealScope, Trap};
+use crate::error::Error;
+use crate::types::{Level, Time};
 
-/// One seed's run.
+/// The plan of one seed.
 #[derive(Clone, Debug)]
 pub struct SeedPlan {
-    /// Where the cluster's own randomness comes from.
-    pub seed: u64,
-    /// Nodes at the start, `node1` and so on.
-    pub nodes: u32,
-    /// Copies of each key.
-    pub copies: u8,
-    /// Tokens a node.
-    pub vnodes: u16,
-    /// At how many bytes a log's segment is closed.
-    pub segment_bytes: u32,
-    /// Whether a damaged log is cut (`--recover prefix`), or refused and its node removed.
-    pub recover_prefix: bool,
-    /// When logs are synced.
-    pub sync: SyncPolicy,
-    /// How long a hint is kept.
-    pub hints_for: Time,
-    /// How often the leader repairs.
-    pub repair_every: Time,
-    /// The most hints that a node keeps.
-    pub max_hints: usize,
-    /// Values in each node's cache.
-    pub cache_entries: usize,
-    /// Sizes of pages, windows and steps.
-    pub limits: Limits,
-    /// Whether nodes take rare branches on purpose.
-    pub rare_branches: bool,
-    /// What happens, in order.
+    /// The cluster at the start, with the seed.
+    pub config: ClusterConfig,
+    /// The steps, in order.
     pub steps: Vec<PlanStep>,
-    /// If set, only a quorum is healed after the steps, and this becomes of the other nodes.
+    /// If set, only a quorum is healed after the steps, and the other nodes suffer this fault.
     pub outage: Option<Outage>,
-    /// Whether the logs of all nodes are damaged at the very end.
+    /// True if the logs of all nodes are damaged at the very end.
     pub damages_all: bool,
+}
+
+impl SeedPlan {
+    /// Returns the number of requests.
+    pub fn ops(&self) -> usize {
+        self.steps.iter().filter(|step| matches!(step, PlanStep::Request(_))).count()
+    }
 }
 
 /// The lasting fault of the nodes outside a healed quorum.
@@ -60,12 +43,12 @@ pub enum Outage {
     Mute,
 }
 
-/// One thing that happens.
+/// One step of a plan. It is displayed as the command that does it.
 #[derive(Clone, PartialEq, Debug)]
 pub enum PlanStep {
-    /// A client asks; nobody waits for its answer.
+    /// A client sends a request. The plan does not wait for the answer.
     Request(PlanRequest),
-    /// Virtual time goes on.
+    /// Virtual time moves on.
     Advance(Time),
     /// Something breaks, heals or changes.
     Nemesis(NemesisOp),
@@ -73,72 +56,35 @@ pub enum PlanStep {
     Check,
 }
 
-/// What a client asks.
+/// The request of a client.
 #[derive(Clone, PartialEq, Debug)]
 pub struct PlanRequest {
-    /// The key. Keys of different levels have different names.
+    /// The key. Each key is used at one level only.
     pub key: String,
-    /// Its level.
+    /// The consistency level.
     pub level: Level,
-    /// Its coordinator, if not the first replica.
+    /// The coordinator, if not the first replica.
     pub via: Option<String>,
-    /// What it wants.
+    /// The operation.
     pub op: PlanOp,
 }
 
-/// What a client wants.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PlanOp {
-    /// To write the [value](value_of) of this number, which no other put writes, perhaps with a time to live.
-    Put(u64, Option<Time>),
-    /// To read.
-    Get,
-    /// To delete.
-    Delete,
+impl PlanRequest {
+    /// Returns true if its key is checked for linearizability: it is used at quorum, without deletes and expiry.
+    pub(super) fn is_in_history(&self) -> bool {
+        self.level == Level::Quorum && !self.key.starts_with('d')
+    }
 }
 
-/// What an operator or bad luck does. Displayed as what is typed for it.
-#[derive(Clone, PartialEq, Debug)]
-pub enum NemesisOp {
-    /// A fault is turned on, and stays on.
-    Fault(Fault),
-    /// A bit of so many of 100 gossip messages is flipped.
-    Corrupt(f64),
-    /// A process ends; with its power, what its disk had not synced.
-    Kill {
-        /// The node.
-        node: String,
-        /// Whether its power fails.
-        power_loss: bool,
-    },
-    /// A node loses its power, and its disk is damaged.
-    Damage {
-        /// The node.
-        node: String,
-        /// How.
-        damage: DiskCorruption,
-    },
-    /// A process starts again.
-    Restart(String),
-    /// A process that stood still goes on.
-    Resume(String),
-    /// Faults end.
-    Heal(HealScope),
-    /// A fault waits for one message.
-    Trap(Trap),
-    /// All data is deleted.
-    Clear,
-    /// A node of this weight joins.
-    Join(String, f64),
-    /// A node leaves.
-    Leave {
-        /// The node.
-        node: String,
-        /// Whether it is taken to be dead.
-        force: bool,
-    },
-    /// Anti-entropy.
-    Repair,
+/// An operation on a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PlanOp {
+    /// Writes the [value](value_of) of this number, which no other put writes, perhaps with a time to live.
+    Put(u64, Option<Time>),
+    /// Reads the key.
+    Get,
+    /// Deletes the key.
+    Delete,
 }
 
 /// Returns the value that stands for a number: its digits and up to 22 dots, so that short values overwrite long ones.
@@ -146,15 +92,38 @@ pub fn value_of(number: u64) -> String {
     format!("{number}{}", ".".repeat((number * 7 % 23) as usize))
 }
 
-impl PlanRequest {
-    /// Whether its key has a history that can be judged: at quorum, and without deletes and expiry.
-    pub(super) fn is_in_history(&self) -> bool {
-        self.level == Level::Quorum && !self.key.starts_with('d')
-    }
+/// A fault or an admin command: an operation of the "nemesis", as Jepsen calls the process that disturbs a test.
+#[derive(Clone, PartialEq, Debug)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum NemesisOp {
+    /// Turns a fault on.
+    Fault(Fault),
+    /// Flips a bit in this percentage of gossip messages.
+    Corrupt(f64),
+    /// Kills the process of `node`. A `power_loss` also takes what its disk had not synced.
+    Kill { node: String, power_loss: bool },
+    /// Cuts the power of `node`, and does `damage` to its disk.
+    Damage { node: String, damage: DiskCorruption },
+    /// Starts a node again.
+    Restart(String),
+    /// Resumes a paused node.
+    Resume(String),
+    /// Ends faults.
+    Heal(HealScope),
+    /// Sets a fault that waits for one message.
+    Trap(Trap),
+    /// Deletes all data.
+    Clear,
+    /// Adds a node of this weight.
+    Join(String, f64),
+    /// Removes `node`; with `force` as a dead one.
+    Leave { node: String, force: bool },
+    /// Runs anti-entropy.
+    Repair,
 }
 
 impl NemesisOp {
-    /// One word, for counts.
+    /// Returns the name under which it is counted.
     pub fn name(&self) -> &'static str {
         match self {
             NemesisOp::Fault(fault) => match fault {
@@ -187,9 +156,34 @@ impl NemesisOp {
         }
     }
 
-    /// Whether it is no fault, but ends or mends some.
-    pub fn mends(&self) -> bool {
-        matches!(self, NemesisOp::Restart(_) | NemesisOp::Resume(_) | NemesisOp::Heal(_) | NemesisOp::Repair)
+    /// Applies it to a cluster.
+    pub(super) fn apply(&self, cluster: &mut Cluster) -> Result<(), Error> {
+        match self {
+            NemesisOp::Fault(Fault::Partition { sides, is_one_way }) => _ = cluster.partition(sides, *is_one_way)?,
+            NemesisOp::Fault(Fault::Drop { percent }) => _ = cluster.drop_messages(*percent),
+            NemesisOp::Fault(Fault::Duplicate { percent }) => _ = cluster.duplicate_messages(*percent),
+            NemesisOp::Fault(Fault::Latency(latency)) => _ = cluster.set_latency(latency.clone()),
+            NemesisOp::Fault(Fault::Slow { node, factor }) => _ = cluster.slow(node, *factor)?,
+            NemesisOp::Fault(Fault::Skew { node, us }) => _ = cluster.skew(node, *us)?,
+            NemesisOp::Fault(Fault::Pause { node }) => _ = cluster.pause(node)?,
+            NemesisOp::Fault(Fault::ScheduledKill { node, at, power_loss }) => {
+                _ = cluster.kill_at(node, *at, *power_loss)?
+            }
+            NemesisOp::Fault(Fault::Disk { node, fault }) => _ = cluster.set_disk(node, *fault)?,
+            NemesisOp::Corrupt(percent) => cluster.corrupt_gossip(*percent),
+            NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
+            NemesisOp::Kill { node, power_loss: true } => _ = cluster.power_loss(node)?,
+            NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,
+            NemesisOp::Restart(node) => _ = cluster.restart(node)?,
+            NemesisOp::Resume(node) => _ = cluster.resume(node)?,
+            NemesisOp::Heal(scope) => _ = cluster.heal(*scope),
+            NemesisOp::Join(node, weight) => cluster.start_add_node(node, *weight)?,
+            NemesisOp::Trap(trap) => cluster.set_trap(trap.clone())?,
+            NemesisOp::Clear => cluster.start_clear_data()?,
+            NemesisOp::Leave { node, force } => cluster.start_remove_node(node, *force)?,
+            NemesisOp::Repair => _ = cluster.repair()?,
+        }
+        Ok(())
     }
 }
 
@@ -200,12 +194,10 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Corrupt(percent) => write!(f, "flip a bit in {percent}% of gossip"),
             NemesisOp::Kill { node, power_loss: true } => write!(f, "kill {node} --power-loss"),
             NemesisOp::Kill { node, .. } => write!(f, "kill {node}"),
-            NemesisOp::Damage { node, damage: DiskCorruption::Rot } => {
-                write!(f, "kill {node} --power-loss, and flip a bit in its log")
-            }
-            NemesisOp::Damage { node, damage: DiskCorruption::Wiped } => {
-                write!(f, "kill {node} --power-loss, and remove its files")
-            }
+            NemesisOp::Damage { node, damage } => match damage {
+                DiskCorruption::Rot => write!(f, "kill {node} --power-loss, and flip a bit in its log"),
+                DiskCorruption::Wiped => write!(f, "kill {node} --power-loss, and remove its files"),
+            },
             NemesisOp::Restart(node) => write!(f, "restart {node}"),
             NemesisOp::Resume(node) => write!(f, "resume {node}"),
             NemesisOp::Heal(scope) => write!(f, "heal {}", scope.name()),
@@ -222,11 +214,11 @@ impl fmt::Display for NemesisOp {
 impl fmt::Display for PlanStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            PlanStep::Request(PlanRequest { key, level, via, op: wish }) => {
-                match wish {
-                    PlanOp::Put(number, None) => write!(f, "put {key} {}", value_of(*number)),
-                    PlanOp::Put(number, Some(ttl)) => {
-                        write!(f, "put {key} {} --ttl {}ms", value_of(*number), ttl.0 / 1_000)
+            PlanStep::Request(PlanRequest { key, level, via, op }) => {
+                match *op {
+                    PlanOp::Put(value, None) => write!(f, "put {key} {}", value_of(value)),
+                    PlanOp::Put(value, Some(ttl)) => {
+                        write!(f, "put {key} {} --ttl {}ms", value_of(value), ttl.0 / 1_000)
                     }
                     PlanOp::Get => write!(f, "get {key}"),
                     PlanOp::Delete => write!(f, "del {key}"),
@@ -235,20 +227,8 @@ impl fmt::Display for PlanStep {
                 via.iter().try_for_each(|node| write!(f, " --via {node}"))
             }
             PlanStep::Advance(time) => write!(f, "advance {}us", time.0),
-            PlanStep::Nemesis(disturbance) => write!(f, "{disturbance}"),
+            PlanStep::Nemesis(op) => write!(f, "{op}"),
             PlanStep::Check => write!(f, "check"),
         }
-    }
-}
-
-impl SeedPlan {
-    /// How many questions it has.
-    pub fn ops(&self) -> usize {
-        self.steps.iter().filter(|step| matches!(step, PlanStep::Request(_))).count()
-    }
-
-    /// How many disturbances it has.
-    pub fn nemesis_ops(&self) -> usize {
-        self.steps.iter().filter(|step| matches!(step, PlanStep::Nemesis(_))).count()
     }
 }

@@ -1,11 +1,9 @@
-//! Which faults a campaign may turn on.
+//! Profiles: the faults that a campaign may turn on, and how often each is drawn.
 
-use crate::storage::log::SyncPolicy;
-use crate::types::named_enum;
-use crate::types::rng::Rng;
+use crate::types::{named_enum, rng::Rng};
 
 named_enum! {
-    /// What is tried.
+    /// A set of faults for a campaign.
     #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
     #[value(rename_all = "kebab-case")]
     pub enum Profile {
@@ -25,7 +23,7 @@ named_enum! {
     }
 }
 
-/// What a disturbance is drawn from.
+/// A kind of [`NemesisOp`](super::plan::NemesisOp), before its node and parameters are drawn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum NemesisKind {
     Partition,
@@ -58,39 +56,22 @@ pub(super) enum NemesisKind {
 }
 
 impl Profile {
-    /// The kinds it may turn on, each with its weight.
-    fn kinds(self) -> &'static [(NemesisKind, u64)] {
-        match self {
+    /// Draws the kinds that one seed turns on, each with its weight. Those that end a fault are always among them.
+    pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
+        let kinds: &[_] = match self {
             Profile::Default => &DEFAULT,
             Profile::Network => &NETWORK,
             Profile::Disk => &DISK,
             Profile::Membership => &MEMBERSHIP,
             Profile::Skew => &SKEW,
             Profile::BeyondBudget => &BEYOND_BUDGET,
-        }
-    }
-
-    /// The part of it that one seed turns on. What ends a fault is always there.
-    pub(super) fn swarm(self, rng: &mut Rng) -> Vec<(NemesisKind, u64)> {
-        let mut swarm = Vec::new();
-        for (kind, weight) in self.kinds() {
-            let ends_one = matches!(kind, NemesisKind::Heal | NemesisKind::Restart | NemesisKind::Resume);
-            if ends_one || rng.below(2) == 0 {
-                swarm.push((*kind, *weight));
-            }
-        }
-        swarm
-    }
-
-    pub(super) fn sync(self, rng: &mut Rng) -> SyncPolicy {
-        let policies = match self {
-            Profile::BeyondBudget => [SyncPolicy::Interval, SyncPolicy::Never, SyncPolicy::Interval],
-            _ => [SyncPolicy::Always, SyncPolicy::Interval, SyncPolicy::Never],
         };
-        policies[rng.below(3) as usize]
+        let ends_fault = |kind| matches!(kind, NemesisKind::Heal | NemesisKind::Restart | NemesisKind::Resume);
+        kinds.iter().copied().filter(|(kind, _)| ends_fault(*kind) || rng.below(2) == 0).collect()
     }
 }
 
+// The order of each list is part of what a seed means.
 const DEFAULT: [(NemesisKind, u64); 27] = [
     (NemesisKind::MessageTrap, 2),
     (NemesisKind::KillTrap, 2),

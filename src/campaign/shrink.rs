@@ -1,87 +1,77 @@
-//! A failing run made smaller: steps, nodes and keys are left out as long as the same invariant is violated.
+//! Makes a failing run smaller: it leaves out steps, nodes and keys as long as the same invariant is violated.
 //!
-//! Steps go in runs that are halved as long as nothing more can be left out (Zeller and Hildebrandt, "Simplifying and
-//! Isolating Failure-Inducing Input", 2002). What is left is a seed's plan with holes, so it is the same on every machine.
+//! Steps go in runs that are halved until nothing more can be left out (Zeller and Hildebrandt, "Simplifying and
+//! Isolating Failure-Inducing Input", 2002). The result is a seed's plan with holes, so it is the same on every machine.
 
 use std::collections::BTreeSet;
 
 use super::plan::{PlanStep, SeedPlan};
 use super::seed_run::{SeedOutcome, Violation};
 
-/// A smaller plan with a violation of the same invariant, as [`play`](super::seed_run::play) finds it. No single step of it
-/// can be left out, unless `stop` has ended the search early.
+/// Returns a smaller plan in which `play` finds a violation of the same invariant. No single step of it can be left out,
+/// unless `stop` has ended the search early.
 pub fn shrink(
     plan: &SeedPlan,
     violation: &Violation,
     play: &dyn Fn(&SeedPlan) -> SeedOutcome,
     stop: &dyn Fn() -> bool,
 ) -> SeedPlan {
-    let mut shrinking = Shrinker { best: plan.clone(), violation: violation.clone(), play, stop };
-    shrinking.try_plan(plan.clone());
-    shrinking.try_plan(SeedPlan { rare_branches: false, ..shrinking.best.clone() });
-    shrinking.try_plan(SeedPlan { outage: None, ..shrinking.best.clone() });
-    shrinking.leave_out_kinds();
-    shrinking.leave_out_runs();
-    shrinking.leave_out_nodes();
-    shrinking.leave_out_runs();
-    shrinking.best
+    let mut shrinker = Shrinker { best: plan.clone(), invariant: violation.invariant(), play, stop };
+    // The first try only cuts the plan off at its violation.
+    shrinker.try_change(|_| {});
+    shrinker.try_change(|plan| plan.config.rare_branches = false);
+    shrinker.try_change(|plan| plan.outage = None);
+    shrinker.leave_out_kinds();
+    shrinker.leave_out_runs();
+    while shrinker.best.config.nodes > 1 && shrinker.try_change(|plan| plan.config.nodes -= 1) {}
+    shrinker.leave_out_runs();
+    shrinker.best
 }
 
 struct Shrinker<'a> {
     best: SeedPlan,
-    violation: Violation,
+    invariant: &'a str,
     play: &'a dyn Fn(&SeedPlan) -> SeedOutcome,
     stop: &'a dyn Fn() -> bool,
 }
 
 impl Shrinker<'_> {
-    /// Takes `plan` if it still fails in the same way.
-    fn try_plan(&mut self, plan: SeedPlan) -> bool {
-        if (self.stop)() {
-            return false;
-        }
-        match (self.play)(&plan).violation {
-            Some(violation) if violation.invariant() == self.violation.invariant() => {
-                (self.best, self.violation) = (plan, violation);
-                // What came after the violation has nothing to do with it.
-                self.best.steps.truncate(self.violation.steps);
-                true
-            }
-            _ => false,
-        }
+    /// Applies `change` to the best plan if it still fails in the same way. Returns true if it does.
+    fn try_change(&mut self, change: impl FnOnce(&mut SeedPlan)) -> bool {
+        let mut plan = self.best.clone();
+        change(&mut plan);
+        let violation = if (self.stop)() { None } else { (self.play)(&plan).violation };
+        let Some(violation) = violation.filter(|found| found.invariant() == self.invariant) else { return false };
+        // Steps after the violation have nothing to do with it.
+        plan.steps.truncate(violation.steps);
+        self.best = plan;
+        true
     }
 
-    /// All disturbances of a kind at once, then all questions about a key.
+    /// Tries to leave out all faults of one kind at once, and all requests for one key.
     fn leave_out_kinds(&mut self) {
         let name = |step: &PlanStep| match step {
-            PlanStep::Request(ask) => Some(ask.key.clone()),
-            PlanStep::Nemesis(disturbance) => Some(disturbance.name().to_owned()),
+            PlanStep::Request(request) => Some(request.key.clone()),
+            PlanStep::Nemesis(op) => Some(op.name().to_owned()),
             PlanStep::Advance(_) | PlanStep::Check => None,
         };
-        let names: BTreeSet<String> = self.best.steps.iter().filter_map(name).collect();
-        for left_out in names {
-            let mut plan = self.best.clone();
-            plan.steps.retain(|step| name(step).as_ref() != Some(&left_out));
-            self.try_plan(plan);
+        for left_out in self.best.steps.iter().filter_map(name).collect::<BTreeSet<String>>() {
+            self.try_change(|plan| plan.steps.retain(|step| name(step).as_ref() != Some(&left_out)));
         }
     }
 
     fn leave_out_runs(&mut self) {
         let mut length = self.best.steps.len().div_ceil(2);
         while length > 0 && !(self.stop)() {
-            let mut start = 0;
-            let mut is_smaller = false;
+            let (mut start, mut is_smaller) = (0, false);
             while start < self.best.steps.len() {
                 let end = (start + length).min(self.best.steps.len());
-                let mut plan = self.best.clone();
-                let left_out: Vec<PlanStep> = plan.steps.drain(start..end).collect();
-                // Without the check that found it nothing would be found.
-                let is_kept = |step: &&PlanStep| matches!(step, PlanStep::Check);
-                let checks = left_out.iter().filter(is_kept).take(1).cloned();
-                if length > 1 {
-                    plan.steps.splice(start..start, checks);
-                }
-                if plan.steps.len() < self.best.steps.len() && self.try_plan(plan) {
+                // One check stays in the place of a run, since it may be the check that finds the violation.
+                let check =
+                    (length > 1 && self.best.steps[start..end].contains(&PlanStep::Check)).then_some(PlanStep::Check);
+                if end - start > check.iter().len()
+                    && self.try_change(|plan| drop(plan.steps.splice(start..end, check)))
+                {
                     is_smaller = true;
                 } else {
                     start = end;
@@ -89,15 +79,6 @@ impl Shrinker<'_> {
             }
             if !is_smaller || length > 1 {
                 length /= 2;
-            }
-        }
-    }
-
-    fn leave_out_nodes(&mut self) {
-        while self.best.nodes > 1 {
-            let plan = SeedPlan { nodes: self.best.nodes - 1, ..self.best.clone() };
-            if !self.try_plan(plan) {
-                return;
             }
         }
     }

@@ -1,7 +1,7 @@
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
 use super::profile::Profile;
 use super::*;
-use crate::cluster::{DiskCorruption, MessageEnd, Probe, TracedMessage};
+use crate::cluster::{ClusterConfig, DiskCorruption, MessageEnd, Probe, TracedMessage};
 use crate::storage::log::SyncPolicy;
 use crate::types::{Level, Time};
 
@@ -33,7 +33,7 @@ fn a_seed_has_one_plan() {
     assert_eq!(format!("{:?}", draw(7)), format!("{:?}", draw(7)));
     assert_ne!(draw(7).steps, draw(8).steps);
     assert_eq!(draw(7).ops(), 300);
-    assert_eq!(SeedPlan::draw(7, Profile::Default, Some(9), 300).nodes, 9);
+    assert_eq!(SeedPlan::draw(7, Profile::Default, Some(9), 300).config.nodes, 9);
 }
 
 #[test]
@@ -173,7 +173,8 @@ fn the_last_seed_is_played_like_any_other() {
 
 #[test]
 fn a_cluster_that_cannot_be_is_a_violation() {
-    let plan = SeedPlan { copies: 0, ..SeedPlan::draw(1, Profile::Network, None, 10) };
+    let mut plan = SeedPlan::draw(1, Profile::Network, None, 10);
+    plan.config.copies = 0;
     let outcome = seed_run::play(&plan);
     assert!(outcome.violation.is_some(), "{outcome:?}");
 }
@@ -191,7 +192,8 @@ fn a_ring_change_that_waits_for_ever_is_no_violation() {
                 PlanStep::Nemesis(NemesisOp::Damage { node: "node2".to_owned(), damage: DiskCorruption::Wiped }),
             ];
             let drawn = SeedPlan::draw(7, Profile::Default, Some(nodes), 1);
-            seed_run::play(&SeedPlan { vnodes: 8, copies: 3, recover_prefix: true, steps, ..drawn })
+            let config = ClusterConfig { vnodes: 8, copies: 3, recover_prefix: true, ..drawn.config };
+            seed_run::play(&SeedPlan { config, steps, ..drawn })
         });
         let outcomes: Vec<seed_run::SeedOutcome> = played.collect();
         let found: Vec<_> = outcomes.iter().filter_map(|outcome| outcome.violation.as_ref()).collect();
@@ -216,8 +218,9 @@ fn a_failing_seed_is_told_as_a_story() {
         PlanStep::Nemesis(plan::NemesisOp::Kill { node: "node2".to_owned(), power_loss: true }),
         ask(plan::PlanOp::Get),
     ];
-    let small =
-        SeedPlan { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, copies: 3, steps, ..plan.clone() };
+    let config =
+        ClusterConfig { vnodes: 8, recover_prefix: false, sync: SyncPolicy::Never, copies: 3, ..plan.config.clone() };
+    let small = SeedPlan { config, steps, ..plan.clone() };
     let mut outcome = seed_run::play(&small);
     assert_eq!(outcome.violation, None);
     let what = "KV-1 quorum1: acknowledged version 5.1.0 is gone".to_owned();
@@ -233,7 +236,7 @@ fn a_failing_seed_is_told_as_a_story() {
     outcome.messages_about = Some(("quorum1".to_owned(), vec![message]));
     let mut page = TextWriter::new(TextStyle::default());
     let settings = settings((1, 9), Profile::Network, 30, 1);
-    story::tell(&mut page, TextStyle::default(), &settings, &plan, &small, &outcome);
+    report::failure(&mut page, TextStyle::default().width, &settings, [&plan, &small], &outcome);
     insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
     KV-1 quorum1: acknowledged version 5.1.0 is gone
     shrunk from 30 operations and 5 faults to 2 operations and 1 fault: 3 nodes, 3 copies, 8 tokens a node, --sync never
@@ -263,7 +266,7 @@ fn a_violation_names_its_key() {
     let keys = ["one1", "one11", "quorum1"].map(str::to_owned);
     let key = |what: &str| {
         let violation = seed_run::Violation { what: what.to_owned(), at: Time(0), steps: 0 };
-        story::key_of(&violation, &keys)
+        violation.key(&keys).cloned()
     };
     assert_eq!(key("KV-1 one11: acknowledged version 5.1.0 is gone"), Some("one11".to_owned()));
     assert_eq!(key("KV-5 \"quorum1\": read 3, which nobody wrote"), Some("quorum1".to_owned()));

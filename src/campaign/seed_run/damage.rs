@@ -1,15 +1,15 @@
 //! Damage in the logs of all nodes at once, placed so that a repair is possible (Alagappan et al., "Protocol-Aware Recovery for
 //! Consensus-Based Storage", 2018).
 //!
-//! Every key gets a last value, which reaches the replicas in different orders. A log loses all from its flipped bit on, so each
+//! Every key gets a last value, which reaches the replicas in different orders. A log loses everything from its flipped bit on, so each
 //! bit goes as far back as leaves one copy of every value. Then the directory is opened with `--recover prefix`.
 
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use super::healing::{BETWEEN_LOOKS, TIMEOUT};
-use super::{RunResult, SeedRun};
+use super::healing::{POLL_INTERVAL, TIMEOUT};
+use super::{RunResult, SeedRun, violation};
 use crate::cluster::{Backing, Cluster, ClusterConfig, Probe, RequestOptions};
 use crate::error::Error;
 use crate::storage::disk::Disk;
@@ -17,22 +17,19 @@ use crate::types::Level;
 
 impl SeedRun<'_> {
     pub(super) fn damage_all_logs(&mut self) -> RunResult {
-        let keys = self.clients.keys().clone();
+        let keys = self.clients.keys.clone();
         let everywhere = RequestOptions { level: Some(Level::All), ..RequestOptions::default() };
         self.say("put every key --consistency all".to_owned());
         self.on_every_key(&keys, &|cluster, key| cluster.start_put(key, &last_value(key), &everywhere))?;
         // Damage differs from a torn tail only where a later record says that the place was synced.
-        let labels: Vec<String> = self.cluster.nodes().into_iter().map(|node| node.id).collect();
+        let labels: Vec<String> = self.labels().collect();
         let sealed = self.cluster.seal_logs().map_err(io::Error::other);
         self.say("stop all nodes, flip a bit in every log, and start them with --recover prefix".to_owned());
         let damaged = sealed.and_then(|_| flip_bits(&*self.disk, &labels, &keys));
-        match damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other)) {
-            Ok(None) => self.met.push(Probe::AllLogsDamaged),
-            Ok(Some(violation)) => return self.violated(&violation),
-            Err(error) => {
-                return self.violated(&format!("WAL-4 the nodes do not recover from their damaged logs: {error}"));
-            }
-        }
+        let reopened = damaged.and_then(|()| self.reopen(&keys).map_err(io::Error::other));
+        let failure = |error| Some(format!("WAL-4 the nodes do not recover from their damaged logs: {error}"));
+        reopened.unwrap_or_else(failure).map_or(Ok(()), violation)?;
+        self.outcome.probes.insert(Probe::AllLogsDamaged, 1);
         Ok(())
     }
 
@@ -40,12 +37,12 @@ impl SeedRun<'_> {
     fn reopen(&self, keys: &BTreeSet<String>) -> Result<Option<String>, Error> {
         let config = ClusterConfig { recover_prefix: true, ..self.cluster.config().clone() };
         let (mut cluster, _) = Cluster::open(config, Backing::Disk(Arc::clone(&self.disk)))?;
-        let give_up = cluster.now().plus(TIMEOUT);
+        let deadline = cluster.now().plus(TIMEOUT);
         while let Some(work) = cluster.unfinished_work(&[]) {
-            if cluster.now() > give_up {
+            if cluster.now() > deadline {
                 return Ok(Some(format!("AV-2 {work}, long after the start on damaged logs")));
             }
-            cluster.advance_part(cluster.now().plus(BETWEEN_LOOKS));
+            cluster.advance_part(cluster.now().plus(POLL_INTERVAL));
         }
         for key in keys {
             let found = cluster.get(key.as_bytes(), &RequestOptions::default())?.value;
@@ -61,7 +58,7 @@ fn last_value(key: &[u8]) -> Vec<u8> {
     [b"<last of ", key, b">"].concat()
 }
 
-/// A byte of a log: its file, and its offset in that.
+/// A byte of a log: its file and offset.
 type LogByte = (String, usize);
 
 /// The log of one node.
@@ -73,11 +70,11 @@ struct DamagedLog<'a> {
 
 fn flip_bits(disk: &dyn Disk, labels: &[String], keys: &BTreeSet<String>) -> io::Result<()> {
     let mut logs = labels.iter().map(|label| find_values(disk, label, keys)).collect::<io::Result<Vec<_>>>()?;
-    for turn in (0..logs.len()).cycle().take(logs.len() * keys.len()) {
-        let last = logs[turn].kept.last().map(|(_, key)| *key);
+    for index in (0..logs.len()).cycle().take(logs.len() * keys.len()) {
+        let last = logs[index].kept.last().map(|(_, key)| *key);
         let copies = logs.iter().flat_map(|log| &log.kept).filter(|(_, key)| Some(*key) == last).count();
-        if let Some((place, _)) = logs[turn].kept.pop_if(|_| copies > 1) {
-            logs[turn].damage = place;
+        if let Some((byte, _)) = logs[index].kept.pop_if(|_| copies > 1) {
+            logs[index].damage = byte;
         }
     }
     for (name, offset) in logs.into_iter().map(|log| log.damage) {

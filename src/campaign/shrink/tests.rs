@@ -27,10 +27,10 @@ fn plan() -> SeedPlan {
 
 #[test]
 fn what_has_nothing_to_do_with_it_is_left_out() {
-    let play = fails(|plan| has_kill(plan) && writes(plan) >= 2 && plan.nodes >= 3);
+    let play = fails(|plan| has_kill(plan) && writes(plan) >= 2 && plan.config.nodes >= 3);
     let plan = plan();
     let small = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false);
-    assert_eq!((small.steps.len(), writes(&small), small.nodes), (3, 2, 3));
+    assert_eq!((small.steps.len(), writes(&small), small.config.nodes), (3, 2, 3));
     assert_eq!(play(&small).violation.unwrap().invariant(), "KV-1");
     let again = shrink(&plan, &play(&plan).violation.unwrap(), &play, &|| false);
     assert_eq!(small.steps, again.steps, "the same anywhere");
