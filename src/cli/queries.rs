@@ -1,4 +1,5 @@
-//! The query subcommands, such as `kvsim compare`. They are built from the prompt's grammar, so both take the same flags.
+//! The query subcommands, such as `kvsim compare`. They are built from the prompt's grammar, so both take the same
+//! flags.
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};

@@ -1,7 +1,7 @@
 //! Chapters: scripts of the prompt with a few marked comments, so that `kvsim run` plays them too.
 //!
-//! The guide describes the marks: [`demo`](crate::guide::demo), and [`lessons`](crate::guide::lessons) for questions and
-//! exercises.
+//! The guide describes the marks: [`demo`](crate::guide::demo), and [`lessons`](crate::guide::lessons) for questions
+//! and exercises.
 
 use super::ExerciseGoal;
 use crate::cluster::ClusterConfig;

@@ -1,4 +1,5 @@
-//! The demo and the text of the lessons: chapters that type real commands at a cluster, with a few sentences around them.
+//! The demo and the text of the lessons: chapters that type real commands at a cluster, with a few sentences around
+//! them.
 //!
 //! Each line behind `kvsim> ` is parsed and executed as at the prompt, on a cluster in memory, and its real answer is
 //! shown. So the same seed gives the same bytes on every machine. Every chapter has its own cluster and can be shown

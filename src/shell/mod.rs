@@ -1,9 +1,10 @@
 //! The prompt, scripts and pipes: reads lines, runs their commands and prints the answers.
 //!
-//! [`run`] opens a simulated cluster, runs lines until they end, and closes it. [`run_live`] does the same on nodes that
-//! are processes. A terminal gets a line editor with history. Other input is read line by line as it arrives, and its
-//! errors have line numbers. Answers go to standard output. Errors and notes go to standard error, except at a prompt
-//! in text format. Ctrl-C stops the running command and leaves the cluster sound: the prompt returns, a script ends.
+//! [`run`] opens a simulated cluster, runs lines until they end, and closes it. [`run_live`] does the same on nodes
+//! that are processes. A terminal gets a line editor with history. Other input is read line by line as it arrives, and
+//! its errors have line numbers. Answers go to standard output. Errors and notes go to standard error, except at a
+//! prompt in text format. Ctrl-C stops the running command and leaves the cluster sound: the prompt returns, a script
+//! ends.
 //!
 //! Everything that needs a session is here too: undo, saving, lessons and the page in the browser. The commands
 //! themselves are in [`command`](crate::command).

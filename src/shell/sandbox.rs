@@ -105,7 +105,8 @@ fn print(command: &str, response: &Response, options: &SessionOptions) -> Result
     Ok(SessionStatus::of(response.ok()))
 }
 
-/// Runs the prompt's `demo [N]` with the session's seed. In JSON its lines are the answer; in text it prints them itself.
+/// Runs the prompt's `demo [N]` with the session's seed. In JSON its lines are the answer; in text it prints them
+/// itself.
 pub fn demo_command(
     chapter: Option<u64>,
     cluster: &Cluster,

@@ -194,7 +194,8 @@ impl Session {
         Ok(Flow::Continue)
     }
 
-    /// Runs a command, or an input to the lesson. Returns the errors of the lesson and of the output; prints the others.
+    /// Runs a command, or an input to the lesson. Returns the errors of the lesson and of the output; prints the
+    /// others.
     fn run_statement(&mut self, statement: Statement, context: LineContext) -> Result<Flow, CommandError> {
         let text = statement.words.iter().map(as_typed).collect::<Vec<_>>().join(" ");
         match context.origin {

@@ -1,11 +1,12 @@
 //! Undo by replay: `back` and `goto`.
 //!
-//! A run follows from its seed, the files that it found and its commands. So kvsim reaches an earlier state by executing
-//! the commands before it again, on a new cluster. Commands that changed nothing are left out. A command that was stopped
-//! in the middle is stopped at the same place. After each command the event hash proves that the replay is exact.
+//! A run follows from its seed, the files that it found and its commands. So kvsim reaches an earlier state by
+//! executing the commands before it again, on a new cluster. Commands that changed nothing are left out. A command that
+//! was stopped in the middle is stopped at the same place. After each command the event hash proves that the replay is
+//! exact.
 //!
-//! On a data directory the replay is a [rewrite] that starts from a [`Snapshot`]. If it fails or is stopped, the session
-//! goes on with the old cluster and the old files.
+//! On a data directory the replay is a [rewrite] that starts from a [`Snapshot`]. If it fails or is stopped, the
+//! session goes on with the old cluster and the old files.
 //!
 //! A file that was loaded is read again, so it must not change. The commands stay in memory with their values until the
 //! session ends.

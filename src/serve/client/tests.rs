@@ -15,7 +15,8 @@ use crate::types::{Key, Level};
 /// What a node says to a request: `GET /kv/a?consistency=quorum` and its body. None where it breaks off.
 type Words = dyn Fn(&str, &[u8]) -> Option<(u16, String, String)> + Send;
 
-/// A node that says what it is told to, and keeps what it was asked. It is whoever is asked, unless its words name another.
+/// A node that says what it is told to, and keeps what it was asked. It is whoever is asked, unless its words name
+/// another.
 struct Fake {
     address: String,
     asked: Arc<Mutex<Vec<String>>>,

@@ -1,4 +1,5 @@
-//! The node's thread: it passes all waiting inputs to the [`Node`], commits once for all of them, and sends the outputs.
+//! The node's thread: it passes all waiting inputs to the [`Node`], commits once for all of them, and sends the
+//! outputs.
 //!
 //! Every request is answered: when its operation ends, at its deadline, or when the node stops. No output leaves before
 //! the commit that it depends on. The thread blocks only on the disk; meanwhile inputs wait in a bounded queue.

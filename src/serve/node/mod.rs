@@ -1,12 +1,12 @@
 //! `kvsim node`: one node of a cluster as a process of its own.
 //!
-//! It is the [`Node`](crate::node::Node) of the simulation, driven by the machine's clock, on real files. An acknowledged
-//! write survives `kill -9` under every sync policy. On a graceful stop the node informs the others, finishes its
-//! operations and syncs its log.
+//! It is the [`Node`](crate::node::Node) of the simulation, driven by the machine's clock, on real files. An
+//! acknowledged write survives `kill -9` under every sync policy. On a graceful stop the node informs the others,
+//! finishes its operations and syncs its log.
 //!
-//! One thread, the event loop, does all of the node's work, with one commit for everything that has arrived. Clients and
-//! other nodes reach it over HTTP. Its own messages go out over one persistent connection to each peer. They are frames
-//! of [`wire`](crate::wire), and may be lost.
+//! One thread, the event loop, does all of the node's work, with one commit for everything that has arrived. Clients
+//! and other nodes reach it over HTTP. Its own messages go out over one persistent connection to each peer. They are
+//! frames of [`wire`](crate::wire), and may be lost.
 //!
 //! # Caveats
 //! - Loopback only, without encryption or users: every program on this machine can use the cluster.

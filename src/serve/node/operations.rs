@@ -1,4 +1,5 @@
-//! Clients' requests for keys. Each becomes an operation of the [`Node`](crate::node::Node), and is answered at its end.
+//! Clients' requests for keys. Each becomes an operation of the [`Node`](crate::node::Node), and is answered at its
+//! end.
 
 use std::collections::BTreeMap;
 

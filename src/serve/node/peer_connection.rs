@@ -1,7 +1,7 @@
 //! A persistent connection to another node's HTTP server, over which batches of frames are posted one after the other.
 //!
-//! A batch goes out in one write, and its answer mostly comes in one read. `ureq` would need ten system calls: it writes
-//! the head apart from the body, which wakes the peer twice, sets its timeouts anew and probes the connection.
+//! A batch goes out in one write, and its answer mostly comes in one read. `ureq` would need ten system calls: it
+//! writes the head apart from the body, which wakes the peer twice, sets its timeouts anew and probes the connection.
 //!
 //! Only the status of an answer is read. After any other than 204 the next batch gets a new connection.
 
