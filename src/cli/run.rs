@@ -45,7 +45,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             }
         }
         CliCommand::Node(flags) => node::run(&shared.node(flags, print_line)).map(done)?,
-        CliCommand::Serve(flags) => redis::run(&shared.serve(&flags), &mut print_line).map(done)?,
+        CliCommand::Serve(flags) => redis::run(&shared.serve(flags), &mut print_line).map(done)?,
         CliCommand::Client(flags) => {
             let options = typed(flags.commands.clone());
             shell::run_live(flags, &options)?

@@ -141,26 +141,14 @@ impl SharedFlags {
         node::NodeSettings { flags, data_dir, copies: self.replicas, vnodes: self.vnodes, config: self.config(), print }
     }
 
-    pub(super) fn serve(&self, flags: &redis::ServeFlags) -> redis::ServeSettings {
-        let ClusterConfig { cache_entries, sync, levels, max_value, recover_prefix, timeout, seed, latency, .. } =
-            self.config();
+    pub(super) fn serve(&self, flags: redis::ServeFlags) -> redis::ServeSettings {
+        let config = ClusterConfig { nodes: self.nodes.map_or(SERVED_NODES, usize::from), ..self.config() };
         redis::ServeSettings {
-            is_fast: flags.fast,
-            redis: flags.redis,
-            http: flags.http,
-            max_clients: flags.max_clients as usize,
+            flags,
             data_dir: self.directory(None),
-            nodes: self.nodes.map_or(SERVED_NODES, usize::from),
             copies: self.replicas,
             vnodes: self.vnodes,
-            cache_entries,
-            sync,
-            levels,
-            max_value,
-            recover_prefix,
-            timeout,
-            seed,
-            latency,
+            config,
         }
     }
 

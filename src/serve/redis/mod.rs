@@ -55,10 +55,7 @@ use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::render::counted;
 use crate::embedded::KeyValueStore;
 use crate::error::Error;
-use crate::sim::latency::Latency;
 use crate::storage::directory::LockedDir;
-use crate::storage::log::SyncPolicy;
-use crate::types::{Levels, Time};
 
 /// The flags of `kvsim serve` itself.
 #[derive(clap::Args, Clone, Debug)]
@@ -99,38 +96,16 @@ fn loopback_address(text: &str) -> Result<SocketAddr, String> {
 /// The settings of `kvsim serve`.
 #[derive(Clone, Debug)]
 pub struct ServeSettings {
-    /// True for the embedded store, false for the simulated cluster paced by the wall clock.
-    pub is_fast: bool,
-    /// The address for Redis clients.
-    pub redis: SocketAddr,
-    /// The address for HTTP, if that is wanted.
-    pub http: Option<SocketAddr>,
-    /// The most Redis clients at once.
-    pub max_clients: usize,
+    /// Its addresses, its engine and its limit of clients.
+    pub flags: ServeFlags,
     /// The data directory; `None` keeps the data in memory.
     pub data_dir: Option<PathBuf>,
-    /// The number of nodes of a new cluster.
-    pub nodes: usize,
     /// The number of replicas of each key, if it was given.
     pub copies: Option<u8>,
     /// The number of virtual nodes of each node, if it was given.
     pub vnodes: Option<u16>,
-    /// The number of values in each node's cache.
-    pub cache_entries: usize,
-    /// The policy for syncing logs.
-    pub sync: SyncPolicy,
-    /// The consistency levels of reads and writes.
-    pub levels: Levels,
-    /// The largest value, in bytes.
-    pub max_value: usize,
-    /// Keeps the intact prefix of a damaged log instead of failing.
-    pub recover_prefix: bool,
-    /// The timeout of an operation in a simulated cluster.
-    pub timeout: Time,
-    /// The seed of a simulated cluster.
-    pub seed: u64,
-    /// The latency between the nodes of a simulated cluster.
-    pub latency: Latency,
+    /// The configuration of the cluster. The embedded store ignores the timeout, the seed and the latency.
+    pub config: ClusterConfig,
 }
 
 /// The reason why `kvsim serve` does not start, or stops.
@@ -157,25 +132,25 @@ pub enum ServeError {
 /// # Errors
 /// If an address is taken, the data directory cannot be opened or synced, or the event loop fails.
 pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), ServeError> {
-    let listener = RespListener::bind(settings.redis)?;
+    let ServeSettings { flags, config, .. } = settings;
+    let listener = RespListener::bind(flags.redis)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let bind =
         |address| runtime.block_on(TcpListener::bind(address)).map_err(|why| ServeError::Address { address, why });
-    let http = settings.http.map(bind).transpose()?;
+    let http = flags.http.map(bind).transpose()?;
     let http_url = http.as_ref().map(TcpListener::local_addr).transpose()?.map(|address| format!(", http://{address}"));
-    let (engine, nodes): (Box<dyn RedisEngine>, _) = if settings.is_fast {
+    let (engine, nodes): (Box<dyn RedisEngine>, _) = if flags.fast {
         let (store, handle) = (open_store(settings)?, listener.handle.clone());
         store.recovery_notes().iter().for_each(|note| print(note));
         let nodes = store.server_count();
-        (Box::new(FastEngine::new(store, settings.max_value, move || handle.wake())), nodes)
+        (Box::new(FastEngine::new(store, config.max_value, move || handle.wake())), nodes)
     } else {
         let cluster = open_cluster(settings, print)?;
         let nodes = cluster.members().len();
-        (Box::new(RealtimeEngine::new(cluster, MonotonicClock::start(), settings.max_value)), nodes)
+        (Box::new(RealtimeEngine::new(cluster, MonotonicClock::start(), config.max_value)), nodes)
     };
     let termination = runtime.block_on(async { Termination::catch() })?;
-    let (handle, limits) =
-        (listener.handle.clone(), HttpLimits { max_value: settings.max_value, ..Default::default() });
+    let (handle, limits) = (listener.handle.clone(), HttpLimits { max_value: config.max_value, ..Default::default() });
     thread::spawn(move || {
         match http {
             Some(http) => _ = runtime.block_on(HttpServer::new(handle.clone(), limits).serve(http, termination.wait())),
@@ -187,12 +162,13 @@ pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), 
     let place = settings.data_dir.as_ref().map_or_else(|| "memory".to_owned(), |path| path.display().to_string());
     let size = describe_size(nodes, engine.stats().copies);
     print(&format!("{size}, in {place}; redis://{}{}", listener.address, http_url.unwrap_or_default()));
-    let for_http = if settings.http.is_some() { HTTP_DESCRIPTORS } else { 0 };
-    let max_clients = raise_fd_limit(settings.max_clients + for_http).saturating_sub(for_http).max(1);
-    if max_clients < settings.max_clients {
+    let for_http = if flags.http.is_some() { HTTP_DESCRIPTORS } else { 0 };
+    let wanted = flags.max_clients as usize;
+    let max_clients = raise_fd_limit(wanted + for_http).saturating_sub(for_http).max(1);
+    if max_clients < wanted {
         print(&format!("note: the system has file descriptors for {max_clients} clients (see ulimit -n)"));
     }
-    print(&last_line(listener.serve(engine, max_clients, settings.max_value)?));
+    print(&last_line(listener.serve(engine, max_clients, config.max_value)?));
     Ok(())
 }
 
@@ -208,22 +184,7 @@ fn last_line(synced_logs: Option<usize>) -> String {
 }
 
 fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<Cluster, Error> {
-    let config = ClusterConfig {
-        copies: settings.copies.unwrap_or(COPIES),
-        vnodes: settings.vnodes.unwrap_or(VNODES),
-        nodes: settings.nodes,
-        cache_entries: settings.cache_entries,
-        sync: settings.sync,
-        levels: settings.levels,
-        timeout: settings.timeout,
-        seed: settings.seed,
-        max_value: settings.max_value,
-        segment_bytes: SEGMENT_BYTES,
-        table_shards: TABLE_SHARDS,
-        recover_prefix: settings.recover_prefix,
-        latency: settings.latency.clone(),
-        ..ClusterConfig::default()
-    };
+    let config = ClusterConfig { segment_bytes: SEGMENT_BYTES, table_shards: TABLE_SHARDS, ..settings.config.clone() };
     let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose()?;
     let ServeSettings { copies, vnodes, .. } = *settings;
     let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies, vnodes });
@@ -234,18 +195,19 @@ fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result
 
 /// Opens the embedded store, and adds the nodes if it is new.
 fn open_store(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
+    let config = &settings.config;
     let mut builder = KeyValueStore::builder()
-        .cache_entries(settings.cache_entries)
-        .sync(settings.sync)
-        .read_level(settings.levels.read)
-        .write_level(settings.levels.write)
-        .max_value(settings.max_value)
-        .recover_prefix(settings.recover_prefix);
+        .cache_entries(config.cache_entries)
+        .sync(config.sync)
+        .read_level(config.levels.read)
+        .write_level(config.levels.write)
+        .max_value(config.max_value)
+        .recover_prefix(config.recover_prefix);
     builder = settings.data_dir.iter().fold(builder, |builder, path| builder.directory(path));
     builder = settings.copies.iter().fold(builder, |builder, copies| builder.copies(*copies));
-    let store = builder.tokens(settings.vnodes.unwrap_or(VNODES)).build()?;
+    let store = builder.tokens(config.vnodes).build()?;
     if store.server_count() == 0 {
-        for number in 1..=settings.nodes {
+        for number in 1..=config.nodes {
             store.add_server(&format!("node{number}"))?;
         }
     }
@@ -277,8 +239,6 @@ fn raise_fd_limit(clients: usize) -> usize {
 const MAX_CLIENTS: i64 = 10_000;
 /// The file descriptors of HTTP clients: those that are served, and those that are turned away.
 const HTTP_DESCRIPTORS: usize = 320;
-const COPIES: u8 = 3;
-const VNODES: u16 = 128;
 /// The size of a simulated node's log segments. Garbage stays until its segment is merged, and in memory that costs memory.
 const SEGMENT_BYTES: u32 = 8 << 20;
 /// A page of keys costs as much as the shard that it is from, so shards are small.
