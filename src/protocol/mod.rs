@@ -31,3 +31,5 @@ pub mod message;
 pub mod operation;
 pub mod quorum;
 pub mod ring_change;
+#[cfg(test)]
+mod testing;

@@ -1,4 +1,4 @@
-//! The machine among others: ELECT-1 to 3 and MOVE-5 over many seeds, and each rule by itself.
+//! ELECT-1 to 3 and MOVE-5 over many seeds. The golden scripts show each rule by itself (`tests/scripts.rs`).
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use world::{CALM, FAIR, Weather, World};
 mod ballots;
 mod chaos;
 mod exhaustive;
+mod scripts;
 mod world;
 
 const SECOND: u64 = 1_000_000;
@@ -43,93 +44,6 @@ fn all_agree_on_one_leader_and_it_stays() {
         }
         assert_sound(&world, nodes);
     }
-}
-
-#[test]
-fn a_sole_voter_elects_itself_at_once() {
-    let mut world = World::new(1, 2, CALM);
-    assert!(world.run_until(10_000, |world| world.ready() == Some(NodeId(1))));
-    assert_eq!(world.election(2).leader(), None, "who does not vote is told by gossip");
-    world.gossip(NodeId(1), NodeId(2));
-    assert_eq!((world.election(2).leader(), world.election(2).term()), (Some(NodeId(1)), 1));
-    let ballot = world.election(2).hard_state();
-    assert_eq!((ballot.term, ballot.vote), (1, None), "it enters the term, and promises nobody a vote");
-}
-
-#[test]
-fn a_slow_disk_does_not_raise_the_term() {
-    let mut world = World::new(1, 1, Weather { longest_sync: 1, ..CALM });
-    world.weather.longest_sync = 20 * SECOND;
-    world.run_until(60 * SECOND, |world| world.ready().is_some());
-    assert_eq!(world.election(1).term(), 1);
-}
-
-#[test]
-fn without_voters_there_is_no_leader_and_nothing_to_wait_for() {
-    let mut random = || 0;
-    let empty = Arc::new(Topology::empty(3, 8));
-    let mut election =
-        Election::new(NodeId(1), Some(HardState::default()), empty, ElectionOptions::default(), Time(0), &mut random);
-    assert_eq!(election.wake_at(), Time::NEVER);
-    let mut out = ElectionOutbox::default();
-    election.on_time(Time(1 << 40), &mut random, &mut out);
-    assert!(out.messages.is_empty() && out.persist.is_none());
-    assert_eq!(election.leader(), None);
-}
-
-#[test]
-fn a_proposal_is_committed_everywhere_and_the_next_waits_for_it() {
-    let (mut world, leader) = settled(3, 5);
-    assert!(!world.propose(others(&world, leader)[0], 1, None), "who does not lead cannot");
-    assert!(world.propose(leader, 4, None));
-    assert!(!world.propose(leader, 5, None), "one at a time (MOVE-5)");
-    world.run(SECOND / 4);
-    for node in 1..=5 {
-        assert_eq!(world.election(node).committed().record().copies, 4);
-    }
-    assert!(world.propose(leader, 5, None));
-    assert_sound(&world, ());
-}
-
-#[test]
-fn a_proposal_must_follow_and_have_voters() {
-    let (mut world, leader) = settled(3, 7);
-    let node = world.nodes.get_mut(&leader).unwrap();
-    let election = node.election.as_mut().unwrap();
-    let record = election.committed().record().clone();
-    let tried = |epoch: u64, voters: &[u32]| {
-        let voters = voters.iter().copied().map(NodeId).collect();
-        let topology = Topology::new(TopologyRecord { epoch: Epoch(epoch), voters, ..record.clone() });
-        election.clone().propose(Time(0), Arc::new(topology), &mut ElectionOutbox::default())
-    };
-    assert_eq!(tried(1, &[1, 2, 3, 4, 5]), Err(NotReady::Epoch));
-    assert_eq!(tried(3, &[1, 2, 3, 4, 5]), Err(NotReady::Epoch));
-    assert_eq!(tried(2, &[]), Err(NotReady::Voters));
-    assert_eq!(tried(2, &[1, 2, 3, 4, 6]), Ok(()));
-    assert_eq!(tried(2, &[6, 7]), Ok(()));
-}
-
-/// The old majority and the new one are both needed, and a node that is voted out as leader lets go.
-#[test]
-fn voters_change_by_both_majorities() {
-    let (mut world, leader) = settled(5, 4);
-    assert_eq!(world.election(1).committed().record().voters.len(), 3);
-    let kept: Vec<_> = [1, 2, 3].map(NodeId).into_iter().filter(|voter| *voter != leader).collect();
-    let next = [&kept[..], &[NodeId(4)]].concat();
-    // Of the old voters only the leader can be reached: 4 cannot stand in for them.
-    for other in &kept {
-        world.cut_both(leader.0, other.0);
-    }
-    assert!(world.propose(leader, 4, Some(next.clone())));
-    world.run(SECOND / 4);
-    assert_eq!(world.election(leader.0).committed().epoch(), Epoch(1));
-    world.cut.clear();
-    world.run(SECOND / 4);
-    assert_eq!(world.election(leader.0).committed().record().voters, next);
-    assert!(!world.election(leader.0).is_leader(), "it votes no longer");
-    assert!(world.run_until(ELECTION_BOUND.0, |world| world.ready().is_some()));
-    assert!(next.contains(&world.ready().unwrap()));
-    assert_sound(&world, ());
 }
 
 #[test]
@@ -237,92 +151,4 @@ fn a_leader_that_dies_anywhere_in_a_proposal_leaves_it_whole() {
         }
     }
     assert_eq!(outcomes, BTreeSet::from([3, 5]), "both ends were met");
-}
-
-/// ELECT-2, message by message.
-#[test]
-fn stale_terms_change_nothing() {
-    let (mut world, leader) = settled(2, 3);
-    let stale = others(&world, leader)[0];
-    // A term ahead of whatever the seed elected.
-    world.crash(leader);
-    assert!(world.run_until(ELECTION_BOUND.0, |world| world.ready().is_some()));
-    let node = world.nodes.get_mut(&stale).unwrap();
-    let election = node.election.as_mut().unwrap();
-    let before = (election.hard_state().term, election.is_leader(), election.committed().epoch());
-    let accepted = election.hard_state().accepted.as_ref().map(AcceptedTopology::position);
-    let record = TopologyRecord { epoch: Epoch(9), ..election.committed().record().clone() };
-    let (term, newest) = (before.0 - 1, TopologyOrder { term: 99, epoch: Epoch(99) });
-    for message in [
-        ElectionMessage::PreVoteAnswer { term, prospective: term + 1, granted: true },
-        ElectionMessage::VoteRequest { term, newest },
-        ElectionMessage::VoteAnswer { term, granted: true },
-        ElectionMessage::Heartbeat { term, committed: Some(Epoch(9)) },
-        ElectionMessage::Propose { term, topology: Arc::new(Topology::new(record)), former: Vec::new() },
-        ElectionMessage::Progress { term, newest },
-    ] {
-        let mut out = ElectionOutbox::default();
-        election.on_message(world.now, leader, message.clone(), &mut || 0, &mut out);
-        assert!(out.persist.is_none() && out.events.is_empty(), "{message:?}");
-        let answers = out.messages.iter().map(|(_, answer)| answer);
-        assert!(
-            answers.clone().all(|answer| answer.term() == before.0
-                && !matches!(answer, ElectionMessage::VoteAnswer { granted: true, .. })),
-            "{message:?}: {:?}",
-            out.messages
-        );
-    }
-    assert_eq!((election.hard_state().term, election.is_leader(), election.committed().epoch()), before);
-    assert_eq!(election.hard_state().accepted.as_ref().map(AcceptedTopology::position), accepted);
-}
-
-/// `--force`: what an operator declares counts, and the next leader goes on from there.
-#[test]
-fn a_decree_wins_over_what_was_under_way() {
-    let (mut world, leader) = settled(4, 3);
-    let survivor = others(&world, leader)[0];
-    for other in others(&world, survivor) {
-        world.crash(other);
-    }
-    world.run(5 * SECOND);
-    assert!(world.leaders().is_empty());
-    let node = world.nodes.get_mut(&survivor).unwrap();
-    let election = node.election.as_mut().unwrap();
-    let mut record = election.committed().record().clone();
-    record.epoch = Epoch(2);
-    record.voters = vec![survivor];
-    let mut out = ElectionOutbox::default();
-    election.learn(world.now, Arc::new(Topology::new(record.clone())), &mut || 0, &mut out);
-    world.checker.committed.insert(Epoch(2), record);
-    assert!(world.run_until(SECOND, |world| world.ready() == Some(survivor)));
-    assert!(world.propose(survivor, 1, None));
-    world.run(SECOND / 10);
-    assert_eq!(world.election(survivor.0).committed().epoch(), Epoch(3));
-    assert_sound(&world, ());
-}
-
-#[test]
-fn a_voter_that_is_cut_off_names_no_leader() {
-    let (mut world, leader) = settled(1, 3);
-    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
-        world.cut_both(one, other);
-    }
-    assert!(world.run_until(SECOND, |world| world.leaders().is_empty()));
-    assert_eq!(world.election(leader.0).leader(), None, "it has stepped down");
-    world.run(SECOND);
-    assert_eq!([1, 2, 3].map(|node| world.election(node).leader()), [None; 3]);
-}
-
-#[test]
-fn a_vote_that_waits_for_the_disk_is_not_sent_in_a_later_term() {
-    let (mut election, mut out) = (World::new(1, 3, CALM).election(1).clone(), ElectionOutbox::default());
-    for (from, term) in [(2, 5), (3, 6)] {
-        let request = ElectionMessage::VoteRequest { term, newest: TopologyOrder { term: 4, epoch: Epoch(1) } };
-        election.on_message(Time(0), NodeId(from), request, &mut || 0, &mut out);
-    }
-    election.on_durable(Time(0), out.persist.take().unwrap().0, &mut out);
-    assert!(
-        matches!(out.messages[..], [(NodeId(3), ElectionMessage::VoteAnswer { term: 6, granted: true })]),
-        "{out:?}"
-    );
 }

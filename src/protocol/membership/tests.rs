@@ -1,3 +1,4 @@
+mod scripts;
 mod world;
 
 use self::world::{Dice, MS, SECOND, World};
@@ -208,21 +209,6 @@ fn a_node_with_an_old_or_empty_disk_rises_above_every_rumour() {
 }
 
 #[test]
-fn a_node_says_nothing_before_its_incarnation_is_durable() {
-    let mut membership =
-        Membership::new(NodeId(1), "a".into(), 4, [(NodeId(2), None)], MembershipOptions::default(), Time(0));
-    let (mut rng, mut out) = (Dice(1), MembershipOutbox::default());
-    for round in 0..20 {
-        membership.on_time(Time(round * 100 * MS), &mut || rng.next(), &mut out);
-    }
-    assert_eq!((out.messages.len(), out.persist_incarnation), (0, Some(5)));
-    membership.on_incarnation_durable(5);
-    membership.on_time(Time(2_100 * MS), &mut || rng.next(), &mut out);
-    assert_eq!(membership.incarnation(), 5);
-    assert!(!out.messages.is_empty());
-}
-
-#[test]
 fn who_left_is_told_from_the_dead_and_forgotten_in_time() {
     let mut world = World::settled(9, 5);
     world.call(3, |membership, now, rng, out| membership.leave(now, &mut || rng.next(), out));
@@ -328,23 +314,6 @@ fn the_end_of_a_partition_kills_nobody_who_was_heard_all_the_time() {
     }
 }
 
-#[test]
-fn a_rumour_of_death_is_believed_of_a_life_that_is_silent_or_was_never_heard() {
-    let believed = |state, incarnation, silence| {
-        let (node, known) =
-            (NodeId(1), MemberRecord { incarnation: 1, state: MemberState::Up, ..MemberRecord::default() });
-        let mut member = RemoteMember::new(node, Time(0));
-        member.record = known;
-        let update = MemberUpdate { node, record: MemberRecord { state, incarnation, ..known }, first_hand: true };
-        member.merge(&update, Time(silence), &MembershipOptions::default());
-        member.state()
-    };
-    assert_eq!(believed(MemberState::Down, 1, 0), MemberState::Suspect);
-    assert_eq!(believed(MemberState::Down, 1, 2 * SECOND), MemberState::Down);
-    assert_eq!(believed(MemberState::Down, 2, 0), MemberState::Down);
-    assert_eq!(believed(MemberState::Left, 1, 0), MemberState::Left);
-}
-
 /// Every fault at once; in the end all is well. The promises of every moment are checked by the world.
 #[test]
 fn views_agree_after_any_faults() {
@@ -387,37 +356,4 @@ fn equal_seeds_give_equal_histories() {
         (world.delivered, format!("{:?}", world.all_events().collect::<Vec<_>>()))
     };
     assert_eq!(history(), history());
-}
-
-#[test]
-fn a_removed_node_gets_no_gossip() {
-    let world = World::settled(1, 2);
-    let (mut membership, mut out) = (world.hosts[&1].membership.clone(), MembershipOutbox::default());
-    membership.remove(NodeId(2), Time(world.now), &mut out);
-    membership.on_time(membership.wake_at(), &mut || 0, &mut out);
-    assert_eq!(out.messages, []);
-}
-
-#[test]
-fn a_suspect_begins_to_refute_without_waiting_for_its_next_round() {
-    let world = World::settled(1, 2);
-    let (mut suspect, mut out) = (world.hosts[&1].membership.clone(), MembershipOutbox::default());
-    let record = MemberRecord { state: MemberState::Suspect, ..suspect.own };
-    let update = MemberUpdate { node: NodeId(1), record, first_hand: true };
-    let gossip = world.hosts[&2].membership.message(GossipKind::Digest).encode(&[update]);
-    suspect.on_gossip(Time(world.now), NodeId(2), &gossip, &mut out);
-    assert_eq!(out.persist_incarnation, Some(2));
-}
-
-#[test]
-fn without_news_a_round_is_one_digest_and_an_empty_answer() {
-    let mut world = World::settled(1, 2);
-    world.run(SECOND);
-    let [mut one, mut other] = [1, 2].map(|node| world.hosts[&node].membership.clone());
-    let (now, mut out, mut updates) = (one.wake_at(), MembershipOutbox::default(), Vec::new());
-    one.on_time(now, &mut || 0, &mut out);
-    assert_eq!(out.messages.len(), 1);
-    other.on_gossip(now, NodeId(1), &out.messages.remove(0).1, &mut out);
-    Gossip::decode(NodeId(2), &out.messages[0].1, &mut updates).unwrap();
-    assert_eq!(updates, []);
 }

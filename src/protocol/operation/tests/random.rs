@@ -1,6 +1,6 @@
 use proptest::prelude::*;
 
-use super::world::{Dice, Faults, World, some_rings};
+use super::world::{Choices, Faults, World, some_rings};
 use crate::types::Level;
 use crate::types::rng::Rng;
 
@@ -28,7 +28,7 @@ proptest! {
     /// KV-2 to KV-6, KV-11 and MOVE-1, whatever the network, the disks, the clocks and the ring do.
     #[test]
     fn promises_hold_under_every_fault(choices in choices(900), rings in 0..8u8, (reads, writes) in levels()) {
-        World::new(Dice::new(choices), Faults::All, some_rings(rings), reads, writes).run();
+        World::new(Choices::new(choices), Faults::All, some_rings(rings), reads, writes).run();
     }
 }
 
@@ -38,7 +38,7 @@ proptest! {
     /// KV-12: ring changes, stale coordinators and reordering alone fail nothing, and nobody has to wait for time.
     #[test]
     fn without_loss_nothing_fails(choices in choices(600), rings in 0..8u8, (reads, writes) in levels()) {
-        World::new(Dice::new(choices), Faults::None, some_rings(rings), reads, writes).run();
+        World::new(Choices::new(choices), Faults::None, some_rings(rings), reads, writes).run();
     }
 
     #[test]
@@ -47,7 +47,7 @@ proptest! {
         rings in 0..8u8,
         (reads, writes) in levels(),
     ) {
-        World::new(Dice::new(choices), Faults::All, some_rings(rings), reads, writes).run_inline();
+        World::new(Choices::new(choices), Faults::All, some_rings(rings), reads, writes).run_inline();
     }
 }
 
@@ -58,7 +58,7 @@ fn worlds_meet_every_outcome() {
     let mut rng = Rng::from_seed(1);
     for world in 0..250 {
         let choices = (0..600).map(|_| rng.next_u64() as u16);
-        let rng = Dice::new(choices.collect());
+        let rng = Choices::new(choices.collect());
         let mut world = World::new(rng, Faults::All, some_rings(world % 8), Level::Quorum, Level::Quorum);
         world.run();
         world.met.into_iter().for_each(|(what, times)| *met.entry(what).or_default() += times);
@@ -72,7 +72,7 @@ fn worlds_meet_every_outcome() {
         "repaired",
         "replan",
         "hint",
-        "restamp",
+        "new version",
         "stage",
         "stored",
     ];

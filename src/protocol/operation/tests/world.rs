@@ -14,6 +14,7 @@ mod clients;
 mod leader;
 mod replicas;
 
+const START: Time = Time(1_000_000);
 const STAGES: u64 = 5;
 const FENCING: u64 = 1;
 const COPYING: u64 = 2;
@@ -32,13 +33,13 @@ pub(super) enum Faults {
 }
 
 /// Numbers to choose by.
-pub(super) struct Dice {
+pub(super) struct Choices {
     choices: std::vec::IntoIter<u16>,
 }
 
-impl Dice {
-    pub(super) fn new(choices: Vec<u16>) -> Dice {
-        Dice { choices: choices.into_iter() }
+impl Choices {
+    pub(super) fn new(choices: Vec<u16>) -> Choices {
+        Choices { choices: choices.into_iter() }
     }
 
     /// A number below `sides`; 0 when the numbers are used up.
@@ -118,7 +119,7 @@ struct Running {
 }
 
 pub(super) struct World {
-    rng: Dice,
+    rng: Choices,
     faults: Faults,
     rings: Vec<Vec<u32>>,
     reads: Level,
@@ -129,7 +130,7 @@ pub(super) struct World {
     network: Vec<Message>,
     running: Vec<Running>,
     /// The newest version a client was told of: by a put's answer, or a get's.
-    told: Option<Version>,
+    reported: Option<Version>,
     /// The newest tombstone that was collected: who finds nothing has found it.
     collected: Option<Version>,
     /// Every version a replica has ever taken, and those no replica may ever take (KV-6).
@@ -142,7 +143,7 @@ pub(super) struct World {
 
 impl World {
     /// `rings` are the replica sets of the key, each the outcome of one ring change.
-    pub(super) fn new(rng: Dice, faults: Faults, rings: Vec<Vec<u32>>, reads: Level, writes: Level) -> World {
+    pub(super) fn new(rng: Choices, faults: Faults, rings: Vec<Vec<u32>>, reads: Level, writes: Level) -> World {
         let everyone: BTreeSet<u32> = rings.iter().flatten().copied().collect();
         let fresh = || Node { epoch: STAGES, entry: None, floor: Version::ZERO, mode: Mode::Up, discarded: None };
         World {
@@ -156,7 +157,7 @@ impl World {
             now: START,
             network: Vec::new(),
             running: Vec::new(),
-            told: None,
+            reported: None,
             collected: None,
             applied: BTreeSet::new(),
             forbidden: BTreeSet::new(),
@@ -275,7 +276,7 @@ impl World {
         }
         let (plan, repair) = (self.read_plan(self.published), self.write_plan(self.published));
         let machine = Operation::get(plan, repair, key(), NodeList::NONE, self.now, self.now.plus(TIMEOUT));
-        self.start(machine, false, repair, self.told);
+        self.start(machine, false, repair, self.reported);
         self.deliver_all();
         let last = self.running.last().unwrap();
         let found = matches!(last.outcome, Some(Outcome::Found { .. })) && last.drained;
@@ -349,7 +350,7 @@ impl Operation {
     }
 }
 
-fn tell_answer(answer: &Result<Reply, Refusal>) -> String {
+fn describe_answer(answer: &Result<Reply, Refusal>) -> String {
     match answer {
         Ok(Reply::Value { entry, .. }) => format!("value {:?}", entry.as_ref().map(|entry| entry.version.to_string())),
         Ok(Reply::Version { version, .. }) => format!("version {:?}", version.map(|version| version.to_string())),

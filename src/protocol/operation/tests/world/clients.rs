@@ -26,7 +26,7 @@ impl World {
         if self.rng.roll(2) == 1 {
             machine.repair_in_background();
         }
-        self.start(machine, false, repair, self.told);
+        self.start(machine, false, repair, self.reported);
     }
 
     /// Whom a coordinator believes dead, right or wrong. Where nothing is to fail it is never wrong.
@@ -62,7 +62,7 @@ impl World {
     pub(super) fn pump(&mut self, index: usize) {
         for _ in 0..1_000 {
             let step = self.running[index].machine.poll();
-            self.story.push(format!("#{index}: {}", tell(&step)));
+            self.story.push(format!("#{index}: {}", describe(&step)));
             match step {
                 Step::Send { to, request } => {
                     let body = Body::Request(request.clone());
@@ -77,7 +77,7 @@ impl World {
                     self.replan(index, epoch);
                 }
                 Step::NewVersion { above } => {
-                    self.restamp(index, above);
+                    self.set_version(index, above);
                 }
                 Step::Hint { target } => {
                     let is_new = self.running[index].hinted.insert(target);
@@ -118,8 +118,8 @@ impl World {
     }
 
     /// The old version must not be seen any more: the put would have happened twice.
-    pub(super) fn restamp(&mut self, index: usize, above: Version) {
-        self.count("restamp");
+    pub(super) fn set_version(&mut self, index: usize, above: Version) {
+        self.count("new version");
         let old = self.running[index].machine.version_of_put();
         self.forbid(index, old);
         self.running[index].round += 1;
@@ -146,13 +146,13 @@ impl World {
         }
         match &outcome {
             Outcome::Stored { version, .. } => {
-                self.told = self.told.max(Some(*version));
+                self.reported = self.reported.max(Some(*version));
                 self.count("stored");
             }
             Outcome::Found { entry, repaired, .. } => {
                 let found = entry.as_ref().map(|entry| entry.version).max(self.collected.filter(|_| entry.is_none()));
                 if self.reads == Level::Quorum {
-                    self.told = self.told.max(found);
+                    self.reported = self.reported.max(found);
                 }
                 self.count(if repaired.is_empty() { "found" } else { "repaired" });
             }

@@ -38,7 +38,7 @@ impl World {
         let answer = match body {
             Body::Answer(_) if round < self.running[operation].round => return,
             Body::Answer(answer) => {
-                self.story.push(format!("#{operation} <- {node}: {}", tell_answer(&answer)));
+                self.story.push(format!("#{operation} <- {node}: {}", describe_answer(&answer)));
                 self.running[operation].machine.on_reply(NodeId(node), answer);
                 return self.pump(operation);
             }
@@ -53,7 +53,7 @@ impl World {
         if let (Ok(Reply::Stored { .. }), true) = (&answer, current && self.running[operation].is_put) {
             self.running[operation].acknowledged.insert(NodeId(node));
         }
-        self.story.push(format!("{node} says to #{operation}: {}", tell_answer(&answer)));
+        self.story.push(format!("{node} says to #{operation}: {}", describe_answer(&answer)));
         self.network.push(Message { operation, round, node, body: Body::Answer(answer) });
     }
 

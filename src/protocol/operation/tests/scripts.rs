@@ -1,0 +1,246 @@
+//! Runs the golden scripts in `../scripts/`: see [`crate::protocol::testing`].
+//!
+//! The script plays the replicas and the clock. After each command the operation is polled until it waits, unless the
+//! command has the tag `[no_poll]`. Every operation starts at time 0 with a deadline of one second. In the output, `v10`
+//! is a version, `e1` an epoch, and bare numbers are nodes.
+
+use std::str::FromStr;
+
+use goldenscript::Context;
+
+use super::*;
+use crate::protocol::testing::{Scripted, millis, scripts};
+
+scripts!(
+    Driver,
+    "operation",
+    [
+        get_below_floor,
+        get_fetch_value,
+        get_new_epoch,
+        get_quorum,
+        get_refused,
+        get_timeout,
+        get_two_rings,
+        put_below_floor,
+        put_cleared,
+        put_failed,
+        put_hints,
+        put_indeterminate,
+        put_new_epoch,
+        put_quorum,
+        put_timeout,
+        put_two_rings,
+        read_repair,
+        read_repair_background,
+        read_repair_late_replies,
+        read_repair_two_rings,
+        replica_behind
+    ]
+);
+
+const DEADLINE: Time = Time::SECOND;
+
+#[derive(goldenscript::Command)]
+enum Command {
+    /// Starts a put of v10: `put "2 of 1,2,3"`. A second set is that of the new owners during a ring change. `dead`
+    /// lists the replicas that are believed dead.
+    Put {
+        current: ReplicaSet,
+        next: Option<ReplicaSet>,
+        #[arg(key)]
+        epoch: Option<u64>,
+        #[arg(key, optional)]
+        dead: Nodes,
+    },
+    /// Starts a get, with the arguments of `put`. Repairs go to the sets that are read, unless `write` or `write_next`
+    /// replace them. `blocking=false` is a level below a majority.
+    Get {
+        current: ReplicaSet,
+        next: Option<ReplicaSet>,
+        #[arg(key)]
+        epoch: Option<u64>,
+        #[arg(key, optional)]
+        dead: Nodes,
+        #[arg(key)]
+        write: Option<ReplicaSet>,
+        #[arg(key)]
+        write_next: Option<ReplicaSet>,
+        #[arg(key)]
+        blocking: Option<bool>,
+        #[arg(key, optional)]
+        background: bool,
+    },
+    /// Delivers the answer of a replica: `reply 2 version 10`. [`answer`] lists the kinds. `key` names another key than
+    /// that of the operation.
+    Reply {
+        from: u32,
+        kind: String,
+        number: Option<u64>,
+        #[arg(key, optional)]
+        floor: u64,
+        #[arg(key = "key")]
+        other_key: Option<String>,
+    },
+    /// Gives the operation a new plan. A put takes `version`, if the new topology clears its old one.
+    Replan {
+        current: ReplicaSet,
+        next: Option<ReplicaSet>,
+        #[arg(key)]
+        epoch: u64,
+        #[arg(key)]
+        write_next: Option<ReplicaSet>,
+        #[arg(key)]
+        version: Option<u64>,
+    },
+    /// Gives a put a new version.
+    SetVersion(u64),
+    /// Advances the clock to the time for which the operation waits, or to the given microsecond.
+    Wake(Option<u64>),
+    /// Advances the clock to the deadline.
+    Deadline,
+    /// Only polls.
+    Poll,
+    /// Polls exactly once.
+    Step,
+}
+
+#[derive(Default)]
+struct Driver(Option<Operation>);
+
+impl Scripted for Driver {
+    type Command = Command;
+
+    fn run(&mut self, command: Command, context: &Context) -> Vec<String> {
+        if let Command::Step = command {
+            return vec![describe(&self.operation().poll())];
+        }
+        self.apply(command);
+        if context.tags.contains("no_poll") { vec!["(not polled)".to_owned()] } else { vec![self.poll()] }
+    }
+}
+
+impl Driver {
+    fn operation(&mut self) -> &mut Operation {
+        self.0.as_mut().expect("a script starts with `put` or `get`")
+    }
+
+    fn apply(&mut self, command: Command) {
+        let set = |set: Option<ReplicaSet>| set.map(|set| set.0);
+        match command {
+            Command::Put { current, next, epoch, dead } => {
+                let plan = write_plan(epoch.unwrap_or(1), current.0, set(next));
+                self.0 = Some(Operation::put(plan, key(), entry(10), dead.list(), Time(0), DEADLINE));
+            }
+            Command::Get { current, next, epoch, dead, write, write_next, blocking, background } => {
+                let plan = read_plan(epoch.unwrap_or(1), current.0, set(next), blocking.unwrap_or(true));
+                let repair = write_plan(plan.epoch.0, write.unwrap_or(current).0, set(write_next.or(next)));
+                self.0 = Some(Operation::get(plan, repair, key(), dead.list(), Time(0), DEADLINE));
+                if background {
+                    self.operation().repair_in_background();
+                }
+            }
+            Command::Reply { from, kind, number, floor, other_key } => {
+                let key = other_key.map_or(key(), |other| Key::new(other.as_bytes()).unwrap());
+                self.operation().on_reply(NodeId(from), answer(&kind, number, version(floor), &key));
+            }
+            Command::Replan { current, next, epoch, write_next, version: above } => {
+                let plan = write_plan(epoch, current.0, set(write_next.or(next)));
+                match (self.operation(), above) {
+                    (get @ Operation::Get(_), _) => get.replan_get(read_plan(epoch, current.0, set(next), true), plan),
+                    (put, Some(above)) => put.replan_put_above(plan, version(above)),
+                    (put, None) => put.replan_put(plan),
+                }
+            }
+            Command::SetVersion(time) => self.operation().set_version(version(time)),
+            Command::Wake(at) => {
+                let at = at.map_or(self.operation().wake_at(), Time);
+                self.operation().on_time(at);
+            }
+            Command::Deadline => self.operation().on_time(DEADLINE),
+            Command::Poll | Command::Step => {}
+        }
+    }
+
+    /// Polls until the operation waits or is over. Joins equal requests to several replicas.
+    fn poll(&mut self) -> String {
+        let mut steps: Vec<String> = Vec::new();
+        for _ in 0..100 {
+            let text = match self.operation().poll() {
+                Step::Wait => return steps.into_iter().chain([self.waiting()]).collect::<Vec<_>>().join("; "),
+                Step::Drained => return steps.into_iter().chain(["drained".to_owned()]).collect::<Vec<_>>().join("; "),
+                step => describe(&step),
+            };
+            match (steps.last_mut(), text.split_once(" to ")) {
+                (Some(last), Some((request, to))) if last.starts_with(&format!("{request} to ")) => {
+                    *last += &format!(",{to}");
+                }
+                _ => steps.push(text),
+            }
+        }
+        panic!("the operation never waits: {steps:?}");
+    }
+
+    fn waiting(&mut self) -> String {
+        format!("wait until {}", millis(self.operation().wake_at()))
+    }
+}
+
+/// Returns the answer for `reply NODE KIND [NUMBER]`.
+fn answer(kind: &str, number: Option<u64>, floor: Version, key: &Key) -> Result<Reply, Refusal> {
+    let (token, floor) = (key.token(), if floor.time == Time(0) { Version::ZERO } else { floor });
+    match (kind, number) {
+        // The number is a newer version that the replica has.
+        ("stored", newer) => Ok(Reply::Stored { token, newer: newer.map(version) }),
+        ("value", Some(time)) => Ok(Reply::Value { token, entry: Some(entry(time)), floor }),
+        ("tombstone", Some(time)) => {
+            Ok(Reply::Value { token, entry: Some(Entry { value: None, ..entry(time) }), floor })
+        }
+        ("no_value", None) => Ok(Reply::Value { token, entry: None, floor }),
+        ("version", Some(time)) => Ok(Reply::Version { token, version: Some(version(time)), floor }),
+        ("no_version", None) => Ok(Reply::Version { token, version: None, floor }),
+        ("done", None) => Ok(Reply::Done),
+        // The number is the replica's epoch.
+        ("fenced", Some(epoch)) => fenced(epoch),
+        ("stale", Some(epoch)) => stale(epoch),
+        ("behind", Some(epoch)) => behind(epoch),
+        ("below_floor", Some(time)) => Err(Refusal::BelowFloor { floor: version(time) }),
+        ("future", None) => Err(Refusal::FutureVersion { ahead_us: 700_000 }),
+        ("not_replica", None) => Err(Refusal::NotReplica),
+        ("recovering", None) => Err(Refusal::Recovering),
+        ("read_only", None) => Err(Refusal::ReadOnly),
+        ("stopped", None) => Err(Refusal::Stopped),
+        _ => panic!("no such reply: {kind} {number:?}"),
+    }
+}
+
+/// Nodes, written as `1,2,3`.
+#[derive(Default)]
+struct Nodes(Vec<u32>);
+
+impl Nodes {
+    fn list(&self) -> NodeList {
+        self.0.iter().copied().map(NodeId).collect()
+    }
+}
+
+impl FromStr for Nodes {
+    type Err = std::num::ParseIntError;
+
+    fn from_str(text: &str) -> Result<Nodes, Self::Err> {
+        text.split(',').map(str::parse).collect::<Result<_, _>>().map(Nodes)
+    }
+}
+
+/// A quorum size and its replicas, written as `2 of 1,2,3`.
+#[derive(Clone, Copy)]
+struct ReplicaSet(Need);
+
+impl FromStr for ReplicaSet {
+    type Err = Box<dyn std::error::Error>;
+
+    fn from_str(text: &str) -> Result<ReplicaSet, Self::Err> {
+        let (quorum, nodes) = text.split_once(" of ").ok_or("expected a set such as `2 of 1,2,3`")?;
+        Ok(ReplicaSet(need(&nodes.parse::<Nodes>()?.0, quorum.parse()?)))
+    }
+}
