@@ -8,6 +8,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use kvsim::types::rng::Rng;
+
 use crate::cli::{self, json, kvsim, objects, parsed, run, text};
 
 fn temporary() -> tempfile::TempDir {
@@ -190,12 +192,8 @@ fn a_reader_that_goes_away_ends_it_quietly() {
 
 #[test]
 fn no_panic_on_arbitrary_bytes() {
-    let mut bytes = Vec::new();
-    let mut state = 1_u64;
-    for _ in 0..200_000 {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        bytes.push((state >> 33) as u8);
-    }
+    let mut rng = Rng::from_seed(1);
+    let bytes: Vec<u8> = (0..200_000).map(|_| rng.next_u64() as u8).collect();
     let output = kvsim(&std::env::temp_dir()).args(["run", "-"]).write_stdin(bytes).output().expect("the program");
     assert_eq!(output.status.code(), Some(1));
     assert!(!text(&output.stderr).contains("panicked"));

@@ -13,6 +13,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use kvsim::types::rng::Rng;
+
 use crate::cli::{kvsim, parsed, text};
 
 /// Every so many lines a value is large, so that a kill meets an append under way: the system finishes a small write.
@@ -76,14 +78,11 @@ fn kill_9_during_a_load_loses_nothing_acknowledged() {
     let mut expected: BTreeMap<&str, Vec<String>> =
         cities.iter().map(|(key, value)| (*key, vec![short(value)])).collect();
     let mut torn = 0;
-    let mut random = 88_172_645_463_325_252_u64;
+    let mut rng = Rng::from_seed(1);
     for kill in 0..KILLS {
         let values: Vec<(&str, String)> = (0..).zip(&cities).map(|(at, city)| new_value(kill, at, city)).collect();
         write_lines(&folder.path().join("next.tsv"), values.iter().cloned());
-        random ^= random << 13;
-        random ^= random >> 7;
-        random ^= random << 17;
-        let acknowledged = load_and_kill(folder.path(), (random % 10) as usize, (random >> 8) % 3_000_000);
+        let acknowledged = load_and_kill(folder.path(), rng.below(10) as usize, rng.below(3_000_000));
         for (at, (key, value)) in values.iter().enumerate() {
             let possible = expected.get_mut(key).expect("a city");
             if at < acknowledged {

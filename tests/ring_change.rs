@@ -14,6 +14,7 @@ use kvsim::storage::disk::{Disk, MemoryDisk};
 use kvsim::storage::log::{LogOptions, SyncPolicy};
 use kvsim::storage::store::StoreOptions;
 use kvsim::topology::{Stage, Topology};
+use kvsim::types::rng::Rng;
 use kvsim::types::{Entry, Key, Level, NodeId, Time, TokenRange, Version};
 
 /// Replicas, the leader's topology, and a network that misbehaves by a seed.
@@ -25,7 +26,7 @@ struct World {
     /// The node goes down when it gets such a request.
     dies_at: Option<(NodeId, RequestFilter)>,
     now: Time,
-    random: u64,
+    rng: Rng,
     /// Of a hundred messages: how many are lost, and how many arrive twice.
     lost: u64,
     twice: u64,
@@ -43,7 +44,7 @@ impl World {
             down: BTreeSet::new(),
             dies_at: None,
             now: Time(1_000),
-            random: 7,
+            rng: Rng::from_seed(7),
             lost: 0,
             twice: 0,
         }
@@ -58,8 +59,7 @@ impl World {
     }
 
     fn chance(&mut self, of_a_hundred: u64) -> bool {
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) % 100 < of_a_hundred
+        self.rng.below(100) < of_a_hundred
     }
 
     fn open(&mut self, node: NodeId, topology: Arc<Topology>) {
@@ -123,8 +123,7 @@ impl World {
                     change.on_time(self.now);
                 }
                 ChangeStep::Wait => {
-                    self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                    let (to, id, request) = flights.swap_remove((self.random >> 33) as usize % flights.len());
+                    let (to, id, request) = flights.swap_remove(self.rng.below(flights.len() as u64) as usize);
                     if self.dies_at.is_some_and(|(node, is_fatal)| node == to && is_fatal(&request)) {
                         self.down.insert(to);
                     }
@@ -256,7 +255,7 @@ fn growing_and_shrinking_moves_exactly_the_minimum() {
 fn lost_repeated_and_reordered_messages_change_nothing() {
     for seed in 0..20 {
         let mut world = World::with_nodes(3, 3);
-        (world.random, world.lost, world.twice) = (seed, 20, 20);
+        (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
         world.write(0..700, 1);
         world.grow();
         world.take_back();
@@ -585,7 +584,7 @@ fn repair_makes_owners_equal_and_what_was_deleted_does_not_come_back() {
                 world.ask(*node, &key, deleted.clone(), Origin::Client).unwrap();
             }
         }
-        (world.random, world.lost, world.twice) = (seed, 20, 20);
+        (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
         let ChangeOutcome::Complete(moved) = world.change(Change::Repair) else { panic!("seed {seed}") };
         (world.lost, world.twice) = (0, 0);
         // Who did not answer in time has not raised its floor: the next pass has it do so.
@@ -625,7 +624,7 @@ fn a_disk_from_the_past_gives_up_what_was_deleted_since() {
         for n in (0..30).filter(|n| *n != 20) {
             world.ask(NodeId(2), &key(n), entry(1), Origin::ReadRepair).unwrap();
         }
-        world.random = seed;
+        world.rng = Rng::from_seed(seed);
         // Who does not answer in time takes no part in that pass.
         let lost = if seed == 0 { 0 } else { 20 };
         let passes = [lost, lost, 0].map(|lost| {

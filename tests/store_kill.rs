@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use std::{env, fs};
 
 use kvsim::KeyValueStore;
+use kvsim::types::rng::Rng;
 
 const KILLS: u64 = 20;
 /// Where the child finds its directory and the number of its load.
@@ -23,9 +24,9 @@ fn a_killed_process_loses_nothing_it_was_told_is_stored() {
     let cities = cities();
     // Of each key the last load whose write was acknowledged.
     let mut acknowledged = BTreeMap::<&str, u64>::new();
-    let mut random = Random(20);
+    let mut rng = Rng::from_seed(20);
     for round in 1..=KILLS {
-        let moment = random.below(cities.len() as u64 * 9 / 10) as usize;
+        let moment = rng.below(cities.len() as u64 * 9 / 10) as usize;
         let count = load_and_kill(directory.path(), round, moment);
         for (key, _) in cities.iter().take(count) {
             acknowledged.insert(key, round);
@@ -116,17 +117,4 @@ fn cities() -> Vec<(String, String)> {
         .filter_map(|line| line.split_once('\t'))
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .collect()
-}
-
-/// SplitMix64 (Steele, Lea and Flood 2014).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ z >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ z >> 31) % limit
-    }
 }

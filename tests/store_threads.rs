@@ -12,6 +12,7 @@ use std::thread;
 
 use kvsim::KeyValueStore;
 use kvsim::sim::checkers::history::{self, HistoryAction, Observation};
+use kvsim::types::rng::Rng;
 
 const THREADS: u64 = 16;
 /// Keys that all threads read and write; their histories are checked.
@@ -302,7 +303,7 @@ fn observe(ticks: &AtomicU64, key: u64, call: impl FnOnce() -> HistoryAction) ->
 struct Worker<'a> {
     run: &'a Run<'a>,
     me: u64,
-    random: u64,
+    rng: Rng,
     written: u64,
     /// What the keys of this thread alone hold.
     own: BTreeMap<u64, u64>,
@@ -311,7 +312,7 @@ struct Worker<'a> {
 
 impl<'a> Worker<'a> {
     fn new(run: &'a Run<'a>, me: u64) -> Worker<'a> {
-        Worker { run, me, random: me + 1, written: 0, own: BTreeMap::new(), seen: Vec::new() }
+        Worker { run, me, rng: Rng::from_seed(me), written: 0, own: BTreeMap::new(), seen: Vec::new() }
     }
 
     /// Calls until the threads together have made `operations` calls and the ring has changed.
@@ -331,7 +332,7 @@ impl<'a> Worker<'a> {
     }
 
     fn call(&mut self) {
-        let (what, key) = (self.random() % 100, self.random());
+        let (what, key) = (self.rng.below(100), self.rng.next_u64());
         match what {
             0..45 => self.read_contended(key % CONTENDED),
             45..80 => self.write_contended(key % CONTENDED),
@@ -380,15 +381,6 @@ impl<'a> Worker<'a> {
     fn unique(&mut self) -> u64 {
         self.written += 1;
         self.me << 40 | self.written
-    }
-
-    /// SplitMix64 (Steele, Lea and Flood 2014).
-    fn random(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ z >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ z >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ z >> 31
     }
 }
 

@@ -5,22 +5,11 @@ use std::collections::BTreeMap;
 
 use kvsim::cluster::{DiskFault, HealScope, RequestOptions, RingChangeReport};
 use kvsim::error::Error;
+use kvsim::types::rng::Rng;
 use kvsim::types::{Level, Time};
 
 use super::workload::assert_sound;
 use super::*;
-
-/// xorshift64*: seeded, and enough to choose by.
-struct Choice(u64);
-
-impl Choice {
-    fn below(&mut self, most: u64) -> u64 {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % most
-    }
-}
 
 fn copies(copies: u8, seed: u64) -> ClusterConfig {
     ClusterConfig { copies, ..small(seed) }
@@ -144,15 +133,15 @@ fn a_plan_for_dead_nodes_is_what_their_removal_does() {
 #[test]
 fn what_a_survivor_had_is_read_after_any_deaths() {
     for seed in 1..=40 {
-        let mut choice = Choice(0x9e37_79b9_7f4a_7c15 ^ (seed << 40));
-        let (nodes, of) = (3 + choice.below(5), 1 + choice.below(5));
+        let mut rng = Rng::from_seed(seed);
+        let (nodes, of) = (3 + rng.below(5), 1 + rng.below(5));
         let mut cluster = cluster_of(nodes as u32, copies(of as u8, seed));
         let mut down: Vec<u64> = Vec::new();
         let mut puts: Vec<(String, u64, Vec<String>)> = Vec::new();
         for step in 0..60 {
-            let node = 1 + choice.below(nodes);
+            let node = 1 + rng.below(nodes);
             let label = format!("node{node}");
-            match choice.below(12) {
+            match rng.below(12) {
                 0 | 1 if down.len() as u64 + 1 < nodes && !down.contains(&node) => {
                     cluster.kill(&label).unwrap();
                     down.push(node);
@@ -162,7 +151,7 @@ fn what_a_survivor_had_is_read_after_any_deaths() {
                     down.retain(|other| *other != node);
                 }
                 _ => {
-                    let key = format!("key{}", choice.below(25));
+                    let key = format!("key{}", rng.below(25));
                     // Without a quorum it is refused, or may be stored in part.
                     let put = cluster.put(key.as_bytes(), step.to_string().as_bytes(), &at(Level::Quorum));
                     puts.extend(put.map(|report| (key, step, report.acks)));

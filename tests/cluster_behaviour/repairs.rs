@@ -3,6 +3,7 @@
 use kvsim::cluster::{ClusterConfig, HealScope, RequestOptions};
 use kvsim::error::Error;
 use kvsim::protocol::hints::HintOptions;
+use kvsim::types::rng::Rng;
 use kvsim::types::{Level, Time};
 
 use super::workload::assert_sound;
@@ -128,24 +129,20 @@ fn a_floor_goes_with_its_range() {
 fn what_was_deleted_at_quorum_stays_deleted() {
     for seed in 1..=8 {
         let mut cluster = cluster_of(4, small(seed));
-        let mut rng = seed;
-        let mut roll = move |sides: u64| {
-            rng = rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (rng >> 33) % sides
-        };
+        let mut rng = Rng::from_seed(seed);
         fill(&mut cluster, 40);
         let mut deleted = std::collections::BTreeSet::new();
         let mut joined = 4;
         for round in 0..6 {
-            let away = format!("node{}", 2 + roll(3));
-            let is_away = match roll(3) {
+            let away = format!("node{}", 2 + rng.below(3));
+            let is_away = match rng.below(3) {
                 0 => cluster.kill(&away).is_ok(),
                 1 => cluster.power_loss(&away).is_ok(),
                 _ => false,
             };
             for _ in 0..8 {
-                let key = format!("key{}", roll(40));
-                if roll(3) == 0 {
+                let key = format!("key{}", rng.below(40));
+                if rng.below(3) == 0 {
                     if cluster.put(key.as_bytes(), b"again", &PLAIN).is_ok() {
                         deleted.remove(&key);
                     }
@@ -153,7 +150,7 @@ fn what_was_deleted_at_quorum_stays_deleted() {
                     deleted.insert(key);
                 }
             }
-            cluster.advance(Time(roll(150) * Time::SECOND.0));
+            cluster.advance(Time(rng.below(150) * Time::SECOND.0));
             if is_away {
                 cluster.restart(&away).unwrap();
             }
@@ -164,7 +161,7 @@ fn what_was_deleted_at_quorum_stays_deleted() {
             if round == 4 {
                 cluster.remove_node("node1", false).unwrap();
             }
-            if roll(2) == 0 {
+            if rng.below(2) == 0 {
                 cluster.repair().unwrap();
             }
             for key in &deleted {

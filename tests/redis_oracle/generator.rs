@@ -2,25 +2,16 @@
 //!
 //! What is left out is what is known to differ; `redis_oracle.rs` lists it.
 
+use kvsim::types::rng::Rng;
+
 use super::reply::Compare;
 
-/// SplitMix64 (Steele, Lea and Flood, 2014).
-pub(crate) struct Dice(u64);
+/// Random choices among the items of a list.
+pub(crate) struct Chooser(Rng);
 
-impl Dice {
-    pub(crate) fn new(seed: u64) -> Dice {
-        Dice(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ mixed >> 31
-    }
-
+impl Chooser {
     pub(crate) fn below(&mut self, bound: usize) -> usize {
-        (self.next() % bound as u64) as usize
+        self.0.below(bound as u64) as usize
     }
 
     pub(crate) fn chance(&mut self, percent: usize) -> bool {
@@ -53,7 +44,7 @@ impl Request {
 }
 
 pub(crate) struct Generator {
-    pub(crate) rng: Dice,
+    pub(crate) rng: Chooser,
     /// Grows, so that no two relative times are so close that it decides how fast one is.
     seconds: i64,
 }
@@ -103,7 +94,7 @@ const BAD_TIME: &[&[u8]] = &[b"0", b"-1", b"abc", b"9223372036854775807", b"-922
 
 impl Generator {
     pub(crate) fn new(seed: u64) -> Generator {
-        Generator { rng: Dice::new(seed), seconds: 1_000 }
+        Generator { rng: Chooser(Rng::from_seed(seed)), seconds: 1_000 }
     }
 
     /// The next request of a connection.

@@ -1,9 +1,10 @@
 mod scripts;
 mod world;
 
-use self::world::{Dice, MS, SECOND, World};
+use self::world::{MS, SECOND, World};
 use super::wire::{Gossip, GossipKind};
 use super::*;
+use crate::types::rng::Rng;
 
 fn accusations(world: &World) -> Vec<(u32, u64, MembershipEvent)> {
     let is_accusation =
@@ -32,7 +33,7 @@ fn a_node_that_knows_one_member_learns_the_rest() {
 /// MEM-1 and MEM-2 over many seeds of small clusters: the dead are seen by all within the bound, the others by nobody.
 fn a_crash_is_seen_within_the_bound(seeds: std::ops::Range<u64>) {
     for seed in seeds {
-        let mut rng = Dice(seed);
+        let mut rng = Rng::from_seed(seed);
         let count = 2 + rng.below(6) as u32;
         let mut world = World::settled(seed, count);
         world.loss_percent = rng.below(11);
@@ -156,7 +157,7 @@ fn a_one_way_cut_between_two_harms_nobody() {
 #[test]
 fn views_agree_after_healing_within_the_bound() {
     for seed in 0..1_000 {
-        let mut rng = Dice(seed);
+        let mut rng = Rng::from_seed(seed);
         let count = 2 + rng.below(7) as u32;
         let side = 1 + rng.below(u64::from(count) - 1) as u32;
         let mut world = World::settled(seed, count);
@@ -211,7 +212,7 @@ fn a_node_with_an_old_or_empty_disk_rises_above_every_rumour() {
 #[test]
 fn who_left_is_told_from_the_dead_and_forgotten_in_time() {
     let mut world = World::settled(9, 5);
-    world.call(3, |membership, now, rng, out| membership.leave(now, &mut || rng.next(), out));
+    world.call(3, |membership, now, rng, out| membership.leave(now, &mut || rng.next_u64(), out));
     world.run(world.options.dissemination(5).0);
     world.kill(3);
     world.run(20 * SECOND);
@@ -318,7 +319,7 @@ fn the_end_of_a_partition_kills_nobody_who_was_heard_all_the_time() {
 #[test]
 fn views_agree_after_any_faults() {
     for seed in 0..500 {
-        let mut rng = Dice(seed);
+        let mut rng = Rng::from_seed(seed);
         let mut world = World::settled(seed, 3 + rng.below(4) as u32);
         let count = world.disks.len() as u64;
         for _ in 0..10 {

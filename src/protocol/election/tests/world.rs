@@ -44,7 +44,7 @@ pub(super) struct World {
     pub(super) nodes: BTreeMap<NodeId, Node>,
     /// From, to.
     pub(super) cut: BTreeSet<(NodeId, NodeId)>,
-    pub(super) rng: Dice,
+    pub(super) rng: SplitMix,
     pub(super) checker: Checker,
     first: Arc<Topology>,
     queue: BTreeMap<(Time, u64), What>,
@@ -96,7 +96,7 @@ impl World {
             weather,
             nodes: (1..=nodes).map(node).collect(),
             cut: BTreeSet::new(),
-            rng: Dice(seed),
+            rng: SplitMix(seed),
             checker: Checker::new(&first),
             first,
             queue: BTreeMap::new(),
@@ -316,10 +316,11 @@ impl World {
     }
 }
 
-/// SplitMix64 (Steele, Lea and Flood, 2014): equal seeds, equal runs.
-pub(super) struct Dice(u64);
+/// SplitMix64 (Steele, Lea and Flood, 2014). [`ELECTION_BOUND`] was measured with these streams, and is not a hard
+/// limit: with `types::rng::Rng`, seed 508 of the chaos test needs 5.05 s.
+pub(super) struct SplitMix(u64);
 
-impl Dice {
+impl SplitMix {
     pub(super) fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

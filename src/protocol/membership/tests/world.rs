@@ -6,26 +6,10 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use super::super::*;
+use crate::types::rng::Rng;
 
 pub(super) const MS: u64 = 1_000;
 pub(super) const SECOND: u64 = 1_000_000;
-
-/// SplitMix64.
-pub(super) struct Dice(pub(super) u64);
-
-impl Dice {
-    pub(super) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound
-    }
-}
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Happening {
@@ -48,7 +32,7 @@ pub(super) struct Host {
 
 pub(super) struct World {
     pub(super) now: u64,
-    pub(super) rng: Dice,
+    pub(super) rng: Rng,
     pub(super) hosts: BTreeMap<u32, Host>,
     /// The incarnation on each disk, and the highest that its owner ever made durable.
     pub(super) disks: BTreeMap<u32, u64>,
@@ -70,7 +54,7 @@ impl World {
     pub(super) fn new(seed: u64) -> World {
         World {
             now: 0,
-            rng: Dice(seed),
+            rng: Rng::from_seed(seed),
             hosts: BTreeMap::new(),
             disks: BTreeMap::new(),
             highest: BTreeMap::new(),
@@ -128,11 +112,7 @@ impl World {
         }
     }
 
-    pub(super) fn call(
-        &mut self,
-        node: u32,
-        act: impl FnOnce(&mut Membership, Time, &mut Dice, &mut MembershipOutbox),
-    ) {
+    pub(super) fn call(&mut self, node: u32, act: impl FnOnce(&mut Membership, Time, &mut Rng, &mut MembershipOutbox)) {
         let mut out = MembershipOutbox::default();
         let host = self.hosts.get_mut(&node).unwrap();
         act(&mut host.membership, Time(self.now), &mut self.rng, &mut out);
@@ -172,7 +152,7 @@ impl World {
         let mut out = MembershipOutbox::default();
         match happening {
             Happening::Wake => {
-                host.membership.on_time(Time(self.now), &mut || self.rng.next(), &mut out);
+                host.membership.on_time(Time(self.now), &mut || self.rng.next_u64(), &mut out);
                 let next = host.membership.wake_at().0;
                 if next < u64::MAX {
                     self.schedule(next.max(self.now + 1), node, Happening::Wake);
