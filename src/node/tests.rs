@@ -480,9 +480,8 @@ fn a_message_belongs_to_a_task_of_the_same_run_and_attempt() {
     let mut net = Net::of(3, 1);
     let operation = net.begin_put(1, "apple", "1", Level::Quorum);
     let node = net.node(1);
-    let find = |run, stamping| {
-        node.task_of(&RequestId::Task { run, task: TaskId(0), operation, attempt: stamping }).map(Task::operation)
-    };
+    let find =
+        |run, attempt| node.task_of(&RequestId::Task { run, task: TaskId(0), operation, attempt }).map(Task::operation);
     assert_eq!([find(node.run(), 0), find(node.run(), 1), find(RunId(0), 0)], [Some(operation), None, None]);
 }
 

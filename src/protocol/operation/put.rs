@@ -91,8 +91,8 @@ impl Put {
         if let Some(topology) = self.replan.topology.take_if(|_| !won && !self.timed_out) {
             return Step::Replan(topology);
         }
-        let is_hopeless = self.state == PutState::Open && (verdict == Verdict::Lost || (self.timed_out && !won));
-        if is_hopeless && let Some(step) = self.give_up() {
+        let is_lost = self.state == PutState::Open && (verdict == Verdict::Lost || (self.timed_out && !won));
+        if is_lost && let Some(step) = self.give_up() {
             return step;
         }
         if !self.timed_out
