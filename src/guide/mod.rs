@@ -1,6 +1,8 @@
 //! The guide: one page a subject. `kvsim guide` lists them, `kvsim guide ring` prints one.
+//!
+//! Tests: `tests/readme.rs` replays the transcripts, and checks the lists and the names of files.
 
-/// The pages, in the order in which one may read them: a file each, beside this one.
+/// Lists the pages in reading order. Each is a Markdown file in this folder.
 macro_rules! pages {
     ($($name:ident: $about:literal,)*) => {
         $(
@@ -33,9 +35,10 @@ pages! {
     errors: "every error, and what to do",
     library: "the embedded key-value store",
     speed: "benchmarks, also beside Redis",
+    contributing: "a map of the code, and how to change and test it",
 }
 
-/// The text of a page.
+/// Returns the text of a page.
 pub fn page(name: &str) -> Option<&'static str> {
     PAGES.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name)).map(|(.., text)| *text)
 }
