@@ -1,4 +1,26 @@
-//! A replicated key-value store inside your program, and the Dynamo-style cluster that it is part of.
+//! A Dynamo-style key-value cluster: embedded in your program, simulated in virtual time, or as real processes.
+//!
+//! # The way of one put
+//!
+//! `put apple red` at the prompt passes through these files of `src/`, in this order:
+//!
+//! 1. `shell/session.rs` gets the line, and `command/parse.rs` makes a `Command` of it.
+//! 2. `command/execute.rs` hands the command to a backend, here the simulated cluster.
+//! 3. `cluster/requests.rs` chooses a coordinator: the first replica of the key that is up.
+//! 4. `node/coordinator.rs` gives the write its version, from a hybrid logical clock.
+//! 5. `topology.rs` asks the ring for the key's replicas, and says how many must answer.
+//! 6. `protocol/operation/put.rs` decides what to send, when to retry, and when to answer.
+//! 7. `cluster/transport.rs` carries the messages, and may delay or lose them.
+//! 8. `node/replica.rs` checks the epoch on each replica, and stages the write.
+//! 9. `storage/store/mod.rs` updates the table and appends a record to the log.
+//! 10. `node/commit.rs` writes the log to its file. Only then does the reply leave.
+//! 11. `protocol/quorum.rs` counts the replies. With a quorum, the put is acknowledged.
+//! 12. `command/render/text.rs` prints the answer.
+//!
+//! `kvsim node` runs the same node, with sockets in step 7. [`KeyValueStore`] runs the same put on the caller's thread.
+//! The page [`contributing`](guide::contributing) has a map of all modules, and explains how they are tested.
+//!
+//! # The library
 //!
 //! ```
 //! # let folder = tempfile::tempdir().unwrap();
@@ -20,104 +42,85 @@
 //! # Ok::<(), kvsim::Error>(())
 //! ```
 //!
-//! [`KeyValueStore`] has all calls, [`Builder`] the settings. The [page of its module](embedded) says what
-//! holds when threads call at once and after a `fork`, [`Builder::sync`] what survives a crash. Every
-//! [`Error`] has a code, such as `KV-E201`, and says what happened, what changed and what to do.
+//! | to | use |
+//! |---|---|
+//! | keep data in your program | [`KeyValueStore`], with settings from [`Builder`] |
+//! | test against a cluster that you can break, in virtual time | [`cluster::Cluster`] |
+//! | place keys by consistent hashing | [`ring::Ring`] |
+//! | handle a failure by its code, such as `KV-E201` | [`Error`] of the store, [`error::Error`] of the cluster |
+//! | learn the program | the [`guide`] |
+//!
+//! Only what this documentation shows is public API. Hidden modules serve kvsim's own tests, and may change at any time.
 //!
 //! # Features
 //!
 //! - `cli` (default): the program `kvsim`, the simulated cluster, nodes and the Redis server.
 //! - `mimalloc` (default): the program's allocator, which needs a C compiler.
 //!
-//! With `default-features = false` there is the store alone, with few dependencies.
-//!
-//! # Where to begin in the code
-//!
-//! | you want | see |
-//! |---|---|
-//! | a cluster to break, in virtual time | [`cluster::Cluster`] |
-//! | who holds a key | [`ring::Ring`], and during a change of the ring [`topology::Topology`] |
-//! | the decisions: votes, retries, repair, ring changes | [`protocol`] |
-//! | a node: what processes run on sockets, and the simulated cluster in virtual time | [`node::Node`] |
-//! | a log that survives crashes | [`storage`] |
-//! | what nodes in processes of their own say to each other, as bytes | [`wire`] |
-//! | proof that none of it breaks, as far as one can have it | [`campaign`] |
-//! | figures for choosing a store | [`answers`] |
-//! | the guide for users | [`guide`] |
-//! | the program | [`cli`], [`shell`], [`page`], [`command`], [`bench`](mod@bench) |
-//!
-//! # The journey of one put
-//!
-//! 1. A line at the prompt ([`shell`]) is cut into words and checked against the grammar: [`command::parse()`].
-//! 2. [`command::execute()`] calls [`Cluster::put`](cluster::Cluster::put). The coordinator is the first of the key's
-//!    replicas that is up: its [`Node::request`](node::Node::request) plans with its own [`Topology`](topology::Topology), who has to
-//!    have it and how many must answer ([`write_plan`](topology::Topology::write_plan)). Its [hybrid clock](protocol::hlc)
-//!    gives the version.
-//! 3. [`Operation::put`](protocol::operation::Operation::put) makes a machine of the plan. The node polls it, and what it wants
-//!    sent leaves as [`Output::Send`](node::Output::Send).
-//! 4. Each replica takes it in two steps. [`Replica::stage`](node::Replica::stage) checks the epoch, changes the table
-//!    and appends to the log's buffer; [`Replica::commit`](node::Replica::commit) hands the buffer to the operating
-//!    system, or syncs it, as the [`SyncPolicy`] says. Only then does the reply leave:
-//!    [`Reply::Stored`](protocol::message::Reply::Stored).
-//! 5. The machine's [`Tally`](protocol::quorum::Tally) counts the replies. When it is won the machine answers,
-//!    [`Outcome::Stored`](protocol::operation::Outcome::Stored), and goes on listening for the replicas that are late.
-//! 6. The outcome becomes a [`Response`](command::Response), which is data, and [`command::render`] makes text or JSON
-//!    of it.
-//!
-//! In a cluster of processes it goes the same way: `kvsim node` runs the same [`Node`](node::Node) on sockets. So does the embedded
-//! library from step 3 on: [`KeyValueStore::set`] plans, and [`embedded::inline`] runs the machine on the caller's thread.
-//!
-//! # The house
-//!
-//! Imports point down only: `arguments`, then `shell`, `answers`, `serve`, `bench` and `campaign`, `command`, `cluster` and `embedded`,
-//! `error`, `sim` and `drive`, `wire`, `node`, `protocol`, `storage`, `topology`, `ring`, `types` and `sync`, `planted`;
-//! a test sees to it. No driver counts votes, picks replicas or decides what is newer: that code is in [`protocol`], once.
-//! Below [`clock`] nothing knows what time it is: time and randomness are arguments, so a run can be repeated.
+//! With `default-features = false` there are only the store and the ring, with few dependencies.
 
+// First, because the modules below use its macro.
 #[doc(hidden)]
 #[macro_use]
 pub mod planted;
 
 #[cfg(feature = "cli")]
-pub mod answers;
-#[cfg(feature = "cli")]
-pub mod bench;
-#[cfg(feature = "cli")]
-pub mod campaign;
-#[cfg(feature = "cli")]
-pub mod cli;
-pub mod clock;
-#[cfg(feature = "cli")]
 pub mod cluster;
-#[cfg(feature = "cli")]
-pub mod command;
-#[cfg(feature = "cli")]
-pub mod demo;
-pub mod embedded;
 pub mod error;
 pub mod guide;
-pub mod node;
-#[cfg(feature = "cli")]
-pub mod page;
-pub mod protocol;
 pub mod ring;
+
+// For `main.rs`, `tests/` and `benches/`.
 #[cfg(feature = "cli")]
-pub mod serve;
+#[doc(hidden)]
+pub mod answers;
 #[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod campaign;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod cli;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod command;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod demo;
+#[doc(hidden)]
+pub mod embedded;
+#[doc(hidden)]
+pub mod node;
+#[doc(hidden)]
+pub mod protocol;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
 pub mod shell;
 #[cfg(feature = "cli")]
+#[doc(hidden)]
 pub mod sim;
+#[doc(hidden)]
 pub mod storage;
-mod sync;
+#[doc(hidden)]
 pub mod topology;
+#[doc(hidden)]
 pub mod types;
+#[doc(hidden)]
 pub mod wire;
+
+#[cfg(feature = "cli")]
+mod bench;
+mod clock;
+#[cfg(feature = "cli")]
+mod page;
+#[cfg(feature = "cli")]
+mod serve;
+mod sync;
 
 #[doc(inline)]
 pub use {
     embedded::{Builder, Error, ErrorKind, Iter, KeyValueStore, ServerStats, Stats},
     storage::log::SyncPolicy,
-    types::Level,
+    types::{Key, Level, NodeId, Time, Token, Version},
 };
 
 /// The README's example is run with those of this documentation; the guide's are in [`guide`].

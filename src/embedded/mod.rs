@@ -1,22 +1,5 @@
 //! [`KeyValueStore`]: the cluster as an embedded library, on real threads and by the wall clock.
 //!
-//! Every server is a whole node, with its own log, table and cache. A consistent-hash ring chooses the servers that hold a
-//! key. A quorum of them acknowledges a write, and a read asks a quorum. Calls run on the calling thread. Any number of
-//! threads may call at once, even while servers are added and removed: a ring change moves requests to the new owners
-//! stage by stage, and fails none of them.
-//!
-//! With quorum reads and writes (the default) each key is linearizable, and calls that read and write a key, such as
-//! [`update`](KeyValueStore::update), are atomic. With [weaker levels](Builder::read_level) their read may miss an
-//! acknowledged write, which they then overwrite. All writes take their versions from one clock, so none is lost to clock
-//! skew.
-//!
-//! Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability. Every
-//! server's table is in memory, so memory grows with the number of keys, and the log with the data.
-//!
-//! A store belongs to the process that opened it, even in memory. In a child made by `fork`, every call fails with E111,
-//! or panics with the same text if it returns no `Result`. The child writes nothing, and dropping the store there leaves
-//! the parent's files and their lock alone. So open a store after the fork, in the process that uses it.
-//!
 //! This module holds the API, the opening and recovery of a store, and the driver (`inline`) that runs the machines of
 //! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
 //!
@@ -59,6 +42,23 @@ use inner::StoreInner;
 use maintenance::StoreHandle;
 
 /// A replicated key-value store inside this process. Thread-safe; clones are the same store.
+///
+/// Every server is a whole node, with its own log, table and cache. A consistent-hash ring chooses the servers that hold a
+/// key. A quorum of them acknowledges a write, and a read asks a quorum. Calls run on the calling thread. Any number of
+/// threads may call at once, even while servers are added and removed: a ring change moves requests to the new owners
+/// stage by stage, and fails none of them.
+///
+/// With quorum reads and writes (the default) each key is linearizable, and calls that read and write a key, such as
+/// [`update`](KeyValueStore::update), are atomic. With [weaker levels](Builder::read_level) their read may miss an
+/// acknowledged write, which they then overwrite. All writes take their versions from one clock, so none is lost to clock
+/// skew.
+///
+/// Caveats: all servers share this process and its machine; [`Builder::sync`] says what that means for durability. Every
+/// server's table is in memory, so memory grows with the number of keys, and the log with the data.
+///
+/// A store belongs to the process that opened it, even in memory. In a child made by `fork`, every call fails with E111,
+/// or panics with the same text if it returns no `Result`. The child writes nothing, and dropping the store there leaves
+/// the parent's files and their lock alone. So open a store after the fork, in the process that uses it.
 ///
 /// ```
 /// use kvsim::KeyValueStore;
