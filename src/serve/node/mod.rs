@@ -162,8 +162,11 @@ fn serve(
     let thread = thread::Builder::new().name("node".to_owned()).spawn(|| event_loop.run()).map_err(failed)?;
     // The server outlives the event loop, whose last operations still need messages from the peers.
     let ended = async {
+        let mut is_stopping = false;
         while !thread.is_finished() {
-            if state.must_stop.load(Ordering::SeqCst) {
+            // Only once: `stop` blocks while the queue of the event loop is full.
+            if !is_stopping && state.must_stop.load(Ordering::SeqCst) {
+                is_stopping = true;
                 handle.stop();
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

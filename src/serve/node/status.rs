@@ -1,5 +1,7 @@
 //! A node's reports on itself: its JSON pages, its picture of the cluster and its metrics.
 
+use std::cell::LazyCell;
+
 use serde_json::{Value as Json, json};
 
 use super::event_loop::NodeLoop;
@@ -15,7 +17,9 @@ use crate::topology::Stage;
 impl NodeLoop {
     /// Returns the page `/status`, `/ring` or `/members`.
     pub fn view(&self, view: StatusView) -> Json {
-        let (topology, agent, stats) = (self.topology(), self.node.agent(), self.node.replica().store().stats());
+        let (topology, agent) = (self.topology(), self.node.agent());
+        // Counting locks every shard of the table, and only one page needs it.
+        let stats = LazyCell::new(|| self.node.replica().store().stats());
         let (record, stage, counts) = (topology.record(), topology.stage().map(Stage::name), &self.operations);
         let address = |node| self.addresses.get(node).map(|peer| &peer.address);
         match view {
