@@ -1,6 +1,6 @@
 //! What clients called and heard, and whether one order of the calls explains it.
 
-use kvsim::sim::checkers::history::{self, Action, Observation};
+use kvsim::sim::checkers::history::{self, HistoryAction, Observation};
 
 /// One call on one key, from `start` to `finish`.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +28,7 @@ pub(crate) fn is_linearizable(calls: &[Call]) -> bool {
         .iter()
         .zip(calls)
         .filter_map(|(observation, call)| match (call.what, observation.action) {
-            (What::Remove, Action::Write(value)) => Some(value),
+            (What::Remove, HistoryAction::Write(value)) => Some(value),
             _ => None,
         })
         .collect();
@@ -41,16 +41,16 @@ fn some_choice_is_legal(history: &mut [Observation<usize>], unsure: &[usize], re
         return history::check(history).is_empty();
     };
     [None].into_iter().chain(removals.iter().copied().map(Some)).any(|nothing| {
-        history[*first].action = Action::Read(nothing);
+        history[*first].action = HistoryAction::Read(nothing);
         some_choice_is_legal(history, rest, removals)
     })
 }
 
 fn observation(index: usize, call: &Call) -> Observation<usize> {
     let action = match call.what {
-        What::Set(value) => Action::Write(value),
-        What::Remove => Action::Write(FIRST_REMOVAL + index as u64),
-        What::Get(value) => Action::Read(value),
+        What::Set(value) => HistoryAction::Write(value),
+        What::Remove => HistoryAction::Write(FIRST_REMOVAL + index as u64),
+        What::Get(value) => HistoryAction::Read(value),
     };
     Observation { key: call.key, start: call.start, finish: Some(call.finish), action }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use kvsim::embedded::inline::Inline;
+use kvsim::embedded::inline::InlineDriver;
 use kvsim::node::Replica;
 use kvsim::protocol::message::{Origin, Refusal, Request};
 use kvsim::protocol::operation::Outcome;
@@ -136,7 +136,7 @@ fn an_acknowledgement_waits_for_its_epoch() {
 fn an_acknowledged_put_is_on_the_disks_of_a_quorum() {
     play(1_000, || {
         let disk = MemoryDisk::new();
-        let driver = Arc::new(Inline::new(topology(1)));
+        let driver = Arc::new(InlineDriver::new(topology(1)));
         for node in NODES {
             driver.insert(Arc::new(open_replica(&disk, node, SyncPolicy::Always, &topology(1))));
         }
