@@ -8,13 +8,13 @@ use std::sync::Arc;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use kvsim::storage::disk::{Disk, MemoryDisk, RealDisk};
 use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions, SyncPolicy};
-use kvsim::storage::record::{self, Body};
+use kvsim::storage::record::{self, RecordBody};
 use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Version};
 
-fn version(number: u64) -> Body {
+fn version(number: u64) -> RecordBody {
     let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };
     let key = Key::new(format!("key{number:09}").into_bytes()).expect("a short key");
-    Body::Version { key, entry: Entry { value: Some(vec![7; 100].into()), version, expires: None } }
+    RecordBody::Version { key, entry: Entry { value: Some(vec![7; 100].into()), version, expires: None } }
 }
 
 fn open(disk: Arc<dyn Disk>, sync: SyncPolicy) -> (Log, Vec<Location>) {
@@ -28,14 +28,14 @@ fn open(disk: Arc<dyn Disk>, sync: SyncPolicy) -> (Log, Vec<Location>) {
     (opened.expect("a log that opens").0, places)
 }
 
-fn append(log: &Log, bodies: &[Body]) {
+fn append(log: &Log, bodies: &[RecordBody]) {
     let places = bodies.iter().map(|body| log.append(Epoch(1), body).expect("staged"));
     let last = places.last().expect("at least one record");
     log.commit(last.into()).expect("committed");
 }
 
 fn encoding(c: &mut Criterion) {
-    let bodies: Vec<Body> = (0..1_000).map(version).collect();
+    let bodies: Vec<RecordBody> = (0..1_000).map(version).collect();
     let mut group = c.benchmark_group("log");
     group.throughput(Throughput::Elements(1_000));
     group.bench_function("encode", |bench| {
@@ -53,7 +53,7 @@ fn encoding(c: &mut Criterion) {
 
 /// One thread, in memory and on files; commits of 1 and of 64.
 fn writing(c: &mut Criterion) {
-    let bodies: Vec<Body> = (0..6_400).map(version).collect();
+    let bodies: Vec<RecordBody> = (0..6_400).map(version).collect();
     let mut group = c.benchmark_group("log");
     group.sample_size(20).throughput(Throughput::Elements(bodies.len() as u64));
     for (name, commit) in [("memory_commit_1", 1), ("memory_commit_64", 64)] {
@@ -93,7 +93,7 @@ fn reading(c: &mut Criterion) {
     let memory = Arc::new(MemoryDisk::new());
     let files = Arc::new(RealDisk::new(directory.path()).expect("a directory"));
     let disks: [(&str, Arc<dyn Disk>); 2] = [("memory", memory), ("files", files)];
-    let bodies: Vec<Body> = (0..RECORDS).map(version).collect();
+    let bodies: Vec<RecordBody> = (0..RECORDS).map(version).collect();
     for (_, disk) in &disks {
         let log = open(Arc::clone(disk), SyncPolicy::Never).0;
         bodies.chunks(1_000).for_each(|chunk| append(&log, chunk));

@@ -21,7 +21,7 @@ use crate::storage::StorageError;
 use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
-use crate::storage::record::Body;
+use crate::storage::record::RecordBody;
 use crate::storage::store::{RecoveredState, Store, StoreOptions};
 use crate::topology::{Stage, Topology, TopologyCache, founding_voters};
 use crate::types::rng::RngStreams;
@@ -172,10 +172,10 @@ impl ClusterDir {
         let (mut topology, mut vote, mut time) = (None, None, scan.time);
         let (_, recovery) =
             Log::open(self.disk(), self.identity(label), options, &mut |_, record| match record.body {
-                Body::Topology { encoded } => topology = Some(encoded),
-                Body::Ballot { encoded } => vote = HardState::decode(&encoded),
-                Body::Version { entry, .. } => time = time.max(entry.version.time),
-                Body::Clock { time: logged } => time = time.max(logged),
+                RecordBody::Topology { encoded } => topology = Some(encoded),
+                RecordBody::Ballot { encoded } => vote = HardState::decode(&encoded),
+                RecordBody::Version { entry, .. } => time = time.max(entry.version.time),
+                RecordBody::Clock { time: logged } => time = time.max(logged),
                 _ => {}
             })?;
         (scan.time, scan.term) = (time, scan.term.max(vote.map_or(0, |vote| vote.term)));

@@ -18,7 +18,7 @@ use crate::storage::StorageError;
 use crate::storage::directory::{ClockKind, Directory, Manifest, node_uid};
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::{Log, LogIdentity, SyncPolicy};
-use crate::storage::record::Body;
+use crate::storage::record::RecordBody;
 use crate::storage::store::RecoveredState;
 use crate::sync::Arc;
 use crate::topology::{Topology, TopologyCache};
@@ -192,8 +192,8 @@ impl StoreRecovery {
         let identity = LogIdentity { directory: label.to_owned(), uid: inner.log_uid(label) };
         let (disk, options) = (Arc::clone(&inner.disk), inner.settings.store().log);
         let (_, recovered) = Log::open(disk, identity, options, &mut |_, record| match record.body {
-            Body::Topology { encoded } => last = Some(encoded),
-            Body::Recovering { recovering } => has_lost_data = recovering,
+            RecordBody::Topology { encoded } => last = Some(encoded),
+            RecordBody::Recovering { recovering } => has_lost_data = recovering,
             _ => {}
         })?;
         // The second opening finds the log already repaired, and has no note.

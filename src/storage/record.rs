@@ -44,13 +44,13 @@ pub struct Record {
     /// The node's epoch when the record was written.
     pub epoch: Epoch,
     /// The content.
-    pub body: Body,
+    pub body: RecordBody,
 }
 
 /// The content of a record. All variants but `Version` are *control records*.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "each variant explains its fields")]
-pub enum Body {
+pub enum RecordBody {
     /// A write of a key: a value or a tombstone.
     Version { key: Key, entry: Entry },
     /// The node dropped its entries in `ranges` (ascending, disjoint) up to a version. `Version::MAX` drops all.
@@ -85,7 +85,7 @@ pub enum RecordError {
     #[error("the record's checksum does not match")]
     Checksum,
     #[error("the record's body makes no sense")]
-    Body,
+    RecordBody,
     #[error("the record is out of sequence")]
     Sequence,
 }
@@ -93,7 +93,7 @@ pub enum RecordError {
 /// A body that ends too early is invalid.
 impl From<TryGetError> for RecordError {
     fn from(_: TryGetError) -> RecordError {
-        RecordError::Body
+        RecordError::RecordBody
     }
 }
 
@@ -103,24 +103,24 @@ pub fn seed(uid: u64, first_sequence: u64) -> u64 {
 }
 
 /// Returns the size of a record with this body, in bytes. O(1).
-pub fn encoded_len(body: &Body) -> usize {
+pub fn encoded_len(body: &RecordBody) -> usize {
     let body_bytes = match body {
-        Body::Version { key, entry } => {
+        RecordBody::Version { key, entry } => {
             let (expires, value) = (entry.expires.map_or(0, |_| 8), entry.value.as_deref().unwrap_or_default());
             VERSION_BYTES + 1 + expires + 2 + key.bytes().len() + value.len()
         }
-        Body::Discard { ranges, .. } => VERSION_BYTES + RANGE_BYTES * ranges.len(),
-        Body::Floor { .. } | Body::Promise { .. } => RANGE_BYTES + VERSION_BYTES,
-        Body::Topology { encoded } | Body::Ballot { encoded } => encoded.len(),
-        Body::Clock { .. } | Body::Incarnation { .. } => 8,
-        Body::Recovering { .. } => 1,
-        Body::Boot { .. } => 16,
+        RecordBody::Discard { ranges, .. } => VERSION_BYTES + RANGE_BYTES * ranges.len(),
+        RecordBody::Floor { .. } | RecordBody::Promise { .. } => RANGE_BYTES + VERSION_BYTES,
+        RecordBody::Topology { encoded } | RecordBody::Ballot { encoded } => encoded.len(),
+        RecordBody::Clock { .. } | RecordBody::Incarnation { .. } => 8,
+        RecordBody::Recovering { .. } => 1,
+        RecordBody::Boot { .. } => 16,
     };
     FRAME_BYTES + body_bytes
 }
 
 /// Appends a record to `buffer`, and allocates nothing else. The caller checks it against [`MAX_RECORD_BYTES`].
-pub fn encode(buffer: &mut Vec<u8>, seed: u64, sequence: u64, synced: u64, epoch: Epoch, body: &Body) {
+pub fn encode(buffer: &mut Vec<u8>, seed: u64, sequence: u64, synced: u64, epoch: Epoch, body: &RecordBody) {
     let (start, length) = (buffer.len(), encoded_len(body));
     buffer.reserve(length);
     buffer.put_u64_le(0);
@@ -147,7 +147,7 @@ pub(super) fn verify(bytes: &[u8], seed: u64) -> Result<(), RecordError> {
 pub fn decode(bytes: &[u8], seed: u64) -> Result<(Record, usize), RecordError> {
     let header @ RecordHeader { sequence, synced, epoch, kind, .. } = RecordHeader::read(bytes)?;
     let length = header.verify(bytes, seed)?;
-    let body = Body::decode(kind, &bytes[FRAME_BYTES..length])?;
+    let body = RecordBody::decode(kind, &bytes[FRAME_BYTES..length])?;
     Ok((Record { sequence, synced, epoch, body }, length))
 }
 
@@ -189,26 +189,26 @@ impl RecordHeader {
     }
 }
 
-impl Body {
+impl RecordBody {
     /// Returns the byte that identifies the variant on disk.
     pub(super) fn kind(&self) -> u8 {
         match self {
-            Body::Version { .. } => KIND_VERSION,
-            Body::Discard { .. } => KIND_DISCARD,
-            Body::Floor { .. } => KIND_FLOOR,
-            Body::Promise { .. } => KIND_PROMISE,
-            Body::Topology { .. } => KIND_TOPOLOGY,
-            Body::Clock { .. } => KIND_CLOCK,
-            Body::Recovering { .. } => KIND_RECOVERING,
-            Body::Boot { .. } => KIND_BOOT,
-            Body::Ballot { .. } => KIND_BALLOT,
-            Body::Incarnation { .. } => KIND_INCARNATION,
+            RecordBody::Version { .. } => KIND_VERSION,
+            RecordBody::Discard { .. } => KIND_DISCARD,
+            RecordBody::Floor { .. } => KIND_FLOOR,
+            RecordBody::Promise { .. } => KIND_PROMISE,
+            RecordBody::Topology { .. } => KIND_TOPOLOGY,
+            RecordBody::Clock { .. } => KIND_CLOCK,
+            RecordBody::Recovering { .. } => KIND_RECOVERING,
+            RecordBody::Boot { .. } => KIND_BOOT,
+            RecordBody::Ballot { .. } => KIND_BALLOT,
+            RecordBody::Incarnation { .. } => KIND_INCARNATION,
         }
     }
 
     fn encode(&self, buffer: &mut Vec<u8>) {
         match self {
-            Body::Version { key, entry: Entry { value, version, expires } } => {
+            RecordBody::Version { key, entry: Entry { value, version, expires } } => {
                 put_version(buffer, *version);
                 buffer.push((u8::from(value.is_some()) * HAS_VALUE) | (u8::from(expires.is_some()) * EXPIRES));
                 expires.iter().for_each(|expires| buffer.put_u64_le(expires.0));
@@ -216,52 +216,56 @@ impl Body {
                 buffer.put_slice(key.bytes());
                 buffer.put_slice(value.as_deref().unwrap_or_default());
             }
-            Body::Discard { ranges, upto } => {
+            RecordBody::Discard { ranges, upto } => {
                 put_version(buffer, *upto);
                 ranges.iter().for_each(|range| put_range(buffer, *range));
             }
-            Body::Floor { range, version } | Body::Promise { range, version } => {
+            RecordBody::Floor { range, version } | RecordBody::Promise { range, version } => {
                 put_range(buffer, *range);
                 put_version(buffer, *version);
             }
-            Body::Topology { encoded } | Body::Ballot { encoded } => buffer.put_slice(encoded),
-            Body::Clock { time } => buffer.put_u64_le(time.0),
-            Body::Recovering { recovering } => buffer.push(u8::from(*recovering)),
-            Body::Boot { boot } => buffer.put_u128_le(boot.unwrap_or(0)),
-            Body::Incarnation { incarnation } => buffer.put_u64_le(*incarnation),
+            RecordBody::Topology { encoded } | RecordBody::Ballot { encoded } => buffer.put_slice(encoded),
+            RecordBody::Clock { time } => buffer.put_u64_le(time.0),
+            RecordBody::Recovering { recovering } => buffer.push(u8::from(*recovering)),
+            RecordBody::Boot { boot } => buffer.put_u128_le(boot.unwrap_or(0)),
+            RecordBody::Incarnation { incarnation } => buffer.put_u64_le(*incarnation),
         }
     }
 
     /// Decodes a body that takes all of `bytes`.
-    fn decode(kind: u8, mut bytes: &[u8]) -> Result<Body, RecordError> {
+    fn decode(kind: u8, mut bytes: &[u8]) -> Result<RecordBody, RecordError> {
         let bytes = &mut bytes;
         let body = match kind {
             KIND_VERSION => get_write(bytes)?,
-            KIND_DISCARD => Body::Discard {
+            KIND_DISCARD => RecordBody::Discard {
                 upto: get_version(bytes)?,
                 ranges: (0..bytes.len() / RANGE_BYTES).map(|_| get_range(bytes)).collect::<Result<_, _>>()?,
             },
-            KIND_FLOOR => Body::Floor { range: get_range(bytes)?, version: get_version(bytes)? },
-            KIND_PROMISE => Body::Promise { range: get_range(bytes)?, version: get_version(bytes)? },
-            KIND_TOPOLOGY => Body::Topology { encoded: take(bytes).to_vec() },
-            KIND_CLOCK => Body::Clock { time: Time(bytes.try_get_u64_le()?) },
-            KIND_RECOVERING if matches!(bytes, [0 | 1]) => Body::Recovering { recovering: bytes.get_u8() == 1 },
-            KIND_BOOT => Body::Boot { boot: Some(bytes.try_get_u128_le()?).filter(|boot| *boot != 0) },
-            KIND_BALLOT => Body::Ballot { encoded: take(bytes).to_vec() },
-            KIND_INCARNATION => Body::Incarnation { incarnation: bytes.try_get_u64_le()? },
-            _ => return Err(RecordError::Body),
+            KIND_FLOOR => RecordBody::Floor { range: get_range(bytes)?, version: get_version(bytes)? },
+            KIND_PROMISE => RecordBody::Promise { range: get_range(bytes)?, version: get_version(bytes)? },
+            KIND_TOPOLOGY => RecordBody::Topology { encoded: take(bytes).to_vec() },
+            KIND_CLOCK => RecordBody::Clock { time: Time(bytes.try_get_u64_le()?) },
+            KIND_RECOVERING if matches!(bytes, [0 | 1]) => RecordBody::Recovering { recovering: bytes.get_u8() == 1 },
+            KIND_BOOT => RecordBody::Boot { boot: Some(bytes.try_get_u128_le()?).filter(|boot| *boot != 0) },
+            KIND_BALLOT => RecordBody::Ballot { encoded: take(bytes).to_vec() },
+            KIND_INCARNATION => RecordBody::Incarnation { incarnation: bytes.try_get_u64_le()? },
+            _ => return Err(RecordError::RecordBody),
         };
-        if bytes.is_empty() { Ok(body) } else { Err(RecordError::Body) }
+        if bytes.is_empty() { Ok(body) } else { Err(RecordError::RecordBody) }
     }
 }
 
-fn get_write(bytes: &mut &[u8]) -> Result<Body, RecordError> {
+fn get_write(bytes: &mut &[u8]) -> Result<RecordBody, RecordError> {
     let (version, flags) = (get_version(bytes)?, bytes.try_get_u8()?);
     let expires = if flags & EXPIRES == 0 { None } else { Some(Time(bytes.try_get_u64_le()?)) };
     let length = usize::from(bytes.try_get_u16_le()?);
-    let key = bytes.split_off(..length).and_then(|key| Key::new(key).ok()).ok_or(RecordError::Body)?;
+    let key = bytes.split_off(..length).and_then(|key| Key::new(key).ok()).ok_or(RecordError::RecordBody)?;
     let entry = Entry { value: (flags & HAS_VALUE != 0).then(|| take(bytes).into()), version, expires };
-    if flags & !(EXPIRES | HAS_VALUE) == 0 { Ok(Body::Version { key, entry }) } else { Err(RecordError::Body) }
+    if flags & !(EXPIRES | HAS_VALUE) == 0 {
+        Ok(RecordBody::Version { key, entry })
+    } else {
+        Err(RecordError::RecordBody)
+    }
 }
 
 /// Writes the 16 bytes of a version. Digests hash the same bytes.

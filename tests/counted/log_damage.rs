@@ -10,7 +10,7 @@ use kvsim::SyncPolicy;
 use kvsim::storage::StorageError;
 use kvsim::storage::disk::MemoryDisk;
 use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions};
-use kvsim::storage::record::{Body, HEADER_BYTES, Record, SegmentHeader};
+use kvsim::storage::record::{HEADER_BYTES, Record, RecordBody, SegmentHeader};
 use kvsim::types::rng::Rng;
 use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 
@@ -221,19 +221,19 @@ fn written(rng: &mut Rng) -> MemoryDisk {
     disk
 }
 
-fn body(rng: &mut Rng) -> Body {
+fn body(rng: &mut Rng) -> RecordBody {
     let version = Version { time: Time(rng.next_u64()), coordinator: NodeId(1), counter: 0 };
     let range = TokenRange { first: Token(rng.below(1 << 20)), last: Token(u64::MAX - rng.below(1 << 20)) };
     match rng.below(10) {
-        0 => Body::Discard { ranges: vec![range], upto: version },
-        1 => Body::Floor { range, version },
-        2 => Body::Promise { range, version },
-        3 => Body::Topology { encoded: bytes(rng) },
-        4 => Body::Incarnation { incarnation: rng.next_u64() },
+        0 => RecordBody::Discard { ranges: vec![range], upto: version },
+        1 => RecordBody::Floor { range, version },
+        2 => RecordBody::Promise { range, version },
+        3 => RecordBody::Topology { encoded: bytes(rng) },
+        4 => RecordBody::Incarnation { incarnation: rng.next_u64() },
         _ => {
             let value = (rng.below(4) > 0).then(|| bytes(rng).into());
             let expires = (rng.below(3) == 0).then_some(Time(rng.next_u64()));
-            Body::Version { key: Key::new(b"key".as_slice()).unwrap(), entry: Entry { value, version, expires } }
+            RecordBody::Version { key: Key::new(b"key".as_slice()).unwrap(), entry: Entry { value, version, expires } }
         }
     }
 }

@@ -6,7 +6,7 @@ use kvsim::SyncPolicy;
 use kvsim::storage::StorageError;
 use kvsim::storage::disk::MemoryDisk;
 use kvsim::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
-use kvsim::storage::record::{self, Body, FRAME_BYTES, HEADER_BYTES, Record, SegmentHeader};
+use kvsim::storage::record::{self, FRAME_BYTES, HEADER_BYTES, Record, RecordBody, SegmentHeader};
 use kvsim::storage::store::{PutResult, Store, StoreOptions};
 use kvsim::types::{Entry, Epoch, Key, NodeId, Time, Token, TokenRange, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -74,8 +74,11 @@ fn settles(disk: &MemoryDisk, is_forged: bool) {
             assert_eq!(disk.dump(), before, "refused, and changed: {error}");
             if let Ok((recovered, records)) = open(disk, true) {
                 assert!(recovered.set_aside.is_some());
-                let bodies: Vec<&Body> = records.iter().map(|record| &record.body).collect();
-                assert!(bodies.ends_with(&[&Body::Recovering { recovering: true }, &Body::Ballot { encoded: vec![] }]));
+                let bodies: Vec<&RecordBody> = records.iter().map(|record| &record.body).collect();
+                assert!(bodies.ends_with(&[
+                    &RecordBody::Recovering { recovering: true },
+                    &RecordBody::Ballot { encoded: vec![] }
+                ]));
                 is_stable(disk, &records);
                 is_one_store(disk);
             }
@@ -178,7 +181,7 @@ fn forged(supply: &mut Supply<'_>) -> Vec<u8> {
         let kind = supply.below(12) as u8;
         let sequence = if supply.byte() < 240 { next } else { supply.number() };
         let (synced, epoch) = (supply.number(), Epoch(supply.number()));
-        let body = Body::Topology { encoded: supply.chunk().to_vec() };
+        let body = RecordBody::Topology { encoded: supply.chunk().to_vec() };
         record::encode(&mut bytes, seed, sequence, synced, epoch, &body);
         let forged = &mut bytes[start..];
         forged[FRAME_BYTES - 1] = kind;

@@ -10,7 +10,7 @@ use kvsim::protocol::operation::Outcome;
 use kvsim::ring::Member;
 use kvsim::storage::disk::{Disk, MemoryDisk};
 use kvsim::storage::log::{Log, LogIdentity, LogOptions, SyncPolicy};
-use kvsim::storage::record::{Body, Record};
+use kvsim::storage::record::{Record, RecordBody};
 use kvsim::storage::store::{PutResult, Store, StoreOptions, StoreRefusal};
 use kvsim::topology::{Topology, TopologyRecord};
 use kvsim::types::{Entry, Epoch, Key, Level, NodeId, Time, TokenRange, Value, Version};
@@ -37,7 +37,7 @@ fn log_keeps_what_it_acknowledged(policy: SyncPolicy, crashed: fn(&MemoryDisk) -
             let (log, disk) = (Arc::clone(&log), disk.clone());
             thread::spawn(move || {
                 let images = (0..3).map(|number| {
-                    let body = Body::Clock { time: Time(writer << 32 | number) };
+                    let body = RecordBody::Clock { time: Time(writer << 32 | number) };
                     let at = log.append(Epoch(writer), &body).unwrap();
                     log.commit(at.into()).unwrap();
                     assert!(!log.is_staged(at));
@@ -49,12 +49,13 @@ fn log_keeps_what_it_acknowledged(policy: SyncPolicy, crashed: fn(&MemoryDisk) -
         .collect();
     log.sync().unwrap();
     let images: Vec<_> = writers.into_iter().map(|writer| writer.join().unwrap()).collect();
-    let of_writer = |image: &MemoryDisk, writer: u64| -> Vec<Body> {
+    let of_writer = |image: &MemoryDisk, writer: u64| -> Vec<RecordBody> {
         let records = open_log(image, policy).1.into_iter();
         records.filter(|record| record.epoch == Epoch(writer)).map(|record| record.body).collect()
     };
     for (writer, images) in (0..).zip(&images) {
-        let written: Vec<Body> = (0..3).map(|number| Body::Clock { time: Time(writer << 32 | number) }).collect();
+        let written: Vec<RecordBody> =
+            (0..3).map(|number| RecordBody::Clock { time: Time(writer << 32 | number) }).collect();
         for (image, acknowledged) in images.iter().zip(1..) {
             assert!(of_writer(image, writer).starts_with(&written[..acknowledged]));
         }
@@ -218,7 +219,7 @@ impl Node {
         // What was taken before a raise lies before it in the log, also when merges have left out the older topologies.
         let mut epoch = Epoch(0);
         for record in open_log(&self.disk.after_kill(), SyncPolicy::Always).1 {
-            if matches!(record.body, Body::Topology { .. } | Body::Version { .. }) {
+            if matches!(record.body, RecordBody::Topology { .. } | RecordBody::Version { .. }) {
                 assert!(record.epoch >= epoch, "a put behind its epoch's end");
                 epoch = record.epoch;
             }

@@ -11,7 +11,7 @@ use crate::protocol::election::HardState;
 use crate::sim::push_bounded;
 use crate::sim::recording::{Label, LogRecord, RecordedEvent, ShortKey, ShortValue};
 use crate::storage::log::{LogFollower, LogIdentity};
-use crate::storage::record::{Body, Record};
+use crate::storage::record::{Record, RecordBody};
 
 #[derive(Debug, Default)]
 pub(super) struct LogRecorder {
@@ -100,24 +100,24 @@ impl LogTail {
 
 fn describe(sim: &Simulation, Record { sequence, epoch, body, .. }: Record) -> LogRecord {
     let (kind, text) = match body {
-        Body::Version { key, entry } => {
+        RecordBody::Version { key, entry } => {
             let kind = if entry.value.is_some() { "put" } else { "delete" };
             let value = entry.value.map(|value| ShortValue::text(&value).0.to_string()).unwrap_or_default();
             return LogRecord::Write(sequence, kind, value, ShortKey(key).to_string(), entry.version.to_string());
         }
-        Body::Discard { ranges, .. } => ("discard", format!("ranges: {}", ranges.len())),
-        Body::Floor { version, .. } => ("floor", format!("up to version {version}")),
-        Body::Promise { version, .. } => ("promise", format!("up to version {version}")),
-        Body::Topology { .. } => ("ring", format!("epoch {}", epoch.0)),
-        Body::Clock { time } => ("clock", format!("{} ms", time.0 / 1_000)),
-        Body::Recovering { recovering } => ("recovery", if recovering { "begins" } else { "ends" }.to_owned()),
-        Body::Boot { boot } => ("boot", boot.map_or("all is synced".to_owned(), |boot| boot.to_string())),
-        Body::Ballot { encoded } => {
+        RecordBody::Discard { ranges, .. } => ("discard", format!("ranges: {}", ranges.len())),
+        RecordBody::Floor { version, .. } => ("floor", format!("up to version {version}")),
+        RecordBody::Promise { version, .. } => ("promise", format!("up to version {version}")),
+        RecordBody::Topology { .. } => ("ring", format!("epoch {}", epoch.0)),
+        RecordBody::Clock { time } => ("clock", format!("{} ms", time.0 / 1_000)),
+        RecordBody::Recovering { recovering } => ("recovery", if recovering { "begins" } else { "ends" }.to_owned()),
+        RecordBody::Boot { boot } => ("boot", boot.map_or("all is synced".to_owned(), |boot| boot.to_string())),
+        RecordBody::Ballot { encoded } => {
             let (term, vote, _) = HardState::decode_positions(&encoded).unwrap_or_default();
             let vote = vote.map(|node| format!(", vote for {}", sim.label(node))).unwrap_or_default();
             ("ballot", format!("term {term}{vote}"))
         }
-        Body::Incarnation { incarnation } => ("incarnation", incarnation.to_string()),
+        RecordBody::Incarnation { incarnation } => ("incarnation", incarnation.to_string()),
     };
     LogRecord::Control(sequence, kind, text)
 }

@@ -22,7 +22,7 @@ use crate::storage::StorageError;
 use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::{Log, LogIdentity, LogOptions};
-use crate::storage::record::Body;
+use crate::storage::record::RecordBody;
 use crate::storage::store::StoreOptions;
 use crate::sync::Arc;
 use crate::topology::{Topology, TopologyCache};
@@ -78,7 +78,7 @@ impl NodeDir {
     fn read_topology(&mut self) -> Result<Option<Topology>, StorageError> {
         let (identity, mut last) = (LogIdentity { directory: self.label.to_string(), uid: self.uid() }, None);
         let (_, recovered) = Log::open(self.directory.disk.clone(), identity, self.log_options(), &mut |_, record| {
-            if let Body::Topology { encoded } = record.body {
+            if let RecordBody::Topology { encoded } = record.body {
                 last = Some(encoded);
             }
         })?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::{Location, Log, LogIdentity, LogOptions, LogRecovery, SyncPolicy};
 use crate::storage::StorageError;
 use crate::storage::disk::{CrashEffect, Disk, FaultyDisk, MemoryDisk};
-use crate::storage::record::{Body, Record};
+use crate::storage::record::{Record, RecordBody};
 use crate::types::rng::Rng;
 use crate::types::{Entry, Key, NodeId, Time, Token, TokenRange, Version};
 
@@ -30,24 +30,27 @@ pub(in crate::storage) fn recover_prefix() -> LogOptions {
 }
 
 /// The `number`th body of a test, of every type, no two alike.
-pub(in crate::storage) fn body(number: u64) -> Body {
+pub(in crate::storage) fn body(number: u64) -> RecordBody {
     let version = Version { time: Time(number), coordinator: NodeId(1), counter: 0 };
     let range = TokenRange { first: Token(number), last: Token(number + 5) };
     match number % 11 {
-        3 => Body::Discard { ranges: vec![range; number as usize % 3], upto: version },
-        5 => Body::Floor { range, version },
-        7 => Body::Topology { encoded: vec![number as u8; 20] },
-        8 => Body::Clock { time: Time(number) },
-        9 => Body::Recovering { recovering: number.is_multiple_of(2) },
+        3 => RecordBody::Discard { ranges: vec![range; number as usize % 3], upto: version },
+        5 => RecordBody::Floor { range, version },
+        7 => RecordBody::Topology { encoded: vec![number as u8; 20] },
+        8 => RecordBody::Clock { time: Time(number) },
+        9 => RecordBody::Recovering { recovering: number.is_multiple_of(2) },
         _ => {
             let key = Key::new(format!("key{}", number % 7).into_bytes()).unwrap();
             let value = (!number.is_multiple_of(4)).then(|| vec![number as u8; number as usize % 41].into());
-            Body::Version { key, entry: Entry { value, version, expires: (number % 3 == 1).then_some(Time(number)) } }
+            RecordBody::Version {
+                key,
+                entry: Entry { value, version, expires: (number % 3 == 1).then_some(Time(number)) },
+            }
         }
     }
 }
 
-pub(in crate::storage) fn all_bodies(count: u64) -> Vec<Body> {
+pub(in crate::storage) fn all_bodies(count: u64) -> Vec<RecordBody> {
     (1..=count).map(body).collect()
 }
 
@@ -62,7 +65,7 @@ pub(in crate::storage) fn open_on(disk: Arc<dyn Disk>, options: LogOptions) -> R
     Ok((log, recovered, replayed))
 }
 
-pub(in crate::storage) fn bodies(records: &[(Location, Record)]) -> Vec<Body> {
+pub(in crate::storage) fn bodies(records: &[(Location, Record)]) -> Vec<RecordBody> {
     records.iter().map(|(_, record)| record.body.clone()).collect()
 }
 

@@ -7,7 +7,7 @@ use super::testing::{
 };
 use super::*;
 use crate::storage::disk::{FaultyDisk, MemoryDisk, ReadFault, SyncFault};
-use crate::storage::record::{Body, HEADER_BYTES};
+use crate::storage::record::{HEADER_BYTES, RecordBody};
 use crate::types::Epoch;
 
 mod crash;
@@ -162,8 +162,8 @@ fn a_full_segment_is_synced_before_the_next_opens() {
 fn a_record_larger_than_a_segment_gets_one_of_its_own() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
-    let large = Body::Topology { encoded: vec![7; 1_000] };
-    let written: Vec<Body> = vec![body(1), large.clone(), body(2), large.clone(), large];
+    let large = RecordBody::Topology { encoded: vec![7; 1_000] };
+    let written: Vec<RecordBody> = vec![body(1), large.clone(), body(2), large.clone(), large];
     let places: Vec<Location> = written.iter().map(|body| log.append(Epoch(1), body).unwrap()).collect();
     log.commit(places[4].into()).unwrap();
     let segments: std::collections::BTreeSet<u32> = places.iter().map(|at| at.segment).collect();
@@ -182,7 +182,7 @@ fn a_record_larger_than_a_segment_gets_one_of_its_own() {
 #[test]
 fn a_record_beyond_the_format_is_refused_and_changes_nothing() {
     let (log, ..) = open(&MemoryDisk::new(), options(SyncPolicy::Interval, 300)).unwrap();
-    let refused = log.append(Epoch(1), &Body::Topology { encoded: vec![0; record::MAX_RECORD_BYTES] });
+    let refused = log.append(Epoch(1), &RecordBody::Topology { encoded: vec![0; record::MAX_RECORD_BYTES] });
     assert_eq!(refused.unwrap_err().code(), "KV-E131");
     let at = log.append(Epoch(1), &body(1)).unwrap();
     assert_eq!(log.read(at).unwrap().sequence, 1);
@@ -351,7 +351,7 @@ fn a_segment_is_filled_to_its_last_byte() {
 fn a_segment_longer_than_the_read_window_is_replayed() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, LogOptions::default()).unwrap();
-    let large: Vec<Body> = (0..8).map(|byte| Body::Topology { encoded: vec![byte; 300_000] }).collect();
+    let large: Vec<RecordBody> = (0..8).map(|byte| RecordBody::Topology { encoded: vec![byte; 300_000] }).collect();
     for body in &large {
         log.commit(log.append(Epoch(1), body).unwrap().into()).unwrap();
     }

@@ -5,7 +5,7 @@ use std::mem;
 use super::segments::Segment;
 use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPolicy};
 use crate::storage::disk::DiskFile;
-use crate::storage::record::{self, Body, HEADER_BYTES, MAX_RECORD_BYTES, SegmentHeader};
+use crate::storage::record::{self, HEADER_BYTES, MAX_RECORD_BYTES, RecordBody, SegmentHeader};
 use crate::storage::{StorageError, lock, try_lock};
 use crate::sync::Arc;
 use crate::sync::atomic::Ordering;
@@ -51,7 +51,7 @@ impl Log {
     ///
     /// # Errors
     /// E120 or E121 if the log has failed, E131 if the record is too large.
-    pub fn append(&self, epoch: Epoch, body: &Body) -> Result<Location, StorageError> {
+    pub fn append(&self, epoch: Epoch, body: &RecordBody) -> Result<Location, StorageError> {
         self.check()?;
         let len = record::encoded_len(body);
         if len > MAX_RECORD_BYTES {

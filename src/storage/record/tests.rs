@@ -9,9 +9,9 @@ fn version() -> Version {
     Version { time: Time(0x0102_0304_0506_0708), coordinator: NodeId(9), counter: 10 }
 }
 
-fn entry_body(value: Option<&[u8]>, expires: Option<Time>) -> Body {
+fn entry_body(value: Option<&[u8]>, expires: Option<Time>) -> RecordBody {
     let key = Key::new(*b"apple").unwrap();
-    Body::Version { key, entry: Entry { value: value.map(Into::into), version: version(), expires } }
+    RecordBody::Version { key, entry: Entry { value: value.map(Into::into), version: version(), expires } }
 }
 
 fn range(first: u64, last: u64) -> TokenRange {
@@ -23,7 +23,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// A record's bytes, the frame's fields and the body apart.
-fn shown(body: &Body) -> String {
+fn shown(body: &RecordBody) -> String {
     let mut bytes = Vec::new();
     encode(&mut bytes, seed(7, 100), 101, 99, Epoch(5), body);
     assert_eq!(bytes.len(), encoded_len(body));
@@ -37,15 +37,15 @@ fn the_bytes_of_every_type_are_pinned() {
     insta::assert_snapshot!(shown(&entry_body(Some(b"red"), None)), @"224b166b7a5141a3 40000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000105006170706c65726564");
     insta::assert_snapshot!(shown(&entry_body(Some(b""), Some(Time(77)))), @"419c486d11c388a2 45000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a000000034d0000000000000005006170706c65");
     insta::assert_snapshot!(shown(&entry_body(None, None)), @"419619926e5bee98 3d000000 6500000000000000 6300000000000000 0500000000000000 01 0807060504030201090000000a0000000005006170706c65");
-    insta::assert_snapshot!(shown(&Body::Discard { ranges: vec![range(1, 2), range(8, 9)], upto: version() }), @"dc8e8ca97338a23d 55000000 6500000000000000 6300000000000000 0500000000000000 02 0807060504030201090000000a0000000100000000000000020000000000000008000000000000000900000000000000");
-    insta::assert_snapshot!(shown(&Body::Floor { range: range(3, 4), version: version() }), @"3f6793f78e1a8e8f 45000000 6500000000000000 6300000000000000 0500000000000000 03 030000000000000004000000000000000807060504030201090000000a000000");
-    insta::assert_snapshot!(shown(&Body::Promise { range: range(3, 4), version: version() }), @"8fa90edef590aa8a 45000000 6500000000000000 6300000000000000 0500000000000000 0a 030000000000000004000000000000000807060504030201090000000a000000");
-    insta::assert_snapshot!(shown(&Body::Topology { encoded: vec![1, 2, 3] }), @"921550cf2f1e0108 28000000 6500000000000000 6300000000000000 0500000000000000 04 010203");
-    insta::assert_snapshot!(shown(&Body::Clock { time: Time(6) }), @"b15f1c720fe8523f 2d000000 6500000000000000 6300000000000000 0500000000000000 05 0600000000000000");
-    insta::assert_snapshot!(shown(&Body::Recovering { recovering: true }), @"ff05d68040d0edeb 26000000 6500000000000000 6300000000000000 0500000000000000 06 01");
-    insta::assert_snapshot!(shown(&Body::Boot { boot: Some(0x0123) }), @"62a4eebbb3a23699 35000000 6500000000000000 6300000000000000 0500000000000000 07 23010000000000000000000000000000");
-    insta::assert_snapshot!(shown(&Body::Ballot { encoded: vec![1, 2, 3] }), @"8773ef9b4e9904d9 28000000 6500000000000000 6300000000000000 0500000000000000 08 010203");
-    insta::assert_snapshot!(shown(&Body::Incarnation { incarnation: 6 }), @"883874a97aa348d3 2d000000 6500000000000000 6300000000000000 0500000000000000 09 0600000000000000");
+    insta::assert_snapshot!(shown(&RecordBody::Discard { ranges: vec![range(1, 2), range(8, 9)], upto: version() }), @"dc8e8ca97338a23d 55000000 6500000000000000 6300000000000000 0500000000000000 02 0807060504030201090000000a0000000100000000000000020000000000000008000000000000000900000000000000");
+    insta::assert_snapshot!(shown(&RecordBody::Floor { range: range(3, 4), version: version() }), @"3f6793f78e1a8e8f 45000000 6500000000000000 6300000000000000 0500000000000000 03 030000000000000004000000000000000807060504030201090000000a000000");
+    insta::assert_snapshot!(shown(&RecordBody::Promise { range: range(3, 4), version: version() }), @"8fa90edef590aa8a 45000000 6500000000000000 6300000000000000 0500000000000000 0a 030000000000000004000000000000000807060504030201090000000a000000");
+    insta::assert_snapshot!(shown(&RecordBody::Topology { encoded: vec![1, 2, 3] }), @"921550cf2f1e0108 28000000 6500000000000000 6300000000000000 0500000000000000 04 010203");
+    insta::assert_snapshot!(shown(&RecordBody::Clock { time: Time(6) }), @"b15f1c720fe8523f 2d000000 6500000000000000 6300000000000000 0500000000000000 05 0600000000000000");
+    insta::assert_snapshot!(shown(&RecordBody::Recovering { recovering: true }), @"ff05d68040d0edeb 26000000 6500000000000000 6300000000000000 0500000000000000 06 01");
+    insta::assert_snapshot!(shown(&RecordBody::Boot { boot: Some(0x0123) }), @"62a4eebbb3a23699 35000000 6500000000000000 6300000000000000 0500000000000000 07 23010000000000000000000000000000");
+    insta::assert_snapshot!(shown(&RecordBody::Ballot { encoded: vec![1, 2, 3] }), @"8773ef9b4e9904d9 28000000 6500000000000000 6300000000000000 0500000000000000 08 010203");
+    insta::assert_snapshot!(shown(&RecordBody::Incarnation { incarnation: 6 }), @"883874a97aa348d3 2d000000 6500000000000000 6300000000000000 0500000000000000 09 0600000000000000");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn a_record_cut_or_flipped_anywhere_is_none() {
 #[test]
 fn a_length_is_checked_before_it_is_believed() {
     let mut bytes = Vec::new();
-    encode(&mut bytes, 3, 101, 99, Epoch(5), &Body::Clock { time: Time(6) });
+    encode(&mut bytes, 3, 101, 99, Epoch(5), &RecordBody::Clock { time: Time(6) });
     for length in [0, 36, MAX_RECORD_BYTES as u32 + 1, u32::MAX] {
         bytes[8..12].copy_from_slice(&length.to_le_bytes());
         assert_eq!(decode(&bytes, 3), Err(RecordError::Length), "{length}");
@@ -137,7 +137,7 @@ fn a_length_is_checked_before_it_is_believed() {
 fn the_largest_value_fits() {
     let key = Key::new(vec![1; Key::MAX_LEN]).unwrap();
     let entry = Entry { value: Some(vec![2; MAX_VALUE_CAP].into()), version: version(), expires: Some(Time(3)) };
-    let body = Body::Version { key, entry };
+    let body = RecordBody::Version { key, entry };
     assert!(encoded_len(&body) <= MAX_RECORD_BYTES);
     let mut bytes = Vec::new();
     encode(&mut bytes, 3, 1, 0, Epoch(0), &body);
@@ -160,7 +160,7 @@ fn encoding_allocates_nothing_where_there_is_room() {
 #[test]
 fn nonsense_under_a_right_checksum_is_refused() {
     let mut record = Vec::new();
-    encode(&mut record, 3, 101, 99, Epoch(5), &Body::Recovering { recovering: true });
+    encode(&mut record, 3, 101, 99, Epoch(5), &RecordBody::Recovering { recovering: true });
     let mut decoded = |kind: u8, body: &[u8]| {
         record.truncate(FRAME_BYTES);
         record.extend_from_slice(body);
@@ -195,7 +195,7 @@ fn nonsense_under_a_right_checksum_is_refused() {
         (KIND_INCARNATION, &[0; 7]),
         (KIND_INCARNATION, &[0; 9]),
     ] {
-        assert_eq!(decoded(kind, body), Err(RecordError::Body), "type {kind}, {body:?}");
+        assert_eq!(decoded(kind, body), Err(RecordError::RecordBody), "type {kind}, {body:?}");
     }
     assert_eq!(decoded(KIND_VERSION, &[&[0; 16][..], &[0, 1, 0, b'k']].concat()), Ok(()));
 }
@@ -224,22 +224,22 @@ fn any_range() -> impl Strategy<Value = TokenRange> {
     any::<(u64, u64)>().prop_map(|(first, last)| range(first, last))
 }
 
-fn any_body() -> impl Strategy<Value = Body> {
+fn any_body() -> impl Strategy<Value = RecordBody> {
     let entry = (proptest::option::of(vec(any::<u8>(), 0..300)), any_version(), proptest::option::of(any::<u64>()));
     prop_oneof![
-        (vec(any::<u8>(), 1..=Key::MAX_LEN), entry).prop_map(|(key, (value, version, expires))| Body::Version {
+        (vec(any::<u8>(), 1..=Key::MAX_LEN), entry).prop_map(|(key, (value, version, expires))| RecordBody::Version {
             key: Key::new(key).unwrap(),
             entry: Entry { value: value.map(Into::into), version, expires: expires.map(Time) },
         }),
-        (vec(any_range(), 0..20), any_version()).prop_map(|(ranges, upto)| Body::Discard { ranges, upto }),
-        (any_range(), any_version()).prop_map(|(range, version)| Body::Floor { range, version }),
-        (any_range(), any_version()).prop_map(|(range, version)| Body::Promise { range, version }),
-        vec(any::<u8>(), 0..300).prop_map(|encoded| Body::Topology { encoded }),
-        any::<u64>().prop_map(|time| Body::Clock { time: Time(time) }),
-        any::<bool>().prop_map(|recovering| Body::Recovering { recovering }),
-        any::<Option<std::num::NonZeroU128>>().prop_map(|boot| Body::Boot { boot: boot.map(Into::into) }),
-        vec(any::<u8>(), 0..300).prop_map(|encoded| Body::Ballot { encoded }),
-        any::<u64>().prop_map(|incarnation| Body::Incarnation { incarnation }),
+        (vec(any_range(), 0..20), any_version()).prop_map(|(ranges, upto)| RecordBody::Discard { ranges, upto }),
+        (any_range(), any_version()).prop_map(|(range, version)| RecordBody::Floor { range, version }),
+        (any_range(), any_version()).prop_map(|(range, version)| RecordBody::Promise { range, version }),
+        vec(any::<u8>(), 0..300).prop_map(|encoded| RecordBody::Topology { encoded }),
+        any::<u64>().prop_map(|time| RecordBody::Clock { time: Time(time) }),
+        any::<bool>().prop_map(|recovering| RecordBody::Recovering { recovering }),
+        any::<Option<std::num::NonZeroU128>>().prop_map(|boot| RecordBody::Boot { boot: boot.map(Into::into) }),
+        vec(any::<u8>(), 0..300).prop_map(|encoded| RecordBody::Ballot { encoded }),
+        any::<u64>().prop_map(|incarnation| RecordBody::Incarnation { incarnation }),
     ]
 }
 
@@ -278,7 +278,7 @@ proptest! {
     #[test]
     fn any_sealed_bytes_are_decoded_without_panic(kind in 0..11_u8, body in vec(any::<u8>(), 0..200)) {
         let mut bytes = Vec::new();
-        encode(&mut bytes, 3, 1, 0, Epoch(0), &Body::Topology { encoded: body });
+        encode(&mut bytes, 3, 1, 0, Epoch(0), &RecordBody::Topology { encoded: body });
         bytes[FRAME_BYTES - 1] = kind;
         seal(&mut bytes, 3);
         if let Ok((record, length)) = decode(&bytes, 3) {

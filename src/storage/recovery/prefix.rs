@@ -11,7 +11,7 @@ use crate::storage::disk::{Disk, if_found};
 use crate::storage::log::Location;
 use crate::storage::log::files::{self, LogFiles, LossMarker};
 use crate::storage::log::writer::WrittenEnd;
-use crate::storage::record::{self, Body, Record};
+use crate::storage::record::{self, Record, RecordBody};
 use crate::types::Epoch;
 
 /// Sets everything from `damage` on aside, and returns the name of the damaged file's copy.
@@ -50,8 +50,8 @@ pub fn log_loss(
     epoch: Epoch,
     replay: &mut dyn FnMut(Location, Record),
 ) -> Result<(), StorageError> {
-    let lost_ballot = (loss == LossMarker::Promises).then_some(Body::Ballot { encoded: Vec::new() });
-    for body in [Body::Recovering { recovering: true }].into_iter().chain(lost_ballot) {
+    let lost_ballot = (loss == LossMarker::Promises).then_some(RecordBody::Ballot { encoded: Vec::new() });
+    for body in [RecordBody::Recovering { recovering: true }].into_iter().chain(lost_ballot) {
         let (sequence, synced, mut bytes) = (end.last_sequence + 1, end.last_sequence, Vec::new());
         record::encode(&mut bytes, end.segment.seed, sequence, synced, epoch, &body);
         let written = end.file.append(&bytes).and_then(|()| end.file.sync());

@@ -105,7 +105,7 @@ impl LogScan {
         let why = match error.filter(|_| is_last || !planted!(B28)) {
             None => None,
             // No crash produces a whole record that is out of sequence or makes no sense.
-            Some(error @ (RecordError::Sequence | RecordError::Body)) => Some(error.to_string()),
+            Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),
             Some(error) if !is_last || header.merged_upto.is_some() => Some(error.to_string()),
             Some(error) => self.judge_hole(&reader.rest()?, reader.segment.seed, error),
         };

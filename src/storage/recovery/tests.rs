@@ -237,7 +237,7 @@ fn what_cannot_be_read_is_refused_and_kept() {
 fn a_long_log_is_read_through_a_small_window() {
     let disk = MemoryDisk::new();
     let (log, ..) = open(&disk, one_segment()).unwrap();
-    let large = |number: u64| record::Body::Topology { encoded: vec![number as u8; 700_000 + number as usize] };
+    let large = |number: u64| record::RecordBody::Topology { encoded: vec![number as u8; 700_000 + number as usize] };
     for number in 1..=9 {
         log.append(Epoch(1), &large(number)).unwrap();
         log.append(Epoch(1), &body(number)).unwrap();

@@ -13,7 +13,7 @@ use crate::storage::table::{Usage, UsageBySegment};
 /// The state in the control records of which only the newest of each kind matters.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct LatestRecords {
-    /// The location of the newest record, by [`Body::kind`].
+    /// The location of the newest record, by [`RecordBody::kind`].
     pub locations: BTreeMap<u8, Location>,
     pub time: Time,
     pub recovering: bool,
@@ -37,7 +37,7 @@ pub struct ControlRecords {
     /// The number of live floors and promises.
     floors: u64,
     /// The floors and promises that were still in force at the last check.
-    floors_in_force: BTreeMap<Location, Body>,
+    floors_in_force: BTreeMap<Location, RecordBody>,
     /// The bytes of the others, by segment. They are part of `usage`, but a merge will drop them.
     pub outdated: BTreeMap<u32, u64>,
     /// The end of the newest record. A request for a change that is already made must still wait for its commit.
@@ -48,17 +48,19 @@ pub struct ControlRecords {
 
 impl ControlRecords {
     /// Registers a control record that was appended or replayed.
-    pub fn add(&mut self, at: Location, body: &Body) {
+    pub fn add(&mut self, at: Location, body: &RecordBody) {
         self.position = at.into();
         self.count(at, body);
         match body {
-            Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. } => return self.changes += 1,
-            Body::Clock { time } => self.latest.time = *time,
-            Body::Recovering { recovering } => self.latest.recovering = *recovering,
-            Body::Boot { boot } => self.latest.boot = *boot,
-            Body::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
-            Body::Incarnation { incarnation } => self.latest.incarnation = *incarnation,
-            Body::Topology { .. } | Body::Version { .. } => {}
+            RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. } => {
+                return self.changes += 1;
+            }
+            RecordBody::Clock { time } => self.latest.time = *time,
+            RecordBody::Recovering { recovering } => self.latest.recovering = *recovering,
+            RecordBody::Boot { boot } => self.latest.boot = *boot,
+            RecordBody::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
+            RecordBody::Incarnation { incarnation } => self.latest.incarnation = *incarnation,
+            RecordBody::Topology { .. } | RecordBody::Version { .. } => {}
         }
         if let Some(old) = self.latest.locations.insert(body.kind(), at) {
             self.uncount(old, body);
@@ -67,7 +69,7 @@ impl ControlRecords {
     }
 
     /// Registers that a merge has moved a record.
-    pub fn relocate(&mut self, from: Location, to: Location, body: &Body) {
+    pub fn relocate(&mut self, from: Location, to: Location, body: &RecordBody) {
         match self.latest.locations.get_mut(&body.kind()) {
             // A newer record has superseded it during the merge.
             Some(latest) if *latest != from => return add_bytes(&mut self.superseded, to),
@@ -86,7 +88,7 @@ impl ControlRecords {
     }
 
     /// Finds the floors and promises that are no longer in force.
-    pub fn find_outdated(&mut self, is_in_force: impl Fn(&Body) -> bool) {
+    pub fn find_outdated(&mut self, is_in_force: impl Fn(&RecordBody) -> bool) {
         for (at, _) in self.floors_in_force.extract_if(.., |_, body| !is_in_force(body)) {
             add_bytes(&mut self.outdated, at);
         }
@@ -129,7 +131,7 @@ impl ControlRecords {
         }
     }
 
-    fn count(&mut self, at: Location, body: &Body) {
+    fn count(&mut self, at: Location, body: &RecordBody) {
         self.live.insert(at);
         if is_floor(body) {
             self.floors += 1;
@@ -139,7 +141,7 @@ impl ControlRecords {
     }
 
     /// Registers that a record is no longer live.
-    pub fn uncount(&mut self, at: Location, body: &Body) {
+    pub fn uncount(&mut self, at: Location, body: &RecordBody) {
         self.live.remove(&at);
         self.floors_in_force.remove(&at);
         self.floors -= u64::from(is_floor(body));
@@ -148,13 +150,13 @@ impl ControlRecords {
 }
 
 /// Returns `true` for a floor or a promise.
-pub fn is_floor(body: &Body) -> bool {
-    matches!(body, Body::Floor { .. } | Body::Promise { .. })
+pub fn is_floor(body: &RecordBody) -> bool {
+    matches!(body, RecordBody::Floor { .. } | RecordBody::Promise { .. })
 }
 
 /// Returns `true` for a discard of whole ranges, as opposed to a clearing up to some version.
-pub fn is_full_discard(body: &Body) -> bool {
-    matches!(body, Body::Discard { upto: Version::MAX, .. })
+pub fn is_full_discard(body: &RecordBody) -> bool {
+    matches!(body, RecordBody::Discard { upto: Version::MAX, .. })
 }
 
 /// Adds the length of the record at `at` to the sum of its segment.
@@ -170,7 +172,7 @@ pub fn of_segment<T: Copy + Default>(sums: &BTreeMap<u32, T>, info: &SegmentInfo
 impl Store {
     /// Logs whether the node is recovering, if that is a change. Sync before answering.
     pub fn set_recovering(&self, recovering: bool) -> StoreResult<LogPosition> {
-        Ok(self.log_if(Body::Recovering { recovering }, |latest| latest.recovering != recovering)?)
+        Ok(self.log_if(RecordBody::Recovering { recovering }, |latest| latest.recovering != recovering)?)
     }
 
     /// Returns the boot of the machine in which unsynced writes were last acknowledged, unless none of them can be lost.
@@ -182,7 +184,7 @@ impl Store {
     ///
     /// Sync before the next acknowledgement.
     pub fn log_boot(&self, boot: Option<u128>) -> StoreResult<LogPosition> {
-        Ok(self.log_if(Body::Boot { boot }, |latest| latest.boot != boot)?)
+        Ok(self.log_if(RecordBody::Boot { boot }, |latest| latest.boot != boot)?)
     }
 
     /// Reads the last ballot from the log. Returns `None` before the first.
@@ -191,7 +193,7 @@ impl Store {
         let control = self.control();
         let Some(&at) = control.latest.locations.get(&KIND_BALLOT) else { return Ok(None) };
         match self.log.read(at)?.body {
-            Body::Ballot { encoded } => Ok(Some(encoded)),
+            RecordBody::Ballot { encoded } => Ok(Some(encoded)),
             // The checksum was right, so this is a bug and not a fault of the disk.
             _ => panic!("the ballot should be at {at}, but the log has another record there"),
         }
@@ -221,7 +223,7 @@ impl Store {
     ///
     /// Sync, under every policy, before any answer that depends on it.
     pub fn log_ballot(&self, ballot: &[u8]) -> StoreResult<LogPosition> {
-        Ok(self.log_if(Body::Ballot { encoded: ballot.to_vec() }, |_| true)?)
+        Ok(self.log_if(RecordBody::Ballot { encoded: ballot.to_vec() }, |_| true)?)
     }
 
     /// Returns the highest logged incarnation, or 0 before the first.
@@ -231,7 +233,7 @@ impl Store {
 
     /// Logs the node's incarnation, if it is higher than the last. Sync, under every policy, before announcing it.
     pub fn log_incarnation(&self, incarnation: u64) -> StoreResult<LogPosition> {
-        Ok(self.log_if(Body::Incarnation { incarnation }, |latest| latest.incarnation < incarnation)?)
+        Ok(self.log_if(RecordBody::Incarnation { incarnation }, |latest| latest.incarnation < incarnation)?)
     }
 
     /// Logs the time, if it is later than the last.
@@ -240,7 +242,7 @@ impl Store {
     }
 
     pub(super) fn log_time(&self, time: Time) -> Result<LogPosition, StorageError> {
-        self.log_if(Body::Clock { time }, |latest| latest.time < time)
+        self.log_if(RecordBody::Clock { time }, |latest| latest.time < time)
     }
 
     pub(super) fn control(&self) -> MutexGuard<'_, ControlRecords> {
@@ -248,12 +250,17 @@ impl Store {
     }
 
     /// Appends a control record.
-    pub(super) fn append(&self, control: &mut ControlRecords, epoch: Epoch, body: Body) -> Result<(), StorageError> {
+    pub(super) fn append(
+        &self,
+        control: &mut ControlRecords,
+        epoch: Epoch,
+        body: RecordBody,
+    ) -> Result<(), StorageError> {
         self.log.append(epoch, &body).map(|at| control.add(at, &body))
     }
 
     /// Appends `body` if it `is_new`. Either way, returns the position to commit.
-    fn log_if(&self, body: Body, is_new: impl Fn(&LatestRecords) -> bool) -> Result<LogPosition, StorageError> {
+    fn log_if(&self, body: RecordBody, is_new: impl Fn(&LatestRecords) -> bool) -> Result<LogPosition, StorageError> {
         let mut control = self.control();
         if is_new(&control.latest) {
             self.append(&mut control, self.epoch(), body)?;

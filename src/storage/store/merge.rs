@@ -73,14 +73,14 @@ struct MergeRecords {
     /// The newest time of a dropped entry.
     newest_dropped: Time,
     /// The dropped discards, floors and promises.
-    dropped_controls: Vec<(Location, Body)>,
+    dropped_controls: Vec<(Location, RecordBody)>,
 }
 
 /// A copied record, with all that is needed to update its location.
 #[derive(Debug)]
 enum MovedRecord {
     Entry(Key),
-    Control(Box<Body>),
+    Control(Box<RecordBody>),
 }
 
 impl Store {
@@ -195,7 +195,7 @@ impl Store {
             let record = match key {
                 Some(key) => MovedRecord::Entry(key),
                 None => match self.log.read(at)?.body {
-                    body @ (Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. }) => {
+                    body @ (RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. }) => {
                         let is_needed = if is_full_discard(&body) { !*drops_discards } else { self.is_in_force(&body) };
                         if !is_needed {
                             records.dropped_controls.push((at, body));
@@ -216,14 +216,14 @@ impl Store {
     }
 
     /// Returns `true` if a floor, a promise or a clearing is still the highest anywhere in its range.
-    fn is_in_force(&self, body: &Body) -> bool {
+    fn is_in_force(&self, body: &RecordBody) -> bool {
         match *body {
-            Body::Discard { ref ranges, upto } => {
+            RecordBody::Discard { ref ranges, upto } => {
                 let mut parts = ranges.iter().flat_map(|range| self.table.lock_parts(*range));
                 parts.any(|(shard, part)| shard.cleared.pieces(part).any(|(_, cleared)| cleared == upto))
             }
-            Body::Floor { range, version } => self.any_piece(range, |_, piece| piece.floor == version),
-            Body::Promise { range, version } => {
+            RecordBody::Floor { range, version } => self.any_piece(range, |_, piece| piece.floor == version),
+            RecordBody::Promise { range, version } => {
                 self.any_piece(range, |_, piece| piece.promised == version && piece.floor < version)
             }
             _ => true,

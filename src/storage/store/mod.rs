@@ -24,7 +24,7 @@
 use super::cache::{Cache, CacheIndex};
 use super::disk::Disk;
 use super::log::{Location, Log, LogIdentity, LogOptions, LogPosition, LogRecovery, SegmentInfo};
-use super::record::{Body, HEADER_BYTES};
+use super::record::{HEADER_BYTES, RecordBody};
 use super::table::{Shard, ShardGuard, Slot, Table};
 use super::{StorageError, lock, try_lock};
 use crate::sync::atomic::{AtomicU64, Ordering};
@@ -187,7 +187,7 @@ impl Store {
         if entry.version <= bound {
             return Err(StoreRefusal::BelowFloor(bound));
         }
-        let at = self.log.append(epoch, &Body::Version { key: key.clone(), entry: entry.clone() })?;
+        let at = self.log.append(epoch, &RecordBody::Version { key: key.clone(), entry: entry.clone() })?;
         let cached = old.map_or(CacheIndex::NONE, |slot| self.update_cache(key, entry, slot));
         shard.insert(key, Slot::new(entry, at, cached));
         Ok(PutResult::Applied { position: at.into(), known: current.is_some() })
@@ -369,7 +369,7 @@ impl Store {
     /// Reads a value from the log. The caller holds the shard's lock, so that a merge cannot move the record.
     fn read_value(&self, key: &Key, at: Location) -> Result<Value, StorageError> {
         match self.log.read(at)?.body {
-            Body::Version { key: found, entry: Entry { value: Some(value), .. } } if found == *key => Ok(value),
+            RecordBody::Version { key: found, entry: Entry { value: Some(value), .. } } if found == *key => Ok(value),
             // The checksum was right, so this is a bug and not a fault of the disk.
             _ => panic!("{} should be at {at}, but the log has another record there", key.bytes().escape_ascii()),
         }

@@ -83,13 +83,13 @@ impl Store {
         for (ranges, upto) in [(discard, Version::MAX), (&[TokenRange::ALL], cleared_before)] {
             let parts = || ranges.iter().flat_map(|range| self.table.parts(*range));
             if parts().any(|(index, part)| shards[index].would_discard(part, upto)) {
-                self.append(&mut control, epoch, Body::Discard { ranges: ranges.to_vec(), upto })?;
+                self.append(&mut control, epoch, RecordBody::Discard { ranges: ranges.to_vec(), upto })?;
                 parts().for_each(|(index, part)| self.forget(&mut control, shards[index].discard(part, upto)));
             }
         }
         // The topology comes last, because once it is logged the discards are never repeated. Discards without it are
         // harmless: the node does not serve those ranges at the older epoch, or they are being cleared anyway.
-        self.append(&mut control, epoch, Body::Topology { encoded: topology.to_vec() })?;
+        self.append(&mut control, epoch, RecordBody::Topology { encoded: topology.to_vec() })?;
         self.epoch.store(epoch.0, Ordering::Release);
         Ok(control.position)
     }
@@ -118,7 +118,7 @@ impl Store {
             if !ranges.is_empty() {
                 // One record for each shard, under its lock. A single record would precede puts that a later shard
                 // still accepts and then discards, and a replay would keep those.
-                self.append(&mut control, epoch, Body::Discard { ranges: ranges.clone(), upto })?;
+                self.append(&mut control, epoch, RecordBody::Discard { ranges: ranges.clone(), upto })?;
                 ranges.into_iter().for_each(|range| self.forget(&mut control, shard.discard(range, upto)));
             }
         }
@@ -131,7 +131,7 @@ impl Store {
         for &range in ranges {
             if self.any_piece(range, |_, piece| piece.floor < floor) {
                 // Floors do not affect how entries are replayed, so one record serves all shards.
-                self.append(&mut control, epoch, Body::Floor { range, version: floor })?;
+                self.append(&mut control, epoch, RecordBody::Floor { range, version: floor })?;
                 self.table.lock_parts(range).for_each(|(mut shard, part)| shard.raise_floor(part, floor));
             }
         }
@@ -143,7 +143,7 @@ impl Store {
         let mut control = self.control_in(epoch)?;
         for &range in ranges {
             if self.any_piece(range, |shard, piece| shard.bound(piece.range.first) < upto) {
-                self.append(&mut control, epoch, Body::Promise { range, version: upto })?;
+                self.append(&mut control, epoch, RecordBody::Promise { range, version: upto })?;
                 self.table.lock_parts(range).for_each(|(mut shard, part)| shard.promised.raise(part, upto));
             }
         }

@@ -36,8 +36,8 @@ impl Store {
         let (log, report) = Log::open(disk, identity, options.log, &mut |at, record| {
             state.newest = state.newest.max(replay(&table, &mut control, at, &record.body));
             match record.body {
-                Body::Topology { encoded } => (epoch, state.topology) = (record.epoch, Some(encoded)),
-                Body::Ballot { encoded } => state.ballot = Some(encoded),
+                RecordBody::Topology { encoded } => (epoch, state.topology) = (record.epoch, Some(encoded)),
+                RecordBody::Ballot { encoded } => state.ballot = Some(encoded),
                 _ => {}
             }
         })?;
@@ -56,8 +56,8 @@ impl Store {
 }
 
 /// Applies one record. Returns the version in it, if it has one.
-fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &Body) -> Option<Version> {
-    if let Body::Version { key, entry } = body {
+fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &RecordBody) -> Option<Version> {
+    if let RecordBody::Version { key, entry } = body {
         let mut shard = table.lock(key.token());
         // An entry is appended only if it supersedes the old one, so at equal versions the later record won the tie.
         if shard.get(key).is_none_or(|old| old.version <= entry.version) {
@@ -67,17 +67,17 @@ fn replay(table: &Table, control: &mut ControlRecords, at: Location, body: &Body
     }
     control.add(at, body);
     match *body {
-        Body::Discard { ref ranges, upto } => {
+        RecordBody::Discard { ref ranges, upto } => {
             let parts = ranges.iter().flat_map(|range| table.lock_parts(*range));
             let discarded = parts.flat_map(|(mut shard, part)| shard.discard(part, upto));
             discarded.for_each(|(_, slot)| control.add_discarded(slot.at.segment, slot.version.time));
             (upto < Version::MAX).then_some(upto)
         }
-        Body::Floor { range, version } => {
+        RecordBody::Floor { range, version } => {
             table.lock_parts(range).for_each(|(mut shard, part)| shard.raise_floor(part, version));
             Some(version)
         }
-        Body::Promise { range, version } => {
+        RecordBody::Promise { range, version } => {
             table.lock_parts(range).for_each(|(mut shard, part)| shard.promised.raise(part, version));
             Some(version)
         }

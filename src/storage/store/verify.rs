@@ -46,7 +46,7 @@ struct NaiveReplay {
     /// Pairs of an earlier and a later record with the same key and version.
     ties: Vec<(Location, Location)>,
     /// The discards, floors and promises, in log order.
-    range_records: Vec<(Location, Body)>,
+    range_records: Vec<(Location, RecordBody)>,
     /// The changes of floors in log order. `None` resets a range.
     floors: Vec<(TokenRange, Option<Version>)>,
     promises: Vec<(TokenRange, Option<Version>)>,
@@ -56,16 +56,16 @@ struct NaiveReplay {
 }
 
 impl NaiveReplay {
-    fn apply(&mut self, at: Location, epoch: Epoch, body: Body) {
+    fn apply(&mut self, at: Location, epoch: Epoch, body: RecordBody) {
         match body {
-            Body::Version { .. } => {}
-            Body::Discard { .. } | Body::Floor { .. } | Body::Promise { .. } => {
+            RecordBody::Version { .. } => {}
+            RecordBody::Discard { .. } | RecordBody::Floor { .. } | RecordBody::Promise { .. } => {
                 self.range_records.push((at, body.clone()))
             }
             _ => drop(self.latest.locations.insert(body.kind(), at)),
         }
         match body {
-            Body::Version { key, entry } => {
+            RecordBody::Version { key, entry } => {
                 match self.entries.get(&key) {
                     Some(old) if old.version > entry.version => return add_bytes(&mut self.hidden, at),
                     Some(old) if old.version == entry.version => self.ties.push((old.at, at)),
@@ -74,7 +74,7 @@ impl NaiveReplay {
                 let old = self.entries.insert(key, Slot::new(&entry, at, CacheIndex::NONE));
                 old.inspect(|old| add_bytes(&mut self.hidden, old.at));
             }
-            Body::Discard { ranges, upto } => {
+            RecordBody::Discard { ranges, upto } => {
                 let is_inside = |key: &Key| ranges.iter().any(|range| range.contains(key.token()));
                 let discarded = self.entries.extract_if(.., |key, slot| slot.version <= upto && is_inside(key));
                 discarded.for_each(|(_, slot)| add_bytes(&mut self.hidden, slot.at));
@@ -85,14 +85,14 @@ impl NaiveReplay {
                     self.cleared.extend(ranges.iter().map(|range| (*range, Some(upto))));
                 }
             }
-            Body::Floor { range, version } => self.floors.push((range, Some(version))),
-            Body::Promise { range, version } => self.promises.push((range, Some(version))),
-            Body::Topology { .. } => self.epoch = epoch,
-            Body::Clock { time } => self.latest.time = time,
-            Body::Recovering { recovering } => self.latest.recovering = recovering,
-            Body::Boot { boot } => self.latest.boot = boot,
-            Body::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
-            Body::Incarnation { incarnation } => self.latest.incarnation = incarnation,
+            RecordBody::Floor { range, version } => self.floors.push((range, Some(version))),
+            RecordBody::Promise { range, version } => self.promises.push((range, Some(version))),
+            RecordBody::Topology { .. } => self.epoch = epoch,
+            RecordBody::Clock { time } => self.latest.time = time,
+            RecordBody::Recovering { recovering } => self.latest.recovering = recovering,
+            RecordBody::Boot { boot } => self.latest.boot = boot,
+            RecordBody::Ballot { encoded } => self.latest.is_ballot_lost = encoded.is_empty(),
+            RecordBody::Incarnation { incarnation } => self.latest.incarnation = incarnation,
         }
     }
 
@@ -211,7 +211,7 @@ impl StoreCheck<'_> {
     fn ties(&self, report: &mut dyn FnMut(String)) -> Result<(), StorageError> {
         for (old, new) in &self.log.ties {
             let (old, new) = (self.store.log.read(*old)?.body, self.store.log.read(*new)?.body);
-            if let (Body::Version { entry: old, .. }, Body::Version { key, entry: new }) = (old, new)
+            if let (RecordBody::Version { entry: old, .. }, RecordBody::Version { key, entry: new }) = (old, new)
                 && !new.supersedes(&old)
             {
                 let (name, version) = (key.bytes().escape_ascii(), new.version);

@@ -132,7 +132,7 @@ fn merged_segments_are_merged_again_down_to_nothing() {
     let disk = written(60, 400, &[]);
     let (log, _, replayed) = open(&disk, small()).unwrap();
     let active = log.segments().last().unwrap().segment;
-    let tail: Vec<Body> =
+    let tail: Vec<RecordBody> =
         replayed.iter().filter(|(at, _)| at.segment == active).map(|(_, record)| record.body.clone()).collect();
     for divisor in [2, 3, 61] {
         merge(&log, &closed(&log), |record| record.sequence.is_multiple_of(divisor)).unwrap();
@@ -246,7 +246,7 @@ fn records_of_any_length_and_distance_are_kept() {
     let (log, ..) = open(&disk, options(SyncPolicy::Never, 1 << 20)).unwrap();
     let append = |length: usize| {
         let encoded = vec![length as u8; length];
-        let at = log.append(Epoch(1), &Body::Topology { encoded }).unwrap();
+        let at = log.append(Epoch(1), &RecordBody::Topology { encoded }).unwrap();
         log.commit(at.into()).unwrap();
         at
     };

@@ -24,7 +24,7 @@ fn threads_share_commits_and_lose_nothing() {
                     scope.spawn(move || {
                         start.wait();
                         for number in 0..EACH {
-                            let written = Body::Clock { time: Time(thread << 32 | number) };
+                            let written = RecordBody::Clock { time: Time(thread << 32 | number) };
                             let at = log.append(Epoch(thread), &written).unwrap();
                             log.commit(at.into()).unwrap();
                             assert!(!log.is_staged(at));
@@ -52,7 +52,7 @@ fn threads_share_commits_and_lose_nothing() {
         assert_eq!(replayed.len() as u64, THREADS * EACH);
         for thread in 0..THREADS {
             let of_thread = replayed.iter().filter(|(_, record)| record.epoch == Epoch(thread));
-            let expected = (0..EACH).map(|number| Body::Clock { time: Time(thread << 32 | number) });
+            let expected = (0..EACH).map(|number| RecordBody::Clock { time: Time(thread << 32 | number) });
             assert!(of_thread.map(|(_, record)| record.body.clone()).eq(expected), "in each thread's order");
         }
     }

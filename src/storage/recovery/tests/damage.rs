@@ -189,7 +189,14 @@ fn a_merged_segment_takes_no_appends_after_reopening() {
 fn a_record_that_makes_no_sense_is_damage_even_at_the_end() {
     let mut bytes = made(header(1, None), 1..=2);
     let start = bytes.len();
-    record::encode(&mut bytes, record::seed(UID, 1), 3, 0, Epoch(0), &record::Body::Recovering { recovering: true });
+    record::encode(
+        &mut bytes,
+        record::seed(UID, 1),
+        3,
+        0,
+        Epoch(0),
+        &record::RecordBody::Recovering { recovering: true },
+    );
     *bytes.last_mut().unwrap() = 9;
     record::seal(&mut bytes[start..], record::seed(UID, 1));
     is_refused("nonsense", &planted(&[(FIRST, bytes)]), "KV-E101");

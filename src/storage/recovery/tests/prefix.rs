@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::storage::record::Body;
+use crate::storage::record::RecordBody;
 
 /// A log of `count` records in several segments, damaged in the third record of segment `number`; and how many records
 /// precede that.
@@ -20,8 +20,8 @@ fn damaged(count: u64, number: usize) -> (MemoryDisk, u64) {
 }
 
 /// What the log says of it: data is lost, and what the node promised.
-fn lost() -> [Body; 2] {
-    [Body::Recovering { recovering: true }, Body::Ballot { encoded: Vec::new() }]
+fn lost() -> [RecordBody; 2] {
+    [RecordBody::Recovering { recovering: true }, RecordBody::Ballot { encoded: Vec::new() }]
 }
 
 /// The sequence number in a segment's name.

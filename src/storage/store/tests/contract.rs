@@ -383,7 +383,7 @@ fn verify_names_what_is_wrong() {
         ("epoch, topology", |store| store.epoch.store(9, Ordering::Release)),
         ("the control records take", |store| {
             let at = store.table.lock(key(1).token()).get(&key(1)).unwrap().at;
-            store.control().add(at, &Body::Floor { range: TokenRange::ALL, version: Version::ZERO });
+            store.control().add(at, &RecordBody::Floor { range: TokenRange::ALL, version: Version::ZERO });
         }),
     ];
     for (expected, damage) in damages {

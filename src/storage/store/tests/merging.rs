@@ -233,13 +233,13 @@ fn controls(store: &Store) -> [usize; 5] {
     let mut counts = [0; 6];
     let count = &mut |_: Location, record: Record| {
         counts[match record.body {
-            Body::Topology { .. } => 0,
-            Body::Discard { upto, .. } if upto < Version::MAX => 1,
-            Body::Discard { .. } => 2,
-            Body::Floor { .. } | Body::Promise { .. } => 3,
-            Body::Clock { .. } | Body::Recovering { .. } | Body::Boot { .. } => 4,
-            Body::Ballot { .. } | Body::Incarnation { .. } => 4,
-            Body::Version { .. } => 5,
+            RecordBody::Topology { .. } => 0,
+            RecordBody::Discard { upto, .. } if upto < Version::MAX => 1,
+            RecordBody::Discard { .. } => 2,
+            RecordBody::Floor { .. } | RecordBody::Promise { .. } => 3,
+            RecordBody::Clock { .. } | RecordBody::Recovering { .. } | RecordBody::Boot { .. } => 4,
+            RecordBody::Ballot { .. } | RecordBody::Incarnation { .. } => 4,
+            RecordBody::Version { .. } => 5,
         }] += 1;
     };
     store.sync().unwrap();

@@ -143,8 +143,8 @@ fn no_put_lands_under_an_old_epoch_after_the_raise() {
     let mut epoch = Epoch(0);
     let check = &mut |_: Location, record: Record| {
         match record.body {
-            Body::Topology { .. } => epoch = record.epoch,
-            Body::Version { .. } => assert_eq!(record.epoch, epoch),
+            RecordBody::Topology { .. } => epoch = record.epoch,
+            RecordBody::Version { .. } => assert_eq!(record.epoch, epoch),
             _ => {}
         };
     };
@@ -169,7 +169,7 @@ fn a_discard_is_not_logged_before_it_is_done() {
         }
         store.sync().unwrap();
         let check = &mut |_: Location, record: Record| {
-            if let Body::Discard { ranges, .. } = record.body {
+            if let RecordBody::Discard { ranges, .. } = record.body {
                 assert!(ranges.iter().all(|range| range.last < last.first), "{ranges:?}");
             }
         };
