@@ -13,7 +13,7 @@ mod session;
 use std::sync::atomic::Ordering;
 
 use super::{Pool, line_plot, table};
-use crate::cluster::{Branch, Cluster, Fork, Mishap, MishapKind};
+use crate::cluster::{BadEnding, BadEndingKind, Branch, Cluster, Fork};
 use crate::command::findings::{Figure, Findings, Scale};
 use crate::command::render::{counted, timespan};
 use crate::command::{CommandError, Query, escape};
@@ -32,7 +32,7 @@ struct CauseSearch<'a> {
     seed: u64,
     trials: u64,
     original: &'a Branch,
-    mishap: &'a Mishap,
+    ending: &'a BadEnding,
     /// The ending in words: "the loss of 'put a 1'".
     name: String,
 }
@@ -44,18 +44,18 @@ impl CauseSearch<'_> {
             let streams =
                 RngStreams::new(RngStreams::new(self.seed).number(&format!("replay {trial} of round {round}")));
             let branch = replay(Branch::at(Fork { moment, streams }), &|cluster| self.is_done(cluster))?;
-            Ok(u64::from(branch.mishaps.contains_key(self.mishap)))
+            Ok(u64::from(branch.endings.contains_key(self.ending)))
         })?;
         Ok(HitRate { hits: hits.into_iter().sum::<Result<_, CommandError>>()?, trials: self.trials })
     }
 
     fn is_done(&self, cluster: &Cluster) -> bool {
-        cluster.has_decided(self.mishap) || self.pool.interrupt.load(Ordering::Relaxed)
+        cluster.has_decided(self.ending) || self.pool.interrupt.load(Ordering::Relaxed)
     }
 
     /// Returns the curve and its jumps as findings, and the chance at the start.
     fn run(&self, replay: Replayer<'_>) -> Result<(Findings, HitRate), CommandError> {
-        let (end, ended) = self.original.mishaps[self.mishap];
+        let (end, ended) = self.original.endings[self.ending];
         let curve = ChanceCurve::measure(end, |moment, round| self.measure(replay, moment, round))?;
         let asked = Branch::describing(curve.points.keys().copied());
         let mut moments = replay(asked, &|cluster| self.is_done(cluster))?.described;
@@ -80,7 +80,7 @@ impl CauseSearch<'_> {
             serde_json::json!({ "virtual_us": time.0, "chance": rate.share(), "low": low, "high": high })
         };
         let mut fields = vec![
-            ("ending", self.mishap.kind.name().into()),
+            ("ending", self.ending.kind.name().into()),
             ("virtual_us", ended.0.into()),
             ("trials", self.trials.into()),
             ("curve", points.clone().map(point).collect()),
@@ -109,7 +109,7 @@ impl CauseSearch<'_> {
         let mut remarks = vec![format!(
             "The ending came at {ended}. Each chance counts {replays} (--trials). With 95 % confidence it is {error}."
         )];
-        if self.original.mishaps.len() > 1 {
+        if self.original.endings.len() > 1 {
             remarks.push(format!("Bad endings in this run: {}. Choose with --ending and --key.", count(self.original)));
         }
         remarks
@@ -133,18 +133,18 @@ fn trials(query: &Query) -> Result<Option<u64>, CommandError> {
 fn choose<'a, R: Ord>(
     query: &Query,
     original: &'a Branch,
-    rank: impl Fn(MishapKind, u64) -> R,
+    rank: impl Fn(BadEndingKind, u64) -> R,
     hint: &str,
-) -> Result<&'a Mishap, CommandError> {
-    let named = |text: &str| MishapKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(text));
+) -> Result<&'a BadEnding, CommandError> {
+    let named = |text: &str| BadEndingKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(text));
     let kind = query.value("--ending", "lost, stale, refused or violation", named)?;
-    let allowed = original.mishaps.iter().filter(|(mishap, _)| {
-        let has_key = |typed: &str| mishap.request.key.as_ref().is_some_and(|key| key.bytes() == typed.as_bytes());
-        kind.is_none_or(|kind| kind == mishap.kind) && query.text("--key").is_none_or(has_key)
+    let allowed = original.endings.iter().filter(|(ending, _)| {
+        let has_key = |typed: &str| ending.request.key.as_ref().is_some_and(|key| key.bytes() == typed.as_bytes());
+        kind.is_none_or(|kind| kind == ending.kind) && query.text("--key").is_none_or(has_key)
     });
-    let problem = match allowed.min_by_key(|(mishap, (moment, _))| rank(mishap.kind, *moment)) {
-        Some((mishap, _)) => return Ok(mishap),
-        None if original.mishaps.is_empty() => {
+    let problem = match allowed.min_by_key(|(ending, (moment, _))| rank(ending.kind, *moment)) {
+        Some((ending, _)) => return Ok(ending),
+        None if original.endings.is_empty() => {
             format!("no write was lost, no read was stale and no request was refused; {hint}")
         }
         None => format!("no bad ending fits --ending and --key; this run has {}", count(original)),
@@ -154,20 +154,20 @@ fn choose<'a, R: Ord>(
 
 /// Returns "1 lost, 12 refused".
 fn count(run: &Branch) -> String {
-    let of_kind = |kind: MishapKind| {
-        let count = run.mishaps.keys().filter(|mishap| mishap.kind == kind).count();
+    let of_kind = |kind: BadEndingKind| {
+        let count = run.endings.keys().filter(|ending| ending.kind == kind).count();
         (count > 0).then(|| format!("{count} {}", kind.name()))
     };
-    MishapKind::ALL.into_iter().filter_map(of_kind).collect::<Vec<_>>().join(", ")
+    BadEndingKind::ALL.into_iter().filter_map(of_kind).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns an ending in words. `subject` is its request, or the invariant of a violation.
-fn name(kind: MishapKind, subject: &str) -> String {
+fn name(kind: BadEndingKind, subject: &str) -> String {
     match kind {
-        MishapKind::Violation => format!("a violation of {subject}"),
-        MishapKind::Lost => format!("the loss of {subject}"),
-        MishapKind::Stale => format!("a stale answer to {subject}"),
-        MishapKind::Refused => format!("the failure of {subject}"),
+        BadEndingKind::Violation => format!("a violation of {subject}"),
+        BadEndingKind::Lost => format!("the loss of {subject}"),
+        BadEndingKind::Stale => format!("a stale answer to {subject}"),
+        BadEndingKind::Refused => format!("the failure of {subject}"),
     }
 }
 

@@ -182,7 +182,7 @@ impl PlanGenerator {
         let lots = || self.kinds.iter().flat_map(|(kind, weight)| std::iter::repeat_n(*kind, *weight as usize));
         let kind = lots().nth(self.rng.below(lots().count() as u64) as usize)?;
         // A run in which most nodes are down shows little.
-        let is_deadly = matches!(kind, NemesisKind::Kill | NemesisKind::PowerLoss | NemesisKind::Doom);
+        let is_deadly = matches!(kind, NemesisKind::Kill | NemesisKind::PowerLoss | NemesisKind::ScheduledKill);
         let restarts = is_deadly && self.down.len() * 2 >= self.members.len() && self.rng.below(4) > 0;
         self.draw(if restarts { NemesisKind::Restart } else { kind })
     }
@@ -211,7 +211,7 @@ impl PlanGenerator {
             NemesisKind::DiskSlow => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Slow) }),
             NemesisKind::Pause => NemesisOp::Fault(Fault::Pause { node: add(paused, node) }),
             NemesisKind::Resume => NemesisOp::Resume(take_node(rng, paused)?),
-            NemesisKind::Doom => {
+            NemesisKind::ScheduledKill => {
                 let at = pick(rng, &KillStage::ALL);
                 NemesisOp::Fault(Fault::ScheduledKill { node, at, power_loss: rng.below(2) == 0 })
             }

@@ -1,4 +1,4 @@
-//! Replays that continue with other random numbers from some moment on, and record the bad outcomes for clients.
+//! Replays that continue with other random numbers from some moment on, and record the bad endings for clients.
 //!
 //! A run is a sequence of numbered moments: a command begins, an event is played, a message is sent, a commit begins. A
 //! [`Fork`] replaces every random generator just before one moment. So two forks at neighbouring moments differ only in
@@ -24,9 +24,9 @@ pub struct Fork {
 }
 
 named_enum! {
-    /// A kind of bad outcome, the worst first.
+    /// A kind of bad ending, the worst first.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-    pub enum MishapKind {
+    pub enum BadEndingKind {
         /// An invariant does not hold.
         Violation = "violation",
         /// An acknowledged write is lost: to a conflict, a wrong clock, power losses or a forced removal.
@@ -38,11 +38,11 @@ named_enum! {
     }
 }
 
-/// A bad outcome. It is equal in all replays in which the same request ends in the same way.
+/// A bad ending. It is equal in all replays in which the same request ends in the same way.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Mishap {
+pub struct BadEnding {
     /// Its kind.
-    pub kind: MishapKind,
+    pub kind: BadEndingKind,
     /// The request that it happened to.
     pub request: RequestName,
 }
@@ -63,8 +63,8 @@ pub struct Branch {
     pub moments: u64,
     /// The first moment of each step.
     pub steps: Vec<u64>,
-    /// Each bad outcome, with the first moment after it and its time.
-    pub mishaps: BTreeMap<Mishap, (u64, Time)>,
+    /// Each bad ending, with the first moment after it and its time.
+    pub endings: BTreeMap<BadEnding, (u64, Time)>,
     /// The moments that were asked for, each with its time and what happened.
     pub described: BTreeMap<u64, (Time, String)>,
     /// The point at which it leaves the original run, if it does.
@@ -89,9 +89,9 @@ impl Branch {
         Branch { described: moments.map(|moment| (moment, Default::default())).collect(), ..Branch::default() }
     }
 
-    /// Records a bad outcome, unless it is already known.
-    pub fn note(&mut self, kind: MishapKind, request: RequestName, now: Time) {
-        self.mishaps.entry(Mishap { kind, request }).or_insert((self.moments, now));
+    /// Records a bad ending, unless it is already known.
+    pub fn note(&mut self, kind: BadEndingKind, request: RequestName, now: Time) {
+        self.endings.entry(BadEnding { kind, request }).or_insert((self.moments, now));
     }
 
     pub(super) fn on_request(&mut self, id: OperationId, key: &Key) {
@@ -104,7 +104,7 @@ impl Branch {
     pub(super) fn on_error(&mut self, id: OperationId, error: &Error, now: Time) {
         // An unknown node is a typing mistake.
         if let Some(request) = self.open.remove(&id).filter(|_| !matches!(error, Error::UnknownNode { .. })) {
-            self.note(MishapKind::Refused, request, now);
+            self.note(BadEndingKind::Refused, request, now);
         }
     }
 
@@ -114,7 +114,7 @@ impl Branch {
 
     fn on_lost(&mut self, key: &Key, version: Version, now: Time) {
         if let Some(request) = self.acknowledged.get(key).and_then(|writes| writes.get(&version)) {
-            self.note(MishapKind::Lost, request.clone(), now);
+            self.note(BadEndingKind::Lost, request.clone(), now);
         }
     }
 }
@@ -145,15 +145,15 @@ impl Cluster {
         self.describe_moment(|_| text());
     }
 
-    /// Returns true between two steps of a replay if `mishap` has happened or can no longer happen.
-    pub(crate) fn has_decided(&self, mishap: &Mishap) -> bool {
-        let (Some(branch), Mishap { kind, request }) = (&self.branch, mishap) else { return false };
+    /// Returns true between two steps of a replay if `ending` has happened or can no longer happen.
+    pub(crate) fn has_decided(&self, ending: &BadEnding) -> bool {
+        let (Some(branch), BadEnding { kind, request }) = (&self.branch, ending) else { return false };
         let is_over = |key| {
             branch.last_command >= request.command
                 && branch.open.values().all(|open| open != request)
-                && (*kind != MishapKind::Lost || branch.newest_write(key) != Some(request))
+                && (*kind != BadEndingKind::Lost || branch.newest_write(key) != Some(request))
         };
-        branch.mishaps.contains_key(mishap) || request.key.as_ref().is_some_and(is_over)
+        branch.endings.contains_key(ending) || request.key.as_ref().is_some_and(is_over)
     }
 
     #[inline]
@@ -196,14 +196,14 @@ impl Cluster {
         }
     }
 
-    /// Records the bad outcomes that come with an answer.
+    /// Records the bad endings that come with an answer.
     pub(super) fn note_mishaps(&mut self, id: OperationId, key: &Key, answer: &Result<OpReport, Error>) {
         let Some(branch) = &mut self.branch else { return };
         let (acks, now) = (&self.checkers.acks, self.simulation.now);
         match answer.as_ref().map(|answer| (answer, branch.open.remove(&id))) {
             Err(error) => branch.on_error(id, error, now),
             Ok((OpReport::Read(read), Some(request))) if read.missed.is_some() => {
-                branch.note(MishapKind::Stale, request, now);
+                branch.note(BadEndingKind::Stale, request, now);
             }
             Ok((OpReport::Written(write), Some(request))) => {
                 branch.acknowledged.entry(key.clone()).or_default().insert(write.version, request);
@@ -221,7 +221,7 @@ impl Cluster {
         let Some(branch) = &mut self.branch else { return };
         let (acks, sim) = (&self.checkers.acks, &self.simulation);
         for request in lost.iter().filter_map(|key| branch.newest_write(key).cloned()).collect::<Vec<_>>() {
-            branch.note(MishapKind::Lost, request, sim.now);
+            branch.note(BadEndingKind::Lost, request, sim.now);
         }
         let held = sim.newest_versions(removed);
         for (key, history) in acks.keys().filter(|(_, history)| !history.may_be_gone(sim.now)) {

@@ -29,7 +29,7 @@ impl Cluster {
             term,
             epoch: self.topology.epoch(),
             voters: voters.map(|voter| VoterReport { id: self.label(*voter), state: self.state(*voter) }).collect(),
-            forgetful: self.labels_of(members.filter(|id| self.has_lost_vote(**id))),
+            lost_votes: self.labels_of(members.filter(|id| self.has_lost_vote(**id))),
             known_to: self.labels_of(informed.iter().map(|(id, _)| id)),
             others: others.into_iter().map(|(id, agent)| self.leader_view(id, agent)).collect(),
             absence: leader.is_none().then(|| self.no_leader_reason()),

@@ -53,7 +53,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 pub use admin::{AdminCommand, AdminJob, AdminResult};
-pub use branch::{Branch, Fork, Mishap, MishapKind, RequestName};
+pub use branch::{BadEnding, BadEndingKind, Branch, Fork, RequestName};
 pub use change::stage_name;
 pub use explain::EVENT_KINDS;
 pub use faults::{Trap, TrapEffect};

@@ -495,7 +495,7 @@ pub struct LeaderReport {
     /// The voters, sorted by node id.
     pub voters: Vec<VoterReport>,
     /// The members that no longer vote because their vote was lost with a damaged log.
-    pub forgetful: Vec<String>,
+    pub lost_votes: Vec<String>,
     /// The nodes that know the leader, including itself.
     pub known_to: Vec<String>,
     /// The responsive nodes that believe in another leader, or in none.

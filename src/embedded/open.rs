@@ -74,7 +74,7 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
         }
     }
     inner.update_manifest();
-    found.strays.iter().chain(&found.removed).for_each(|label| inner.remove_directory(label));
+    found.orphans.iter().chain(&found.removed).for_each(|label| inner.remove_directory(label));
     let note = match inner.finish_recovery(&newest) {
         Err(Error::Storage(StorageError::DiskFull { file })) => Some(inner.stop_writes(&file)),
         finished => finished?,
@@ -155,7 +155,7 @@ struct StoreRecovery {
     cache: TopologyCache,
     opened: Vec<(String, Replica)>,
     /// Folders of servers that no topology names. They never joined.
-    strays: Vec<String>,
+    orphans: Vec<String>,
     /// Folders whose removal was interrupted.
     removed: Vec<String>,
     /// Folders with an incomplete log, from an interrupted removal or from damage.
@@ -171,7 +171,7 @@ impl StoreRecovery {
         }
         // Opening a folder without a log would begin a new one, which would pass for sound.
         let Some(node) = (if Log::exists(&*inner.disk, label)? { self.number(inner, label)? } else { None }) else {
-            self.strays.push(label.to_owned());
+            self.orphans.push(label.to_owned());
             return Ok(());
         };
         let (replica, recovered) = inner.open_replica(node, label, &mut self.cache)?;
@@ -200,7 +200,7 @@ impl StoreRecovery {
         inner.notes.extend(recovered.note(label));
         self.topologies.extend(last.and_then(|encoded| self.cache.decode(&encoded)));
         match self.find(label) {
-            // It may have been a member, whose only data was set aside. It must not be deleted as a stray.
+            // It may have been a member, whose only data was set aside. It must not be deleted as an orphan.
             None if has_lost_data => Err(missing_log(label)),
             found => Ok(found),
         }
@@ -218,9 +218,9 @@ impl StoreRecovery {
             if newest.find(&label).is_some() || self.topologies.is_empty() {
                 return Err(error);
             }
-            self.strays.push(label);
+            self.orphans.push(label);
         }
-        match (&self.topologies[..], &self.strays[..], &inner.directory) {
+        match (&self.topologies[..], &self.orphans[..], &inner.directory) {
             // Servers come and go one at a time, so a crash leaves at most one folder without a log.
             ([], [first, _, ..], _) => Err(missing_log(first)),
             ([], _, Some(directory)) => directory.expect_no_nodes(),
@@ -243,7 +243,7 @@ impl StoreRecovery {
                     let (replica, _) = inner.open_replica(*id, label, &mut self.cache)?;
                     replica.mark_recovering()?;
                     self.opened.push((label.to_string(), replica));
-                    self.strays.retain(|stray| **stray != **label);
+                    self.orphans.retain(|orphan| **orphan != **label);
                 }
             }
             inner.notes.push(format!("note: {label}: its log is gone. The node recovers from the others."));

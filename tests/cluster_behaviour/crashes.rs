@@ -326,7 +326,7 @@ fn who_lost_its_promises_votes_no_more() {
     };
     lose(&mut cluster, "node2");
     assert_eq!(voters(&cluster), ["node1", "node3", "node4"], "another votes in its place");
-    assert_eq!(cluster.leader().forgetful, ["node2"]);
+    assert_eq!(cluster.leader().lost_votes, ["node2"]);
     // That lasts: the log says so.
     cluster.kill("node2").unwrap();
     let report = cluster.restart("node2").unwrap();

@@ -8,7 +8,7 @@ use crate::campaign::plan::{PlanStep, SeedPlan};
 use crate::campaign::profile::Profile;
 use crate::campaign::seed_run::{Violation, play_branch};
 use crate::campaign::{DEFAULT_OPS, MAX_OPS};
-use crate::cluster::{Branch, Cluster, MishapKind, RequestName};
+use crate::cluster::{BadEndingKind, Branch, Cluster, RequestName};
 use crate::command::CommandError;
 use crate::command::findings::Findings;
 use crate::types::MAX_NODES;
@@ -34,10 +34,10 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let invariant = violation.as_ref().map(Violation::invariant);
     let original = &with_violation(played, invariant);
     // The first ending has the shortest replays.
-    let mishap = choose(query, original, |kind, moment| (kind, moment), "try another --seed or --profile")?;
+    let ending = choose(query, original, |kind, moment| (kind, moment), "try another --seed or --profile")?;
     let mut requests = plan.steps.iter().filter(|step| matches!(step, PlanStep::Request(_)));
-    let request = mishap.request.command.and_then(|nth| requests.nth(nth)).map(|step| format!("'{step}'"));
-    let name = name(mishap.kind, request.as_deref().or(invariant).unwrap_or_default());
+    let request = ending.request.command.and_then(|nth| requests.nth(nth)).map(|step| format!("'{step}'"));
+    let name = name(ending.kind, request.as_deref().or(invariant).unwrap_or_default());
 
     let replay = |branch: Branch, is_done: &dyn Fn(&Cluster) -> bool| {
         let other = branch.fork.map(|fork| {
@@ -48,7 +48,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     };
     // A panic was printed once, and would be for every replay.
     let hook = (invariant == Some("PANIC")).then(panic::take_hook).inspect(|_| panic::set_hook(Box::new(|_| {})));
-    let searched = CauseSearch { pool, seed, trials, original, mishap, name }.run(&replay);
+    let searched = CauseSearch { pool, seed, trials, original, ending, name }.run(&replay);
     hook.into_iter().for_each(panic::set_hook);
     let (mut findings, _) = searched?;
     findings.remarks.extend(violation.as_ref().map(|violation| format!("The violation: {}", violation.what)));
@@ -59,7 +59,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
 /// Adds the violation of a run to its bad endings, if it is a violation of `invariant`.
 fn with_violation((mut branch, violation): (Branch, Option<Violation>), invariant: Option<&str>) -> Branch {
     if let Some(violation) = violation.filter(|violation| Some(violation.invariant()) == invariant) {
-        branch.note(MishapKind::Violation, RequestName::default(), violation.at);
+        branch.note(BadEndingKind::Violation, RequestName::default(), violation.at);
     }
     branch
 }

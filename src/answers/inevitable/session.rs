@@ -53,9 +53,9 @@ pub fn answer_session(
     }
     let original = &cluster.into_branch();
     let hint = "cause one first: kill two nodes, then get a key";
-    let mishap = choose(query, original, |kind, moment| (Reverse(moment), kind), hint)?;
-    let name = name(mishap.kind, &history.describe(&mishap.request));
-    let search = CauseSearch { pool, seed: history.config.seed, trials, original, mishap, name };
+    let ending = choose(query, original, |kind, moment| (Reverse(moment), kind), hint)?;
+    let name = name(ending.kind, &history.describe(&ending.request));
+    let search = CauseSearch { pool, seed: history.config.seed, trials, original, ending, name };
     let (mut findings, start) =
         search.run(&|branch, is_done| Ok(history.replay(pool, branch, &|_| false, is_done)?.into_branch()))?;
     if start.share() >= LIKELY {
@@ -111,7 +111,7 @@ impl SessionHistory<'_> {
         start: HitRate,
         findings: &mut Findings,
     ) -> Result<(), CommandError> {
-        let own = search.mishap.request.command;
+        let own = search.ending.request.command;
         let without = |first: usize, last: usize| {
             let is_left_out = |nth| (first..=last).contains(&nth) && Some(nth) != own;
             let replay =
@@ -152,7 +152,7 @@ impl SessionHistory<'_> {
 
     /// Returns the commands to leave out: those up to the ending, but not the request itself.
     fn suspects(&self, search: &CauseSearch<'_>, remarks: &mut Vec<String>) -> Vec<(usize, &PastCommand<'_>)> {
-        let (RequestName { command, key }, (end, _)) = (&search.mishap.request, search.original.mishaps[search.mishap]);
+        let (RequestName { command, key }, (end, _)) = (&search.ending.request, search.original.endings[search.ending]);
         let begun = self.commands.iter().enumerate().take(search.original.steps.partition_point(|first| *first < end));
         // Without the node that it names, the request could not be typed.
         let request = command.and_then(|nth| self.commands.get(nth)).map_or("", |past| past.text);

@@ -122,11 +122,11 @@ impl SeedRun<'_> {
 
     /// Removes the nodes that have lost their votes, as an operator would, if they leave no majority of voters.
     fn remove_voters_without_votes(&mut self) -> RunResult {
-        if self.cluster.leader().forgetful.is_empty() {
+        if self.cluster.leader().lost_votes.is_empty() {
             return Ok(());
         }
         self.wait_until(TIMEOUT, |run| run.cluster.leader().is_ready && run.cluster.is_at_rest())?;
-        let LeaderReport { leader: None, forgetful: voters, .. } = self.cluster.leader() else { return Ok(()) };
+        let LeaderReport { leader: None, lost_votes: voters, .. } = self.cluster.leader() else { return Ok(()) };
         self.kill_all(&voters);
         if self.labels().count() == 1 {
             // A node that is alone votes again once it is started.

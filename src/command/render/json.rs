@@ -318,7 +318,7 @@ fn leader(report: &LeaderReport) -> Value {
         "voters": report.voters, "known_to": report.known_to,
     });
     let why = report.absence.as_ref().map(|reason| &reason.why);
-    merge([election, optional("why", why), optional("forgetful", &report.forgetful)])
+    merge([election, optional("why", why), optional("forgetful", &report.lost_votes)])
 }
 
 fn ring(ring: &RingReport, lists_tokens: bool) -> Value {

@@ -23,7 +23,7 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
         state => format!("{} ({state})", voter.id),
     });
     out.line(&format!("voters: {}", Vec::from_iter(voters).join(", ")));
-    for node in &report.forgetful {
+    for node in &report.lost_votes {
         out.line(&format!("{node} votes no more: what it promised is lost with part of its log"));
     }
     if report.leader.is_some() && report.others.is_empty() {

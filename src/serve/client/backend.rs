@@ -172,7 +172,7 @@ impl Backend for LiveClient {
             remedy: "start nodes again until a majority of the voters is up".to_owned(),
         });
         let (epoch, known_to) = (self.routing.epoch, agreeing.into_iter().map(|view| view.node).collect());
-        Ok(LeaderReport { leader, is_ready: true, term, epoch, voters, forgetful: vec![], known_to, others, absence })
+        Ok(LeaderReport { leader, is_ready: true, term, epoch, voters, lost_votes: vec![], known_to, others, absence })
     }
 }
 

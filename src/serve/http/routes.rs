@@ -133,11 +133,11 @@ async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> 
     let last = listed.last().filter(|_| more);
     let next = last.map_or_else(|| json!({ "next": null }), |last| json::bytes("next", last.key.bytes()));
     let page =
-        json::merge([serde_json::Value::from_iter([("keys", listed.iter().map(told).collect::<Vec<_>>())]), next]);
+        json::merge([serde_json::Value::from_iter([("keys", listed.iter().map(key_json).collect::<Vec<_>>())]), next]);
     Ok(([(CONTENT_TYPE, JSON)], json::line(&page)).into_response())
 }
 
-fn told(listed: &KeyListing) -> serde_json::Value {
+fn key_json(listed: &KeyListing) -> serde_json::Value {
     let version = listed.version.to_string();
     json::merge([json::bytes("key", listed.key.bytes()), json!({ "version": version, "value": listed.visible })])
 }
