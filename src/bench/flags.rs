@@ -107,9 +107,8 @@ pub struct Settings {
 impl Settings {
     /// Returns the settings of the flags, and defaults for the rest.
     pub fn new(flags: Flags) -> Settings {
-        let all = || Workload::value_variants().to_vec();
         Settings {
-            workloads: if flags.results.is_empty() { all() } else { flags.results },
+            workloads: if flags.results.is_empty() { Workload::ALL.into() } else { flags.results },
             ops: flags.ops,
             keys: flags.keys,
             value_bytes: flags.value_bytes as usize,

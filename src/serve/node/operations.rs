@@ -42,7 +42,7 @@ impl NodeLoop {
         let refusal = match self.operations.waiting.len() {
             _ if self.is_stopping => Some(Error::NotServing { why: "it is stopping" }),
             _ if !self.is_member => Some(Error::NotServing { why: "it is not in the ring yet" }),
-            in_flight => (in_flight >= MAX_IN_FLIGHT).then(|| Error::Busy { in_flight }),
+            in_flight => (in_flight >= MAX_IN_FLIGHT).then_some(Error::Busy { in_flight }),
         };
         if let Some(error) = refusal {
             return drop(reply.send(Err(error)));

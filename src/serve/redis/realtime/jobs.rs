@@ -166,7 +166,9 @@ pub async fn answer_http(context: &TaskContext, call: HttpCall) {
         }
         HttpCall::Snapshot { reply } => _ = reply.send(context.reactor().cluster.state_events()),
         HttpCall::Execute { statement, reply } => {
-            _ = run_statement(context, Ok(statement), false).await.map(|result| reply.send(result));
+            if let Some(result) = run_statement(context, Ok(statement), false).await {
+                _ = reply.send(result);
+            }
         }
     }
 }
