@@ -1,18 +1,20 @@
-//! Bugs that others had, planted: each must be caught by the check that is named for it, or that check is worth nothing.
+//! Bugs of other systems, planted on purpose. Each must be caught by the checker that is named for it.
 //!
-//! `planted!(B05)` stands where the mistake would be made. It is the constant `false` but in a build with
+//! `planted!(B05)` stands where the mistake would be made. It is the constant `false`, except in a build with
 //! `--cfg kvsim_bugs`, so nothing of this page is in a program that anybody uses. In that build the environment
 //! variable `KVSIM_BUG` says which bug is there; a test may choose another (`tests/planted.rs` does, for each).
 //!
-//! Names are those of the list of bugs that others had; `L` is for local ones. Some are not as their names have it:
+//! Names are those of the list of bugs that others had; `L` is for local ones. Some need a remark:
 //! - B06 breaks KV-5, of which KV-3 is the part that is judged at the read itself, so that one speaks first.
 //! - B12 has no counter to begin again, for versions are times. What a clock can forget at a restart is how far it had come.
 //! - B15 breaks WAL-3 as well: the record of the tombstone is still in the log, and stronger than the hint's.
 //! - B26, a node that serves while it replays its log, cannot be: there is no store before the whole log was replayed.
 //!
 //! Caveat: one bug at a time, for the whole process.
+//!
+//! Tests: `tests/planted.rs`, which `.ci/planted` builds and runs.
 
-/// Whether this bug is there.
+/// Returns true if this bug is planted.
 #[cfg(not(kvsim_bugs))]
 macro_rules! planted {
     ($bug:ident) => {
@@ -20,7 +22,7 @@ macro_rules! planted {
     };
 }
 
-/// Whether this bug is there.
+/// Returns true if this bug is planted.
 #[cfg(kvsim_bugs)]
 macro_rules! planted {
     ($bug:ident) => {
@@ -48,17 +50,17 @@ mod table {
                 /// All of them.
                 pub const ALL: &[Bug] = &[$(Bug::$name),*];
 
-                /// What `KVSIM_BUG` calls it.
+                /// Returns its name for `KVSIM_BUG`.
                 pub fn name(self) -> &'static str {
                     match self { $(Bug::$name => stringify!($name)),* }
                 }
 
-                /// The invariant that it breaks.
+                /// Returns the invariant that it breaks.
                 pub fn check(self) -> &'static str {
                     match self { $(Bug::$name => $check),* }
                 }
 
-                /// What it does, and who had it.
+                /// Returns its effect, and the system that had it.
                 pub fn what(self) -> &'static str {
                     match self { $(Bug::$name => $what),* }
                 }
@@ -79,7 +81,7 @@ mod table {
         B14 "KV-7" "tombstones go while a node is away, which brings the values back (Scylla 3560)"
         B15 "KV-7" "a hint is replayed after its tombstone was collected (Scylla 23712)"
         B17 "HINT-1" "a hint is discarded while it is sent (Scylla 4122)"
-        B18 "KV-8" "of equal stamps the last to arrive wins (Cassandra 1039)"
+        B18 "KV-8" "of equal versions the last to arrive wins (Cassandra 1039)"
         B19 "KV-10" "the raw wall clock is the version"
         B21 "KV-5" "a read does not wait for its repair (Cassandra 13115)"
         B22 "KV-2" "a write is acknowledged before it is committed (etcd 14370)"
@@ -125,12 +127,12 @@ mod table {
     const NOT_ASKED: usize = usize::MAX;
     const NONE: usize = usize::MAX - 1;
 
-    /// From here on this bug is there, and no other; or none.
+    /// Plants this bug in place of any other, or none.
     pub fn choose(bug: Option<Bug>) {
         CHOSEN.store(bug.map_or(NONE, |bug| bug as usize), Ordering::Relaxed);
     }
 
-    /// Whether it is there.
+    /// Returns true if the bug is planted.
     ///
     /// # Panics
     /// When `KVSIM_BUG` names no bug.
