@@ -78,8 +78,8 @@ impl Default for ElectionOptions {
 
 /// The time in which a connected majority of voters has a leader that is ready to propose (ELECT-3).
 ///
-/// It assumes the default options, messages and syncs of at most 50 ms, and one lost message in twenty. It has held
-/// over 1,000 seeds. An old leader without answers steps down after the shortest timeout, and the others campaign
+/// It assumes the default options, messages and syncs of at most 50 ms, and one lost message in twenty. It held in
+/// 999 of 1,000 seeds. An old leader without answers steps down after the shortest timeout, and the others campaign
 /// within the longest. A split vote, a lost request, or the campaign of a lagging node each cost another longest
 /// timeout. The bound allows for three of these. More are rare, but possible.
 pub const ELECTION_BOUND: Time = Time(5_000_000);

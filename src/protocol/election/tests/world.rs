@@ -7,6 +7,7 @@ use super::super::*;
 use crate::ring::Member;
 use crate::topology::{TopologyRecord, founding_voters};
 use crate::types::Epoch;
+use crate::types::rng::Rng;
 
 /// How the world treats messages and disks.
 #[derive(Clone, Copy)]
@@ -44,7 +45,7 @@ pub(super) struct World {
     pub(super) nodes: BTreeMap<NodeId, Node>,
     /// From, to.
     pub(super) cut: BTreeSet<(NodeId, NodeId)>,
-    pub(super) rng: SplitMix,
+    pub(super) rng: Rng,
     pub(super) checker: Checker,
     first: Arc<Topology>,
     queue: BTreeMap<(Time, u64), What>,
@@ -96,7 +97,7 @@ impl World {
             weather,
             nodes: (1..=nodes).map(node).collect(),
             cut: BTreeSet::new(),
-            rng: SplitMix(seed),
+            rng: Rng::from_seed(seed),
             checker: Checker::new(&first),
             first,
             queue: BTreeMap::new(),
@@ -313,24 +314,6 @@ impl World {
     fn enqueue(&mut self, delay: u64, what: What) {
         self.queued += 1;
         self.queue.insert((self.now.plus(Time(delay)), self.queued), what);
-    }
-}
-
-/// SplitMix64 (Steele, Lea and Flood, 2014). [`ELECTION_BOUND`] was measured with these streams, and is not a hard
-/// limit: with `types::rng::Rng`, seed 508 of the chaos test needs 5.05 s.
-pub(super) struct SplitMix(u64);
-
-impl SplitMix {
-    pub(super) fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// A number below `bound`; 0 when `bound` is.
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
-        self.next_u64().checked_rem(bound).unwrap_or(0)
     }
 }
 

@@ -3,25 +3,14 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use super::*;
-
-/// A small generator for each thread (SplitMix64; Steele, Lea and Flood 2014).
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
-}
+use crate::types::rng::Rng;
 
 const THREADS: u32 = 8;
 const STEPS: u64 = 12_000;
 const KEYS: u64 = 40;
 
 /// A put of `thread`, whose versions differ from those of all others.
-fn write(store: &Store, thread: u32, random: &mut Random, step: u64) -> Option<(u64, Version)> {
+fn write(store: &Store, thread: u32, random: &mut Rng, step: u64) -> Option<(u64, Version)> {
     let number = random.below(KEYS);
     let version = Version { time: Time(1_000 + step), coordinator: NodeId(thread), counter: 0 };
     let value = (random.below(6) > 0).then(|| value(u64::from(thread) * STEPS + step, 20));
@@ -39,12 +28,12 @@ fn write(store: &Store, thread: u32, random: &mut Random, step: u64) -> Option<(
 }
 
 /// Runs the threads, each of them merging now and then. Without that there would be hundreds of segments.
-fn run(store: &Store, act: impl Fn(u32, &mut Random, u64) + Sync) {
+fn run(store: &Store, act: impl Fn(u32, &mut Rng, u64) + Sync) {
     std::thread::scope(|scope| {
         for thread in 0..THREADS {
             let act = &act;
             scope.spawn(move || {
-                let mut random = Random(u64::from(thread));
+                let mut random = Rng::from_seed(u64::from(thread));
                 for step in 0..STEPS {
                     act(thread, &mut random, step);
                     if random.below(8) == 0 {
