@@ -89,7 +89,6 @@ pub struct ReadPlan {
 
 /// The reason why an operation has no plan. Nothing was sent or changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "each variant describes its fields")]
 pub enum NoPlan {
     /// The ring has no member (E135).
     NoNodes,

@@ -94,7 +94,6 @@ pub fn value_of(number: u64) -> String {
 
 /// A fault or an admin command: an operation of the "nemesis", as Jepsen calls the process that disturbs a test.
 #[derive(Clone, PartialEq, Debug)]
-#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum NemesisOp {
     /// Turns a fault on.
     Fault(Fault),

@@ -52,19 +52,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
-pub use admin::{AdminCommand, AdminJob, AdminResult};
-pub use branch::{BadEnding, BadEndingKind, Branch, Fork, RequestName};
-pub use change::stage_name;
+pub(crate) use admin::{AdminCommand, AdminJob, AdminResult};
+pub(crate) use branch::{BadEnding, BadEndingKind, Branch, Fork, RequestName};
+pub(crate) use change::stage_name;
+#[doc(hidden)]
 pub use explain::EVENT_KINDS;
 pub use faults::{Trap, TrapEffect};
-pub use inspect::{StoredKeys, down_note, primary_shares};
-pub use movement::{MoveTracker, transfers};
+pub use inspect::StoredKeys;
+pub(crate) use inspect::{down_note, primary_shares};
+pub(crate) use movement::{MoveTracker, transfers};
+#[doc(hidden)]
 pub use probes::Probe;
-pub use recorder::{figures_event, network_event, view_of};
+pub(crate) use recorder::{figures_event, network_event, view_of};
 pub use report::*;
 pub use requests::MAX_IN_FLIGHT;
 pub use simulation::Simulation;
-pub use workload::MAX_CLIENTS;
 
 pub use crate::protocol::envelope::OperationId;
 

@@ -57,6 +57,7 @@ pub(super) enum StateBefore {
 /// All that gossip can change (view, leader and term), and the number of dropped messages.
 type GossipState = ((Vec<MemberView>, Option<NodeId>, u64), u64);
 
+#[doc(hidden)]
 impl Cluster {
     /// Turns the observer on or off. It checks every event, and [`Cluster::check`] reports its findings.
     ///

@@ -83,6 +83,7 @@ named_enum! {
     }
 }
 
+#[doc(hidden)]
 impl Cluster {
     /// Returns the number of hits of each probe since the observer was [turned on](Cluster::watch). Probes without a hit
     /// are left out.

@@ -45,6 +45,7 @@ pub(super) struct Recorder {
     losses: [u64; 2],
 }
 
+#[doc(hidden)]
 impl Cluster {
     /// Starts to record.
     pub fn start_recording(&mut self) {

@@ -12,8 +12,6 @@
 //! `tests/cli_render.rs`, `tests/cli_json.rs` and `tests/cli_help.rs` pin text, JSON and help; `tests/any_bytes.rs`
 //! tries arbitrary input.
 
-#![allow(missing_docs, reason = "the fields of a variant are explained by its own doc, where they need it")]
-
 pub mod availability;
 pub mod backend;
 mod bulk;

@@ -19,8 +19,6 @@
 //! Tests: `src/node/tests.rs` runs a few nodes by hand, and `src/node/replica/tests.rs` one replica.
 //! `tests/cluster_behaviour/` and the campaigns run nodes in the simulator, `tests/shuttle/` a replica under threads.
 
-#![allow(missing_docs, reason = "the doc of an enum's variant describes its fields")]
-
 mod admin;
 mod commit;
 mod control_plane;

@@ -18,8 +18,6 @@
 //! Tests: each machine has golden scripts in its folder `scripts/` (see `src/protocol/testing.rs`), and property tests
 //! in its `tests.rs` and `tests/`. `tests/ring_change.rs` covers ring changes. Campaigns run all machines together.
 
-#![allow(missing_docs, reason = "the doc of an enum's variant describes its fields")]
-
 pub mod agent;
 pub mod detector;
 pub mod election;

@@ -14,6 +14,7 @@
 //!
 //! Tests: `ring/tests.rs` compares the ring with the plain model in `ring/naive.rs`; `benches/ring.rs` measures it.
 
+#[doc(hidden)]
 pub mod naive;
 #[cfg(test)]
 mod tests;

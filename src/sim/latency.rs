@@ -26,7 +26,6 @@ use crate::types::rng::Rng;
 
 /// A distribution of times.
 #[derive(Clone, PartialEq, Debug)]
-#[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Latency {
     /// `least` plus an exponentially distributed rest, whose mean is `tail_us` microseconds.
     Tailed { least: Time, tail_us: f64 },

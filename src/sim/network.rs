@@ -63,7 +63,6 @@ pub enum Traffic {
 
 /// The result of sending a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the variant describes its fields")]
 pub enum MessageFate {
     /// It is lost at random.
     Dropped,

@@ -66,7 +66,6 @@ pub type Label = Arc<str>;
 /// An event of a recording.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
-#[expect(missing_docs, reason = "the guide describes the fields, as part of the file format")]
 pub enum RecordedEvent {
     /// A command begins.
     Command { text: String },

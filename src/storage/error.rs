@@ -6,7 +6,6 @@ use std::io::{self, ErrorKind};
 ///
 /// A failed log returns its error to every later caller, so the error is `Clone` and keeps an I/O error as text.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages explain the fields")]
 pub enum StorageError {
     /// Durable bytes are not what was written, or cannot be read. Nothing was changed. A retry helps only if the disk
     /// has recovered. `file` is relative to the data directory.

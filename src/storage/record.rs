@@ -49,7 +49,6 @@ pub struct Record {
 
 /// The content of a record. All variants but `Version` are *control records*.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "each variant explains its fields")]
 pub enum RecordBody {
     /// A write of a key: a value or a tombstone.
     Version { key: Key, entry: Entry },
@@ -76,7 +75,6 @@ pub enum RecordBody {
 
 /// The reason why bytes are not a valid record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages explain the variants")]
 pub enum RecordError {
     #[error("the record is cut off")]
     CutOff,

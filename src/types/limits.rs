@@ -13,7 +13,6 @@ pub const MAX_VNODES: u16 = 4_096;
 
 /// An input that is outside the limits. Nothing was changed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages explain the fields")]
 pub enum LimitError {
     /// The key is empty or too long. `max` is [`Key::MAX_LEN`](super::Key::MAX_LEN), less the prefix of a database.
     #[error("KV-E130 a key has 1 to {max} bytes, this one {len}; choose another key")]

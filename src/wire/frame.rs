@@ -25,7 +25,6 @@ pub enum Frame {
 
 /// An error in encoding or decoding a frame. Earlier frames are not affected. Only `Incomplete` is worth a retry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages explain the variants")]
 pub enum FrameError {
     /// The rest may still arrive.
     #[error("the bytes end in the middle of a frame, which has {missing} more at least")]

@@ -96,6 +96,7 @@ impl Recorder {
     }
 }
 
+#[doc(hidden)]
 impl Simulation {
     /// Returns the events that describe the present state.
     pub fn state_events(&self) -> Vec<RecordedEvent> {

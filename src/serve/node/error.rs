@@ -5,7 +5,6 @@ use crate::storage::StorageError;
 
 /// An error of `kvsim node`. Its text has a code, what happened and what to do. Those with a code here change nothing.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the texts show what the fields are")]
 pub enum NodeError {
     /// An error that the client of a cluster can meet too.
     #[error(transparent)]

@@ -87,7 +87,6 @@ pub struct Lookup<T> {
 
 /// The result of a put.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "each variant explains its fields")]
 pub enum PutResult {
     /// The entry is applied and staged: commit `position` before answering. `known` is `true` if the key had a value or
     /// a tombstone above the floor.
