@@ -1,6 +1,8 @@
 //! A wall clock that never runs backwards and gives the versions of writes, and a monotonic clock for timeouts.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+#[cfg(feature = "cli")]
+use std::time::Instant;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::types::{NodeId, Time, Version};
@@ -66,10 +68,12 @@ const TIME_MAX: u64 = u64::MAX >> COUNTER_BITS;
 
 /// Measures the time since its start, by a clock that nobody sets.
 #[derive(Clone, Copy, Debug)]
+#[cfg(feature = "cli")]
 pub struct MonotonicClock {
     started: Instant,
 }
 
+#[cfg(feature = "cli")]
 impl MonotonicClock {
     /// Starts the clock.
     #[expect(clippy::disallowed_methods, reason = "where a driver asks the machine for the time")]

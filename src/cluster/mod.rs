@@ -67,6 +67,7 @@ pub(crate) use recorder::{figures_event, network_event, view_of};
 pub use report::*;
 pub use requests::MAX_IN_FLIGHT;
 pub use simulation::Simulation;
+pub use workload::MAX_CLIENTS;
 
 pub use crate::protocol::envelope::OperationId;
 
@@ -191,7 +192,7 @@ pub struct RequestOptions {
 /// The point at which a replayed command stops, so that it ends as it did the first time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplayPoint {
-    /// At this call of [`Cluster::is_interrupted`], counted from 0.
+    /// At this call of `Cluster::is_interrupted`, counted from 0.
     Poll(u64),
     /// At this virtual time. Later events are not played.
     Time(Time),
