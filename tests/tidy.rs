@@ -3,7 +3,7 @@
 //!
 //! The rules see Rust through `tidy/source.rs`, and are themselves tried on small sources in `tidy/tried.rs`: a check
 //! that cannot fail checks nothing. What is under `#[cfg(test)]` is free in length and may use a clock; it may not
-//! import upward, since a test that needs a higher room belongs to that room.
+//! import upward, since a test that needs a higher module belongs to that module.
 
 #![expect(clippy::expect_used, reason = "a checker that cannot read the tree must say so")]
 
@@ -19,11 +19,11 @@ use std::process::Command;
 
 use source::{Source, words};
 
-/// The rooms from top to bottom. Those in one row do not know each other.
+/// The modules from top to bottom. Those in one row do not know each other.
 const LAYERS: &[&[&str]] = &[
     &["main"],
     &["cli"],
-    // The prompt offers what the rooms below show and measure.
+    // The prompt offers what the modules below show and measure.
     &["shell"],
     &["answers"],
     &["serve", "bench", "campaign", "demo"],
@@ -46,12 +46,12 @@ const LAYERS: &[&[&str]] = &[
 
 /// Imports that point down and are wrong all the same: from, to, reason.
 const APART: &[(&str, &str, &str)] = &[
-    ("protocol", "storage", "the machines decide and never store; node.rs is where the two meet"),
+    ("protocol", "storage", "the machines decide and never store; `node` is where the two meet"),
     ("storage", "topology", "a disk knows ranges of tokens, not who owns them"),
     ("storage", "ring", "a disk knows ranges of tokens, not who owns them"),
 ];
 
-/// Time and randomness are arguments in these rooms and in every room below them.
+/// Time and randomness are arguments in these modules and in every module below them.
 const CLOCKLESS: &[&str] = &["sim", "cluster", "command", "page"];
 const CLOCKLESS_BELOW: &str = "clock";
 
@@ -59,13 +59,13 @@ const CLOCKLESS_BELOW: &str = "clock";
 const CLOCKS: &[&str] =
     &["Instant::now", "SystemTime", "thread::sleep", "rand::", "RandomState", "thread_rng", "getrandom"];
 
-/// Rooms that many threads enter. What they synchronise by is the sync room's, so that shuttle can put its own there.
+/// Modules that many threads enter. What they synchronise by is the sync module's, so that shuttle can put its own there.
 const SCHEDULED: &[&str] = &["embedded", "clock", "node", "storage"];
 
 /// What shuttle does not know of.
 const UNSCHEDULED: &[&str] = &["std::sync", "std::thread", "arc_swap"];
 
-/// Rooms that run the machines of a node: one node for processes and the simulation, and the embedded store.
+/// Modules that run the machines of a node: one node for processes and the simulation, and the embedded store.
 const RUNNING: &[&str] = &["protocol", "node", "embedded"];
 
 /// What a node is made of.
@@ -87,7 +87,7 @@ const MAX_FUNCTION_LINES: usize = 80;
 /// Crates that a program with the store builds, kvsim included.
 const MAX_CRATES: usize = 25;
 
-/// Names of rooms for what nobody found a place for.
+/// Names of modules for what nobody found a place for.
 const HOMELESS: &[&str] = &["util", "utils", "common", "helper", "helpers", "manager", "managers", "misc"];
 
 const UNWRITTEN: &[&str] = &["todo!", "unimplemented!"];
@@ -164,13 +164,13 @@ impl Tree {
     }
 }
 
-/// A room's row, counted from the top.
-fn row(room: &str) -> Option<usize> {
-    LAYERS.iter().position(|row| row.contains(&room))
+/// A module's row, counted from the top.
+fn row(module: &str) -> Option<usize> {
+    LAYERS.iter().position(|row| row.contains(&module))
 }
 
-/// The room a file belongs to; the root of the library belongs to none.
-fn room(source: &Source) -> Option<&str> {
+/// The module a file belongs to; the root of the library belongs to none.
+fn module(source: &Source) -> Option<&str> {
     match source.path.as_str() {
         "src/lib.rs" => None,
         "src/main.rs" => Some("main"),
@@ -181,19 +181,21 @@ fn room(source: &Source) -> Option<&str> {
 fn upward_imports(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
     for source in tree.crate_files() {
-        let Some(from) = room(source) else { continue };
+        let Some(from) = module(source) else { continue };
         let Some(from_row) = row(from) else {
-            findings.push(format!("{}:1: the room `{from}` has no place in LAYERS (tests/tidy.rs)", source.path));
+            findings.push(format!("{}:1: the module `{from}` has no place in LAYERS (tests/tidy.rs)", source.path));
             continue;
         };
         for import in source.imports() {
-            let to = import.room.as_str();
+            let to = import.module.as_str();
             let apart = APART.iter().find(|(above, below, _)| (*above, *below) == (from, to));
             let reason = match (row(to), apart) {
                 _ if to == from => continue,
-                (None, _) => "it is no room: name the room that defines it, and new rooms in LAYERS (tests/tidy.rs)",
+                (None, _) => {
+                    "it is no module: name the module that defines it, and new modules in LAYERS (tests/tidy.rs)"
+                }
                 (Some(to_row), _) if to_row < from_row => "imports point down only (design section 3)",
-                (Some(to_row), _) if to_row == from_row => "rooms of one row do not know each other",
+                (Some(to_row), _) if to_row == from_row => "modules of one row do not know each other",
                 (_, Some((.., reason))) => reason,
                 _ => continue,
             };
@@ -205,9 +207,9 @@ fn upward_imports(tree: &Tree) -> Vec<String> {
 
 fn clocks(tree: &Tree) -> Vec<String> {
     let below = row(CLOCKLESS_BELOW);
-    let clockless = |room: &str| CLOCKLESS.contains(&room) || row(room) > below;
+    let clockless = |module: &str| CLOCKLESS.contains(&module) || row(module) > below;
     let mut findings = Vec::new();
-    for source in tree.production().filter(|source| room(source).is_some_and(clockless)) {
+    for source in tree.production().filter(|source| module(source).is_some_and(clockless)) {
         for clock in CLOCKS {
             for at in words(&source.production, clock) {
                 let line = source.line(at);
@@ -223,7 +225,7 @@ fn clocks(tree: &Tree) -> Vec<String> {
 
 fn unscheduled(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
-    for source in tree.production().filter(|source| room(source).is_some_and(|room| SCHEDULED.contains(&room))) {
+    for source in tree.production().filter(|source| module(source).is_some_and(|module| SCHEDULED.contains(&module))) {
         for name in UNSCHEDULED {
             findings.extend(words(&source.production, name).into_iter().map(|at| {
                 format!("{}:{}: `{name}`: take it from `sync`, or shuttle passes it by", source.path, source.line(at))
@@ -235,7 +237,7 @@ fn unscheduled(tree: &Tree) -> Vec<String> {
 
 fn second_nodes(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
-    for source in tree.production().filter(|source| room(source).is_some_and(|room| !RUNNING.contains(&room))) {
+    for source in tree.production().filter(|source| module(source).is_some_and(|module| !RUNNING.contains(&module))) {
         for part in PARTS_OF_A_NODE {
             findings.extend(
                 words(&source.production, part)

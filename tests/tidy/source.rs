@@ -15,11 +15,11 @@ pub(crate) struct Source {
     tests: Vec<(usize, usize)>,
 }
 
-/// A path from the root of the crate: `room::..` at a place in a file.
+/// A path from the root of the crate: `module::..` at a place in a file.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct Import {
     /// Its first name, or `*`.
-    pub(crate) room: String,
+    pub(crate) module: String,
     /// Where it is written.
     pub(crate) line: usize,
 }
@@ -84,13 +84,13 @@ impl Source {
         imports
     }
 
-    /// The first name of `path` seen from the root; nothing for what stays in the room or names the root alone.
+    /// The first name of `path` seen from the root; nothing for what stays in the module or names the root alone.
     fn seen_from_root(&self, path: &[String], offset: usize) -> Option<Import> {
         let supers = path.iter().take_while(|name| *name == "super").count();
         let depth = self.module().len() + self.inline_modules(offset);
         let reaches_root = supers == 0 || supers == depth;
-        let room = path.get(supers.max(1))?;
-        (reaches_root && room != "self").then(|| Import { room: room.clone(), line: self.line(offset) })
+        let module = path.get(supers.max(1))?;
+        (reaches_root && module != "self").then(|| Import { module: module.clone(), line: self.line(offset) })
     }
 
     /// How many `mod name { .. }` of this file enclose `offset`.

@@ -62,7 +62,7 @@ fn imports_down_and_at_home_pass() {
 }
 
 #[test]
-fn neighbours_and_rooms_kept_apart_do_not_import_each_other() {
+fn neighbours_and_modules_kept_apart_do_not_import_each_other() {
     for (path, text) in [
         ("src/sim/mod.rs", "use crate::clock::inline;"),
         ("src/embedded.rs", "use crate::cluster::Cluster;"),
@@ -89,7 +89,7 @@ fn tests_point_down_too() {
 }
 
 #[test]
-fn a_room_without_a_place_is_found() {
+fn a_module_without_a_place_is_found() {
     assert_found(upward_imports, "src/magic/mod.rs", "", "src/magic/mod.rs:1:");
     assert_found(upward_imports, "src/node.rs", "use crate::magic::Wand;", "src/node.rs:1:");
     assert_found(upward_imports, "src/node.rs", "use crate::*;", "src/node.rs:1:");
