@@ -2,23 +2,23 @@
 //!
 //! # The way of one put
 //!
-//! `put apple red` at the prompt passes through these files of `src/`, in this order:
+//! `put apple red` at the prompt takes these steps, each in a file of `src/`:
 //!
 //! 1. `shell/session.rs` gets the line, and `command/parse.rs` makes a `Command` of it.
 //! 2. `command/execute.rs` hands the command to a backend, here the simulated cluster.
 //! 3. `cluster/requests.rs` chooses a coordinator: the first replica of the key that is up.
-//! 4. `node/coordinator.rs` gives the write its version, from a hybrid logical clock.
-//! 5. `topology.rs` asks the ring for the key's replicas, and says how many must answer.
+//! 4. `topology.rs` asks the ring for the key's replicas, and says how many must answer.
+//! 5. `node/coordinator.rs` gives the write its version, from a hybrid logical clock.
 //! 6. `protocol/operation/put.rs` decides what to send, when to retry, and when to answer.
 //! 7. `cluster/transport.rs` carries the messages, and may delay or lose them.
 //! 8. `node/replica.rs` checks the epoch on each replica, and stages the write.
-//! 9. `storage/store/mod.rs` updates the table and appends a record to the log.
-//! 10. `node/commit.rs` writes the log to its file. Only then does the reply leave.
+//! 9. `storage/store/mod.rs` appends a record to the log, and updates the table.
+//! 10. `node/commit.rs` has the log written to its file. Only then does the reply leave.
 //! 11. `protocol/quorum.rs` counts the replies. With a quorum, the put is acknowledged.
-//! 12. `command/render/text.rs` prints the answer.
+//! 12. `command/render/text.rs` puts the answer into words.
 //!
 //! `kvsim node` runs the same node, with sockets in step 7. [`KeyValueStore`] runs the same put on the caller's thread.
-//! The page [`contributing`](guide::contributing) has a map of all modules, and explains how they are tested.
+//! The page [`contributing`](guide::contributing) has a map of the modules, and explains how they are tested.
 //!
 //! # The library
 //!
