@@ -15,8 +15,10 @@
 //! | how one node combines the last three | [`agent`] |
 //! | the messages themselves | [`message`], [`envelope`] |
 //!
-//! Tests: each machine has golden scripts in its folder `scripts/` (see `src/protocol/testing.rs`), and property tests
-//! in its `tests.rs` and `tests/`. `tests/ring_change.rs` covers ring changes. Campaigns run all machines together.
+//! Tests: `operation`, `hints`, `membership`, `election` and `ring_change` have golden scripts in their folders
+//! `scripts/` (see `src/protocol/testing.rs`). The first four, `quorum`, `hlc` and `detector` have property tests, in or
+//! below their folders. `tests/ring_change.rs` runs ring changes on real replicas. `agent` has no scripts: `agent/tests.rs`
+//! and `agent/tests/` run several agents against each other. Campaigns run all machines together.
 
 pub mod agent;
 pub mod detector;

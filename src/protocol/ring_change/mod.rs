@@ -15,8 +15,9 @@
 //! Caveats: the driver must run one change at a time. A request is resent for ever, but a silent node delays a phase
 //! only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
 //!
-//! Tests: `tests/ring_change.rs` runs all machines on real replicas with lost, repeated and reordered messages;
-//! `repair/tests.rs` covers the cutting of ranges.
+//! Tests: the golden scripts in `scripts/` show each machine step by step, on fake replicas; start with `scripts/join`.
+//! `tests/ring_change.rs` in the crate's root runs all machines on real replicas, with reordered messages and in some
+//! tests with lost and repeated ones. `repair/tests.rs` covers the cutting of ranges.
 
 mod rebalance;
 mod rejoin;
@@ -341,3 +342,6 @@ impl RingChange {
         if pending.is_subset(&self.run.silent) { pending } else { BTreeSet::new() }
     }
 }
+
+#[cfg(test)]
+mod tests;

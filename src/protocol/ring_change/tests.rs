@@ -1,0 +1,102 @@
+//! A fake replica for the golden scripts. `tests/ring_change.rs` in the crate's root uses real ones.
+
+mod scripts;
+
+use super::*;
+use crate::protocol::membership::DataHealth;
+use crate::types::{Entry, Key, RangeDigest, TokenRange};
+
+/// The wall clock of every replica. A repair raises floors to it.
+const CLOCK: Time = Time(100);
+
+/// A replica that obliges: it refuses nothing, fits all entries in one page, and remembers no epoch, promise or floor.
+#[derive(Default)]
+struct FakeReplica {
+    entries: BTreeMap<Key, Entry>,
+    is_down: bool,
+    is_recovering: bool,
+}
+
+impl FakeReplica {
+    /// Carries out `request` as the replica `node`.
+    fn answer(&mut self, node: NodeId, request: &Request) -> Reply {
+        match request {
+            Request::Fence { topology } => {
+                self.entries.retain(|_, entry| entry.version > topology.record().cleared_before);
+                let has_foreign_data = self.entries.keys().any(|key| !topology.is_replica(node, key.token()));
+                let condition = DataHealth { has_foreign_data, recovering: self.is_recovering, lost_vote: false };
+                Reply::Fenced { epoch: topology.epoch(), condition }
+            }
+            Request::Page { ranges, values: true, .. } => page(self.within(ranges)),
+            Request::Page { ranges, .. } => {
+                let versions = self.within(ranges).into_iter().map(|(key, entry)| (key, entry.version)).collect();
+                Reply::Versions { versions, more: false }
+            }
+            Request::Confirm { versions, .. } => {
+                let missing = versions.iter().filter(|(key, version)| self.lacks(key, *version));
+                Reply::Missing { keys: missing.map(|(key, _)| key.clone()).collect(), deleted: Vec::new() }
+            }
+            Request::Entries { keys, .. } => {
+                page(keys.iter().map(|key| (key.clone(), self.entries[key].clone())).collect())
+            }
+            Request::Absorb { entries, .. } => self.absorb(entries),
+            Request::Digest { groups, .. } => {
+                Reply::Digests { digests: groups.iter().map(|ranges| self.digest(ranges)).collect(), now: CLOCK }
+            }
+            Request::RaiseFloor { ranges, version, .. } => {
+                self.entries
+                    .retain(|key, entry| entry.value.is_some() || entry.version > *version || !covers(ranges, key));
+                Reply::Done
+            }
+            Request::Discard { ranges, .. } => {
+                self.entries.retain(|key, _| !covers(ranges, key));
+                Reply::Done
+            }
+            Request::Restored { .. } => {
+                self.is_recovering = false;
+                Reply::Done
+            }
+            Request::Sync { .. } | Request::Promise { .. } => Reply::Done,
+            _ => panic!("the fake cannot answer {request:?}"),
+        }
+    }
+
+    fn absorb(&mut self, entries: &[(Key, Entry)]) -> Reply {
+        let (mut arrived, mut fresh, mut applied) = (0, 0, 0);
+        for (key, entry) in entries {
+            arrived += u64::from(entry.value.is_some());
+            fresh += u64::from(entry.value.is_some() && !self.entries.contains_key(key));
+            if self.lacks(key, entry.version) {
+                self.entries.insert(key.clone(), entry.clone());
+                applied += 1;
+            }
+        }
+        Reply::Absorbed { arrived, fresh, applied, bytes: 0, fresh_bytes: 0 }
+    }
+
+    /// Sums the times of versions instead of hashes, so that a reader can check the sum.
+    fn digest(&self, ranges: &[TokenRange]) -> RangeDigest {
+        let mut digest = RangeDigest::default();
+        for (_, entry) in self.within(ranges) {
+            let tombstones = u64::from(entry.value.is_none());
+            digest.add(RangeDigest { versions: 1, tombstones, sum: entry.version.time.0, floors: 0 });
+        }
+        digest
+    }
+
+    fn lacks(&self, key: &Key, version: Version) -> bool {
+        self.entries.get(key).is_none_or(|held| held.version < version)
+    }
+
+    fn within(&self, ranges: &[TokenRange]) -> Vec<(Key, Entry)> {
+        self.entries.clone().into_iter().filter(|(key, _)| covers(ranges, key)).collect()
+    }
+}
+
+fn covers(ranges: &[TokenRange], key: &Key) -> bool {
+    ranges.iter().any(|range| range.contains(key.token()))
+}
+
+fn page(entries: Vec<(Key, Entry)>) -> Reply {
+    Reply::Page { entries, more: false, floors: Vec::new() }
+}
