@@ -257,10 +257,15 @@ fn lost_repeated_and_reordered_messages_change_nothing() {
         let mut world = World::with_nodes(3, 3);
         (world.rng, world.lost, world.twice) = (Rng::from_seed(seed), 20, 20);
         world.write(0..700, 1);
-        world.grow();
+        // Five lost sends in a row make a node seem silent, which can abort a change. An operator then tries again.
+        while let (joiner, ChangeOutcome::Aborted { .. }) = world.try_grow() {
+            world.replicas.remove(&joiner);
+        }
         world.take_back();
         world.assert_placed(0..700, 1);
-        world.shrink(NodeId(1));
+        while let ChangeOutcome::Aborted { .. } = world.change(Change::Remove(NodeId(1))) {}
+        world.replicas.remove(&NodeId(1));
+
         world.take_back();
         world.assert_placed(0..700, 1);
     }
