@@ -152,3 +152,13 @@ fn a_leader_that_dies_anywhere_in_a_proposal_leaves_it_whole() {
     }
     assert_eq!(outcomes, BTreeSet::from([3, 5]), "both ends were met");
 }
+
+/// A hard state in its log would give it its vote back at the next start.
+#[test]
+fn a_node_that_has_lost_its_vote_learns_the_leader_and_persists_nothing() {
+    let (topology, mut out) = (Arc::new(Topology::empty(3, 1)), ElectionOutbox::default());
+    let mut election = Election::new(NodeId(2), None, topology, ElectionOptions::default(), Time(0), &mut || 0);
+    election.learn_leader(5, NodeId(1), &mut out);
+    assert_eq!((election.leader(), election.term()), (Some(NodeId(1)), 5));
+    assert!(out.persist.is_none());
+}

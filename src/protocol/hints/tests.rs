@@ -83,3 +83,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn nothing_is_kept_for_a_replica_after_its_last_hint() {
+    let mut hints = hints(6);
+    hints.keep(NodeId(1), key(0), entry(1), Time(0));
+    hints.end(1, HintOutcome::Delivered).unwrap();
+    assert!(hints.queues.is_empty());
+}
+
+#[test]
+fn a_ring_without_members_redirects_no_hint() {
+    let mut hints = hints(6);
+    hints.keep(NodeId(1), key(0), entry(1), Time(0));
+    hints.redirect(&Topology::empty(3, 8));
+    assert_eq!(hints.iter().collect::<Vec<_>>(), [(NodeId(1), &key(0))]);
+}

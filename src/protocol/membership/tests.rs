@@ -358,3 +358,37 @@ fn equal_seeds_give_equal_histories() {
     };
     assert_eq!(history(), history());
 }
+
+/// Returns a node in its first incarnation that knows the ids of `known`.
+fn started(me: u32, known: std::ops::RangeInclusive<u32>) -> Membership {
+    let known = known.map(|node| (NodeId(node), None));
+    let mut membership = Membership::new(NodeId(me), "n".into(), 0, known, MembershipOptions::default(), Time(0));
+    membership.on_incarnation_durable(1);
+    membership
+}
+
+#[test]
+fn a_new_condition_is_news_before_the_next_round() {
+    let (mut sender, mut receiver) = (started(1, 2..=2), started(2, 1..=1));
+    for recovering in [false, true, false] {
+        let condition = DataHealth { recovering, ..DataHealth::default() };
+        sender.set_condition(condition);
+        let answer = sender.message(GossipKind::Answer).encode(&[]);
+        receiver.on_gossip(Time(0), NodeId(1), &answer, &mut MembershipOutbox::default());
+        assert_eq!(receiver.self_report(NodeId(1)).condition, condition);
+    }
+}
+
+/// Otherwise the receiver would take the members that did not fit for unknown, and send them all back.
+#[test]
+fn a_digest_that_cannot_hold_all_members_says_which_ids_it_covers() {
+    let last = wire::MAX_UPDATES as u32 + 2;
+    let mut membership = started(1, 2..=last);
+    membership.members.iter_mut().for_each(|member| member.record.incarnation = 1);
+    for covered in [(0, last - 1), (last, u32::MAX), (0, last - 1)] {
+        let mut out = MembershipOutbox::default();
+        membership.on_time(membership.wake_at(), &mut || 1, &mut out);
+        let head = Gossip::decode(NodeId(1), &out.messages[0].1, &mut Vec::new()).unwrap().head;
+        assert_eq!((head.first.0, head.last.0), covered);
+    }
+}
