@@ -339,3 +339,37 @@ fn other_election_timeouts_are_not_the_usual_options() {
     options.election.longest_timeout.0 *= 2;
     assert!(!options.is_default());
 }
+
+#[test]
+fn a_node_without_a_vote_fetches_the_topology_that_it_missed() {
+    let mut world = World::new(4);
+    let mut record = founded(4).next_record();
+    record.voters.pop();
+    let newer = Arc::new(Topology::new(record.clone()));
+    (1..=3).for_each(|node| world.start(NodeId(node), &newer));
+    record.epoch = Epoch(1);
+    world.start(NodeId(4), &Arc::new(Topology::new(record)));
+    world.until(|world| world.now >= Time::SECOND);
+    assert_eq!(world.agents[&NodeId(4)].adopted().epoch(), newer.epoch());
+}
+
+#[test]
+fn a_node_that_campaigns_soon_leads_before_any_timeout() {
+    let mut world = World::new(3);
+    world.with(NodeId(2), |agent, now, _, _| agent.campaign_soon(now));
+    assert_eq!(world.leader(), NodeId(2));
+    assert!(world.now < ElectionOptions::default().shortest_timeout);
+}
+
+#[test]
+fn a_node_without_a_vote_does_not_call_a_half_done_change_complete() {
+    let mut world = World::new(4);
+    let mut record = founded(4).record().clone();
+    record.voters.pop();
+    record.change = Some((Stage::Fencing, record.members[..3].to_vec()));
+    let topology = Arc::new(Topology::new(record));
+    (1..=4).for_each(|node| world.start(NodeId(node), &topology));
+    world.with(NodeId(4), |agent, now, _, out| agent.lead(now, RingChange::resume(topology, now), out));
+    world.until(|world| world.agents[&NodeId(4)].change().is_none());
+    assert!(matches!(world.events.last(), Some((_, AgentEvent::ChangeAbandoned { .. }))), "{:?}", world.events);
+}

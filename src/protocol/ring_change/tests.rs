@@ -2,9 +2,10 @@
 
 mod scripts;
 
+use super::stream::{StreamKind, StreamPlan};
 use super::*;
 use crate::protocol::membership::DataHealth;
-use crate::types::{Entry, Key, RangeDigest, TokenRange};
+use crate::types::{Entry, Epoch, Key, RangeDigest, TokenRange};
 
 /// The wall clock of every replica. A repair raises floors to it.
 const CLOCK: Time = Time(100);
@@ -99,4 +100,14 @@ fn covers(ranges: &[TokenRange], key: &Key) -> bool {
 
 fn page(entries: Vec<(Key, Entry)>) -> Reply {
     Reply::Page { entries, more: false, floors: Vec::new() }
+}
+
+#[test]
+fn an_empty_page_ends_a_stream_even_if_it_announces_more() {
+    let mut plan = StreamPlan::default();
+    plan.add(StreamKind::Push, &[NodeId(1)], &[NodeId(2)], TokenRange::ALL);
+    let mut stream = plan.into_streams(Epoch(1)).next().unwrap();
+    let (_, request) = stream.next_page().unwrap();
+    let empty = Reply::Versions { versions: Vec::new(), more: true };
+    assert!(stream.on_reply(&request, empty, &mut TransferStats::default()).is_none());
 }

@@ -147,3 +147,42 @@ fn one_node_is_equal_to_itself() {
     world.run(Time(3 * AgentOptions::default().repair_every.0));
     assert_eq!(world.begun(0), []);
 }
+
+#[test]
+fn a_node_that_is_down_gets_no_task() {
+    let mut world = World::new(5);
+    let leader = world.leader();
+    let node = world.other_than(leader);
+    world.says(node, OWING);
+    world.until(|world| world.agents[&leader].membership().self_report(node).condition == OWING);
+    world.cut = Some(node);
+    world.until(|world| !world.agents[&leader].membership().is_up(node));
+    assert_eq!(world.agents[&leader].next_task(world.now.plus(BACKOFF)), None);
+}
+
+#[test]
+fn a_node_does_not_wait_for_one_that_shares_no_range_with_it() {
+    let mut world = World::new(3);
+    let mut record = founded(3).record().clone();
+    record.copies = 1;
+    let topology = Arc::new(Topology::new(record));
+    (1..=3).for_each(|node| world.start(NodeId(node), &topology));
+    let leader = world.leader();
+    let dead = world.other_than(leader);
+    world.cut = Some(dead);
+    world.until(|world| !world.agents[&leader].membership().is_up(dead));
+    assert_eq!(world.agents[&leader].awaited_by(leader), []);
+}
+
+#[test]
+fn the_next_task_starts_as_soon_as_one_ends() {
+    let mut world = World::new(5);
+    let leader = world.leader();
+    let lost = world.other_than(leader);
+    world.says(lost, RECOVERING);
+    world.until(|world| world.agents[&leader].is_recovering(lost));
+    world.says(leader, OWING);
+    let first = world.agents[&leader].next_change();
+    world.until(|world| world.ended(first).is_some());
+    assert_eq!(world.begun(0), [(leader, LeaderTask::HandOff(leader)), (leader, LeaderTask::Restore(lost))]);
+}

@@ -53,6 +53,8 @@ enum Command {
     Clear(u64),
     /// Starts [`Change::Repair`].
     Repair,
+    /// Makes the repair that was started halve each unequal part that has more versions than this.
+    HalveAbove(u64),
     /// Starts [`Change::HandOff`].
     HandOff(u32),
     /// Starts [`Change::Restore`].
@@ -102,6 +104,10 @@ impl Scripted for Driver {
             Command::Remove(node) => self.start(Change::Remove(NodeId(node))),
             Command::Clear(time) => self.start(Change::Clear(version(time))),
             Command::Repair => self.start(Change::Repair),
+            Command::HalveAbove(repair_versions) => {
+                let limits = Limits { repair_versions, repair_parts: 2, ..Limits::DEFAULT };
+                self.change().configure(SILENCE_TIMEOUT, limits);
+            }
             Command::HandOff(node) => self.start(Change::HandOff(NodeId(node))),
             Command::Restore(node) => self.start(Change::Restore(NodeId(node))),
             Command::Resume => self.lead(RingChange::resume(self.topology(), Time(0))),
