@@ -5,10 +5,10 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
-use crate::protocol::operation::{Outcome, Unavailable};
+use crate::protocol::operation::{Outcome, RETRY_EVERY, Unavailable};
 use crate::protocol::ring_change::{Change, ChangeOutcome};
 use crate::ring::Member;
-use crate::storage::disk::{FaultyDisk, MemoryDisk};
+use crate::storage::disk::{CrashEffect, FaultyDisk, MemoryDisk};
 use crate::storage::log::{LogOptions, SyncPolicy};
 use crate::topology::{Need, TopologyCache, founding_voters};
 use crate::types::rng::Rng;
@@ -29,6 +29,8 @@ struct Net {
     lost_percent: u64,
     next_operation: u64,
     answers: BTreeMap<OperationId, Result<Outcome, Unavailable>>,
+    /// The replicas for which the last answer reported a hint.
+    hinted: NodeList,
     ended: Vec<ChangeOutcome>,
 }
 
@@ -59,6 +61,7 @@ impl Net {
             lost_percent: 0,
             next_operation: 0,
             answers: BTreeMap::new(),
+            hinted: NodeList::NONE,
             ended: Vec::new(),
         };
         let mut record = Topology::empty(3, 16).record().clone();
@@ -85,27 +88,32 @@ impl Net {
 
     /// Starts a process on its disk.
     fn start(&mut self, id: u32, topology: Arc<Topology>, contact: Option<u32>) {
-        let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes: SEGMENT, ..LogOptions::default() };
         let is_first = !self.disks.contains_key(&NodeId(id));
         let disk = FaultyDisk::new(Arc::new(self.disks.entry(NodeId(id)).or_default().clone()));
         disk.set_room(self.full.contains(&NodeId(id)).then_some(0));
-        let start = NodeConfig {
-            disk: Arc::new(disk),
+        let start = NodeConfig { contact: contact.map(NodeId), is_first, ..self.config(id, Arc::new(disk), topology) };
+        let (node, _) = Node::open(start, &self.now(), &mut TopologyCache::default()).unwrap();
+        self.nodes.insert(NodeId(id), node);
+    }
+
+    /// Returns the settings of a first start.
+    fn config(&mut self, id: u32, disk: Arc<dyn Disk>, topology: Arc<Topology>) -> NodeConfig {
+        let log = LogOptions { sync: SyncPolicy::Interval, segment_bytes: SEGMENT, ..LogOptions::default() };
+        NodeConfig {
+            disk,
             id: NodeId(id),
             label: format!("node{id}").into(),
             uid: 1,
             store: StoreOptions { log, cache_entries: 10, shards: 4 },
             topology,
-            contact: contact.map(NodeId),
+            contact: None,
             agent: AgentOptions::default(),
             hints: HintOptions::default(),
             newest_term: (0, false),
             boot: self.boot,
-            is_first,
+            is_first: true,
             rng: Rng::from_seed(self.rng.next_u64()),
-        };
-        let (node, _) = Node::open(start, &self.now(), &mut TopologyCache::default()).unwrap();
-        self.nodes.insert(NodeId(id), node);
+        }
     }
 
     /// The process is gone, with what its log had not handed over.
@@ -125,6 +133,7 @@ impl Net {
                     let envelope = match output {
                         NodeOutput::Send(envelope) => envelope,
                         NodeOutput::Answer(answer) => {
+                            self.hinted = answer.hinted;
                             self.answers.insert(answer.operation, answer.outcome);
                             continue;
                         }
@@ -493,6 +502,82 @@ fn a_put_below_a_floor_takes_a_higher_version() {
         node.replica().store().raise_floor(Epoch(1), &[TokenRange::ALL], floor).unwrap();
     }
     assert!(net.put(1, "apple", "1", Level::All));
+}
+
+/// Returns what `node` wants to send, and drops its other outputs.
+fn take_messages(node: &mut Node) -> Vec<Envelope> {
+    let message = |output| if let NodeOutput::Send(envelope) = output { Some(envelope) } else { None };
+    node.outputs.drain(..).filter_map(message).collect()
+}
+
+#[test]
+fn a_coordinator_whose_clock_is_far_behind_gets_above_a_floor() {
+    let mut net = Net::of(3, 1);
+    let (slow, (key, Entry { value, version: floor, .. })) = (Now::new(net.monotonic, BEGINNING), net.apple());
+    let (node, op) = (net.node(1), ClientOp::Put { value, expires: None });
+    let deadline = slow.monotonic.plus(Time::SECOND);
+    node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, deadline });
+    for Envelope { from, to, request_id, .. } in take_messages(node) {
+        let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
+        node.receive(&slow, Envelope { from: to, to: from, request_id, body });
+    }
+    assert!(node.tasks().find_map(Task::write).is_some_and(|(_, version)| version > floor));
+}
+
+#[test]
+fn an_unanswered_put_is_repeated_in_the_newest_epoch() {
+    let mut net = Net::of(3, 1);
+    net.begin_put(1, "apple", "1", Level::Quorum);
+    let (now, mut record) = (net.now(), net.node(1).replica.topology().record().clone());
+    let node = net.node(1);
+    record.epoch = Epoch(2);
+    node.adopt(&now, &Arc::new(Topology::new(record)));
+    take_messages(node);
+    node.wake_tasks(&Now { monotonic: now.monotonic.plus(RETRY_EVERY), ..now });
+    let is_new = |sent: &Envelope| matches!(sent.body, Body::Request(Request::Put { epoch: Epoch(2), .. }));
+    assert!(take_messages(node).iter().any(is_new));
+}
+
+#[test]
+fn an_answer_names_the_replicas_that_get_a_hint() {
+    let mut net = Net::of(3, 1);
+    net.kill(2);
+    net.advance(Time(10 * Time::SECOND.0));
+    assert!(net.put(1, "apple", "1", Level::Quorum));
+    assert_eq!(net.hinted.as_slice(), [NodeId(2)]);
+}
+
+#[test]
+fn a_version_is_above_the_bound_that_the_runtime_gives() {
+    let mut net = Net::of(1, 1);
+    let newest = Version { time: net.now().wall.plus(Time::SECOND), ..Version::ZERO };
+    let now = Now { newest, ..net.now() };
+    assert!(net.node(1).version(&now) > newest);
+}
+
+#[test]
+fn a_node_that_starts_again_continues_after_the_time_that_it_noted() {
+    let mut net = Net::of(1, 1);
+    let (now, noted) = (net.now(), net.now().wall.plus(Time::SECOND));
+    net.node(1).note_clock(noted);
+    net.collect();
+    net.kill(1);
+    net.start(1, Arc::new(Topology::empty(3, 16)), None);
+    assert!(net.node(1).version(&now).time >= noted);
+}
+
+/// Recording the boot is the last step of a start.
+#[test]
+fn a_node_whose_disk_fails_to_record_the_boot_does_not_start() {
+    let mut net = Net::of(1, 1);
+    let mut open = |disk: Arc<FaultyDisk>| {
+        let config = net.config(2, disk, Arc::new(Topology::empty(3, 16)));
+        Node::open(config, &net.now(), &mut TopologyCache::default())
+    };
+    let [sound, failing] = [(); 2].map(|()| Arc::new(FaultyDisk::new(Arc::new(MemoryDisk::new()))));
+    let _running = open(Arc::clone(&sound)).unwrap();
+    failing.crash_at(sound.steps() - 1, CrashEffect::Nothing);
+    assert!(open(failing).is_err());
 }
 
 #[test]

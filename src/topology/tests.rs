@@ -361,6 +361,7 @@ fn decode_holds_every_limit() {
         ("a member without vnodes", of(vec![member(1, "a", 0)])),
         ("a member with too many", of(vec![member(1, "a", MAX_VNODES + 1)])),
         ("a number not given yet", of(vec![member(2_000, "a", 1)])),
+        ("a member twice", of(vec![member(1, "a", 1), member(1, "a", 1)])),
         ("a number twice", of(vec![member(1, "a", 1), member(1, "b", 1)])),
         ("numbers out of order", of(vec![member(2, "a", 1), member(1, "b", 1)])),
         ("a label twice", of(vec![member(1, "a", 1), member(2, "a", 1)])),

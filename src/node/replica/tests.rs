@@ -64,6 +64,36 @@ fn a_replica_that_lost_data_takes_floors_only_from_a_copy_that_began_afterwards(
 }
 
 #[test]
+fn a_replica_that_lost_nothing_takes_the_floors_of_every_copy() {
+    let (replica, floor) = (replica(), version_at(5));
+    let floors = [RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
+    replica.stage(Time(1), &Request::Sync { epoch: Epoch(0), floors: floors.to_vec() }).unwrap();
+    assert_eq!(replica.store.floors(&[TokenRange::ALL]), floors);
+}
+
+#[test]
+fn a_copy_of_an_earlier_rebuild_does_not_count_after_the_next_loss() {
+    let (replica, epoch, floor) = (replica(), Epoch(0), version_at(5));
+    let floors = [RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
+    replica.mark_recovering().unwrap();
+    replica.absorb(epoch, &floors, &[]).unwrap();
+    replica.stage(Time(1), &Request::Restored { epoch }).unwrap();
+    replica.mark_recovering().unwrap();
+    replica.stage(Time(1), &Request::Sync { epoch, floors: floors.to_vec() }).unwrap();
+    assert_eq!(replica.store.floors(&[TokenRange::ALL]), [RangeFloor { floor: Version::ZERO, ..floors[0] }]);
+}
+
+#[test]
+fn a_drop_takes_and_counts_only_values_up_to_the_floor() {
+    let (replica, page) = (owner(), [keyed_entry("apple", Some("red"), 5), keyed_entry("fig", Some("blue"), 6)]);
+    replica.absorb(Epoch(1), &[], &page).unwrap();
+    let deleted = page.iter().map(|(key, _)| (key.clone(), version_at(5))).collect();
+    let Staged { reply, .. } = replica.stage(Time(1), &Request::Drop { epoch: Epoch(1), deleted }).unwrap();
+    assert!(matches!(reply, Reply::Dropped { dropped: 1 }), "{reply:?}");
+    assert_eq!(page.map(|(key, _)| replica.store.peek(&key).unwrap().is_some()), [false, true]);
+}
+
+#[test]
 fn a_new_epoch_needs_one_sync() {
     let replica = owner();
     assert!(!replica.has_synced_epoch());

@@ -201,6 +201,19 @@ fn many_segments_are_read_with_few_open_files() {
     assert_eq!(lock(&log.segments).files.len(), 64);
 }
 
+/// A merge renames its output while others read it.
+#[test]
+fn a_new_segment_is_read_through_the_file_that_wrote_it() {
+    let disk = written(5, 100, &[]);
+    let (log, ..) = open(&disk, options(SyncPolicy::Interval, 100)).unwrap();
+    log.append(Epoch(0), &body(6)).unwrap();
+    let at = log.append(Epoch(0), &body(7)).unwrap();
+    log.commit(at.into()).unwrap();
+    let name = lock(&log.segments).all[&at.segment].name.to_string();
+    disk.rename(&name, "node1/renamed").unwrap();
+    assert_eq!(log.read(at).unwrap().body, body(7));
+}
+
 #[test]
 fn reading_damage_names_file_and_offset() {
     let disk = written(5, 1 << 20, &[]);

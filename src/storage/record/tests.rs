@@ -107,6 +107,15 @@ fn a_header_that_contradicts_itself_is_damaged() {
 }
 
 #[test]
+fn a_record_of_an_unknown_kind_is_not_plausible() {
+    let mut bytes = Vec::new();
+    encode(&mut bytes, seed(7, 100), 101, 99, Epoch(5), &entry_body(None, None));
+    let header = RecordHeader::read(&bytes).unwrap();
+    let kinds = [KIND_VERSION - 1, KIND_VERSION, KIND_PROMISE, KIND_PROMISE + 1];
+    assert_eq!(kinds.map(|kind| RecordHeader { kind, ..header }.is_plausible()), [false, true, true, false]);
+}
+
+#[test]
 fn a_record_cut_or_flipped_anywhere_is_none() {
     let mut bytes = Vec::new();
     encode(&mut bytes, 3, 101, 99, Epoch(5), &entry_body(Some(b"red"), Some(Time(1))));

@@ -29,6 +29,15 @@ fn a_put_is_staged_until_its_commit_and_found_at_once() {
 }
 
 #[test]
+fn raising_a_floor_to_where_it_is_logs_nothing() {
+    let (store, _) = open(&MemoryDisk::new(), 4_096);
+    let raise = |time| store.raise_floor(Epoch(0), &[TokenRange::ALL], version(time)).unwrap();
+    let first = raise(10);
+    assert_eq!(raise(10), first);
+    assert!(raise(11) > first);
+}
+
+#[test]
 fn a_request_of_another_epoch_is_refused_and_told_the_epoch() {
     let (store, _) = open(&MemoryDisk::new(), 4_096);
     put(&store, 1, &entry(10));
