@@ -93,11 +93,8 @@ const HOMELESS: &[&str] = &["util", "utils", "common", "helper", "helpers", "man
 const UNWRITTEN: &[&str] = &["todo!", "unimplemented!"];
 
 /// Type names that are defined twice on purpose, each with its reason. The list may only shrink.
-const TWICE: [(&str, &str); 3] = [
-    ("Builder", "`sync` stands in for `std::thread::Builder` under shuttle, so it needs that name"),
-    ("Error", "the store and the cluster each have a public error, and Rust calls both `Error`"),
-    ("RealDisk", "one disk, in two forms for different operating systems; a build has one of them"),
-];
+const TWICE: [(&str, &str); 1] =
+    [("Error", "the store and the cluster each have a public error, and Rust calls both `Error`")];
 
 /// First words that make a doc comment a riddle: it describes the item without saying what it is.
 const RIDDLES: &[&str] = &["What", "Who", "Whom", "Whoever", "Whose", "Whether", "Of"];
