@@ -108,8 +108,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::WentBack { undone, now } => went_back(out, undone, *now),
         Response::ClientsStarted { options, until } => clients_started(out, options, *until),
         Response::ClientsEnded(report) => metrics::clients_ended(out, report),
-        Response::Clock { now, event_hash: hash } => {
-            out.line(&format!("{}, event hash {hash:016x}", virtual_time(*now)))
+        Response::Clock { now, event_hash } => {
+            out.line(&format!("{}, event hash {event_hash:016x}", virtual_time(*now)))
         }
         Response::Events(reports) => events(out, reports),
         Response::Consistency { levels, set: true } => out.line(&format!("consistency is now {levels}")),
@@ -121,19 +121,25 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Dumped { keys, bytes: n } => out.line(&format!("dumped {}, {}", counted(*keys, "key"), bytes(*n))),
         Response::Help(subject) => help_text(out, *subject),
         Response::Findings(findings) => findings::text(out, findings),
-        Response::Saved { path, bytes: size, what, .. } => {
-            out.lead(&format!("saved {path}, {}", bytes(*size)));
-            out.dim(what);
-        }
+        Response::Saved { path, bytes, what, .. } => saved(out, path, *bytes, what),
         Response::Marked { solved, exercises, unsolved, missing } => {
-            out.lead(&format!("{solved} of {} solved", counted(*exercises as u64, "exercise")));
-            unsolved.iter().for_each(|task| out.line(&format!("not solved: {task}")));
-            missing.iter().for_each(|goal| out.line(&format!("missing: {goal}")));
+            marked(out, *solved, *exercises, unsolved, missing)
         }
         Response::Demonstrated(lines) => lines.iter().for_each(|line| out.row(line)),
         Response::ClearScreen | Response::Benchmarked { .. } | Response::Exit => {}
     }
     out.notes(response.notes());
+}
+
+fn saved(out: &mut TextWriter, path: &str, size: u64, what: &str) {
+    out.lead(&format!("saved {path}, {}", bytes(size)));
+    out.dim(what);
+}
+
+fn marked(out: &mut TextWriter, solved: usize, exercises: usize, unsolved: &Option<String>, missing: &[String]) {
+    out.lead(&format!("{solved} of {} solved", counted(exercises as u64, "exercise")));
+    unsolved.iter().for_each(|task| out.line(&format!("not solved: {task}")));
+    missing.iter().for_each(|goal| out.line(&format!("missing: {goal}")));
 }
 
 /// Returns true if the response describes the nodes of a cluster that has none.
