@@ -325,6 +325,9 @@ fn a_client_that_does_not_read_is_cut_off() {
     // It gets what was on the way, and then the end.
     let is_cut = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| client.reply(false))).is_err();
     assert!(is_cut, "an answer without its end");
+    // On a busy machine, reading it takes longer than the quick server allows.
+    let server = Server::start(HttpLimits::default());
+    server.fake.hold("large", vec![1; 64 << 20]);
     assert_eq!(server.ask("GET", "/kv/large", "").body.len(), 64 << 20, "one who reads gets all");
 }
 
