@@ -245,7 +245,8 @@ impl Agent {
                 ChangeStep::Send { to, id, request } => {
                     out.requests.push(ChangeRequest { to, change: *change, id, request });
                 }
-                ChangeStep::Publish(topology) if topology.epoch() <= self.election.committed().epoch() => {
+                // The epoch alone proves nothing: another leader may have committed another topology under it.
+                ChangeStep::Publish(topology) if topology.record() == self.election.committed().record() => {
                     machine.on_published();
                 }
                 ChangeStep::Publish(topology) => {

@@ -373,3 +373,21 @@ fn a_node_without_a_vote_does_not_call_a_half_done_change_complete() {
     world.until(|world| world.agents[&NodeId(4)].change().is_none());
     assert!(matches!(world.events.last(), Some((_, AgentEvent::ChangeAbandoned { .. }))), "{:?}", world.events);
 }
+
+#[test]
+fn a_deposed_leader_does_not_spread_a_topology_that_nobody_agreed_on() {
+    let mut world = World::new(4);
+    let old = world.leader();
+    let other = (1..=4).map(NodeId).find(|node| *node != old).unwrap();
+    let topology = Arc::clone(world.agents[&old].election().committed());
+    let rival = Arc::new(Topology::new(topology.next_record()));
+    let term = world.agents[&old].election().term() + 1;
+    world.with(old, |agent, now, _, out| agent.lead(now, RingChange::replace_voters(topology, now), out));
+    let beat = AgentMessage::Election(ElectionMessage::Heartbeat { term, committed: None });
+    world.with(old, |agent, now, rng, out| agent.on_message(now, other, beat, rng, out));
+    world.with(old, |agent, now, rng, out| agent.on_adopted(now, &rival, rng, out));
+    world.until(|world| world.agents[&old].change().is_none());
+    for agent in world.agents.values().filter(|agent| agent.adopted().epoch() == rival.epoch()) {
+        assert_eq!(agent.adopted().record(), rival.record());
+    }
+}
