@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, Opened, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, OpenReport, RequestOptions};
 use kvsim::storage::disk::{Disk, MemoryDisk};
 use kvsim::types::{Level, Time};
 
@@ -136,7 +136,7 @@ fn founded() -> MemoryDisk {
     disk
 }
 
-fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(Cluster, Opened), kvsim::error::Error> {
+fn open(disk: &MemoryDisk, recover_prefix: bool) -> Result<(Cluster, OpenReport), kvsim::error::Error> {
     let sync = SyncPolicy::Always;
     let config =
         ClusterConfig { nodes: 3, vnodes: 4, cache_entries: 1, sync, recover_prefix, ..ClusterConfig::default() };

@@ -12,7 +12,7 @@ use kvsim::storage::StorageError;
 use kvsim::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use kvsim::storage::log::{Location, Log, LogIdentity, LogOptions, LogPosition};
 use kvsim::storage::record::{HEADER_BYTES, Record};
-use kvsim::storage::store::{Applied, Restored, Store, StoreOptions, StoreRefusal};
+use kvsim::storage::store::{PutResult, RecoveredState, Store, StoreOptions, StoreRefusal};
 use kvsim::types::{Entry, Epoch, Key, NodeId, RangeFloor, Time, Token, TokenRange, Version};
 
 use crate::Row;
@@ -276,11 +276,11 @@ struct State {
 }
 
 impl State {
-    fn of(store: &Store, restored: Restored) -> State {
-        let Restored { topology, ballot, incarnation, clock, recovering, .. } = restored;
+    fn of(store: &Store, restored: RecoveredState) -> State {
+        let RecoveredState { topology, ballot, incarnation, clock, recovering, .. } = restored;
         let (entries, more) = store.entries(&[TokenRange::ALL], None, usize::MAX, usize::MAX).unwrap();
         assert!(!more);
-        let (floors, epoch, boot) = (store.floors(&[TokenRange::ALL]), store.epoch(), store.noted_boot());
+        let (floors, epoch, boot) = (store.floors(&[TokenRange::ALL]), store.epoch(), store.boot());
         State { entries, floors, epoch, topology, ballot, incarnation, clock, recovering, boot }
     }
 }
@@ -303,11 +303,11 @@ fn do_to(store: &Store, deed: Deed) -> Result<bool, StoreRefusal> {
         Deed::Promise(time) => store.promise(epoch, UPPER, version(time)),
         Deed::Raise(to, gone) => store.raise_epoch(Epoch(to), &[to as u8; 30], gone, Version::ZERO),
         Deed::Discard(ranges) => store.discard(epoch, ranges),
-        Deed::Ballot(term) => store.note_ballot(&[term; 20]),
-        Deed::Incarnation(number) => store.note_incarnation(number),
+        Deed::Ballot(term) => store.log_ballot(&[term; 20]),
+        Deed::Incarnation(number) => store.log_incarnation(number),
         Deed::Recovering(recovering) => store.set_recovering(recovering),
-        Deed::Boot(boot) => store.note_boot(boot),
-        Deed::Clock(time) => store.note_clock(Time(time)),
+        Deed::Boot(boot) => store.log_boot(boot),
+        Deed::Clock(time) => store.log_clock(Time(time)),
         Deed::Sync => return Ok(store.sync().map(|()| true)?),
         Deed::Merge => return Ok(store.maintain(Time(0)).map(|()| false)?),
     };
@@ -316,16 +316,16 @@ fn do_to(store: &Store, deed: Deed) -> Result<bool, StoreRefusal> {
     Ok(true)
 }
 
-fn take(store: &Store, applied: Result<Applied, StoreRefusal>) -> Result<bool, StoreRefusal> {
+fn take(store: &Store, applied: Result<PutResult, StoreRefusal>) -> Result<bool, StoreRefusal> {
     let staged: Option<LogPosition> = match applied? {
-        Applied::Yes { position, .. } => Some(position),
-        Applied::No { staged, .. } => staged,
+        PutResult::Applied { position, .. } => Some(position),
+        PutResult::Superseded { staged, .. } => staged,
     };
     staged.map_or(Ok(()), |position| store.commit(position))?;
     Ok(false)
 }
 
-fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, Restored), StorageError> {
+fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Store, RecoveredState), StorageError> {
     Store::open(disk, identity(), options)
 }
 

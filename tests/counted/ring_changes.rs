@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use kvsim::SyncPolicy;
-use kvsim::cluster::{Answer, Backing, Cluster, ClusterConfig, OperationId, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, OpReport, OperationId, RequestOptions};
 use kvsim::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use kvsim::types::Time;
 
@@ -45,7 +45,7 @@ fn dies(before: usize, after: usize, change: fn(&mut Cluster)) -> Points {
                 cluster.advance(Time::MILLISECOND);
             }
             if let Some(answer) = asked.and_then(|asked| cluster.take_answer(asked)) {
-                acknowledged += u64::from(matches!(answer, Ok(Answer::Written(_))));
+                acknowledged += u64::from(matches!(answer, Ok(OpReport::Written(_))));
                 asked = None;
             }
         }
@@ -89,7 +89,7 @@ fn founded(nodes: usize) -> MemoryDisk {
     disk
 }
 
-fn open(disk: Arc<dyn Disk>) -> Result<(Cluster, kvsim::cluster::Opened), kvsim::error::Error> {
+fn open(disk: Arc<dyn Disk>) -> Result<(Cluster, kvsim::cluster::OpenReport), kvsim::error::Error> {
     Cluster::open(config(), Backing::Disk(disk))
 }
 
