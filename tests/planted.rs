@@ -93,9 +93,7 @@ fn search(bug: Bug) -> Search {
     match bug {
         Bug::B01 => runs(Profile::Membership, 300, 2_000),
         Bug::B02 => runs(Profile::Membership, 300, 200),
-        Bug::B03 => {
-            Search::Test("protocol::election::tests::a_proposal_is_committed_everywhere_and_the_next_waits_for_it")
-        }
+        Bug::B03 => Search::Test("protocol::election::tests::scripts::proposal"),
         Bug::B05 => runs(Profile::Membership, 300, 200),
         Bug::B06 => runs(Profile::Membership, 300, 1_000),
         Bug::B08 => runs(Profile::Network, 100, 20),
@@ -140,7 +138,7 @@ fn search(bug: Bug) -> Search {
         Bug::L10 => runs(Profile::Disk, 300, 400),
         Bug::L11 => runs(Profile::Disk, 300, 400),
         Bug::L12 => Search::Test("node::tests::what_has_expired_or_was_deleted_is_given_back"),
-        Bug::L13 => Search::Test("protocol::operation::tests::get::a_reply_about_another_key_is_ignored"),
+        Bug::L13 => Search::Test("protocol::operation::tests::scripts::get_quorum"),
         Bug::L14 => scene(scenes::late_commit),
         Bug::L15 | Bug::L16 | Bug::L19 | Bug::L20 | Bug::L25 => runs(Profile::Network, 200, 400),
         Bug::L17 | Bug::L18 | Bug::L22 | Bug::L24 => runs(Profile::Disk, 300, 400),
