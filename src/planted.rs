@@ -120,6 +120,7 @@ mod table {
         L23 "MOVE-2" "a transfer ends after its first page"
         L24 "KV-1" "a node that lost data is called restored without copying"
         L25 "KV-4" "a read shows a value that has expired"
+        L40 "AV-2" "a repair fetches all missing values in one message, however large they are"
     }
 
     /// The place of the chosen bug in [`Bug::ALL`], or one of the two below.

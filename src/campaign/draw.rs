@@ -62,6 +62,7 @@ impl SeedPlan {
         config.limits = Limits {
             page_keys: tiny(rng),
             page_bytes: tiny(rng) * ENTRY_BYTES,
+            frame_bytes: MAX_ENTRY_BYTES + streams.stream("frames").below(ENTRY_BYTES as u64) as usize,
             streams: tiny(rng),
             hint_window: tiny(rng),
             repair_parts: tiny(rng).max(2),
@@ -300,6 +301,8 @@ const TRAPPED: [&str; 20] = [
 ];
 /// The approximate size of a key with its value.
 const ENTRY_BYTES: usize = 24;
+/// The size of the longest key with the longest value. No page of these tiny sizes has more.
+const MAX_ENTRY_BYTES: usize = 40;
 /// The number of full checks during the steps of a run.
 const CHECKS: u64 = 4;
 /// More nodes would only cost time.

@@ -99,6 +99,13 @@ impl Checkers {
         self.violations.report(sim, findings.unwrap_or_default());
     }
 
+    /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
+    pub fn on_too_long(&mut self, sim: &Simulation, envelope: &Envelope) {
+        let (name, bytes, limit) = (envelope.name(), envelope.body.data_bytes(), sim.config.limits.frame_bytes);
+        let what = format!("sends '{name}' with {bytes} bytes of keys and values, and a frame has room for {limit}");
+        self.violations.report(sim, [Finding::new("AV-2", &[envelope.from], what)]);
+    }
+
     /// Notes a new node. Its id may have belonged to a node that never joined.
     pub fn on_created(&mut self, node: NodeId) {
         if let Some(observer) = &mut self.observer {

@@ -196,6 +196,12 @@ impl Cluster {
             MessageFate::Cut => return self.note_end(&envelope, number, "cut"),
             MessageFate::InFlight { delay, again } => (delay, again),
         };
+        if envelope.body.data_bytes() > self.config.limits.frame_bytes {
+            self.checkers.on_too_long(&self.simulation, &envelope);
+            // The network has counted the duplicate too.
+            again.inspect(|_| self.simulation.network.arrived(false));
+            return self.lose_message(&envelope, number, "drop");
+        }
         if let Some(delay) = again {
             self.note_message(&envelope, [from, to], "duplicate", 0);
             let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged, number };

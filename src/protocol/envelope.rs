@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::agent::{AgentMessage, ChangeId};
 use super::message::{Refusal, Reply, Request};
-use crate::types::{NodeId, Version};
+use crate::types::{Entry, Key, NodeId, Version};
 
 /// A message from one node to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -35,6 +35,29 @@ impl Body {
     /// [version](Body::version) of such a message, however far it is ahead of its clock.
     pub fn is_topology(&self) -> bool {
         matches!(self, Body::Request(Request::Fence { .. }) | Body::Answer(Err(Refusal::Stale { .. })))
+    }
+
+    /// Returns the bytes of the keys and values in the message: see [`frame_bytes`](crate::types::Limits::frame_bytes).
+    pub fn data_bytes(&self) -> usize {
+        let of_key = |key: &Key| key.bytes().len();
+        let of_value = |entry: &Entry| entry.value.as_ref().map_or(0, |value| value.len());
+        let of_versions = |versions: &[(Key, Version)]| versions.iter().map(|(key, _)| of_key(key)).sum::<usize>();
+        match self {
+            Body::Request(Request::Put { key, entry, .. }) => of_key(key) + of_value(entry),
+            Body::Request(Request::Get { key, .. } | Request::Version { key, .. }) => of_key(key),
+            Body::Request(Request::Page { after, .. }) => after.as_ref().map_or(0, of_key),
+            Body::Request(Request::Entries { keys, .. }) => keys.iter().map(of_key).sum(),
+            Body::Request(Request::Absorb { entries, .. }) | Body::Answer(Ok(Reply::Page { entries, .. })) => {
+                entries.iter().map(|(key, entry)| of_key(key) + of_value(entry)).sum()
+            }
+            Body::Request(Request::Confirm { versions, .. } | Request::Drop { deleted: versions, .. })
+            | Body::Answer(Ok(Reply::Versions { versions, .. })) => of_versions(versions),
+            Body::Answer(Ok(Reply::Missing { keys, deleted })) => {
+                keys.iter().map(of_key).sum::<usize>() + of_versions(deleted)
+            }
+            Body::Answer(Ok(Reply::Value { entry, .. })) => entry.as_ref().map_or(0, of_value),
+            _ => 0,
+        }
     }
 
     /// Returns the version in the message, which the receiver's hybrid clock must observe.

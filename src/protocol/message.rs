@@ -31,7 +31,8 @@ pub enum Request {
     /// From the leader to a donor, to copy or compare `ranges`: return the page of entries that follows the key
     /// `after`. Without `values`, return only their versions.
     Page { epoch: Epoch, ranges: Arc<[TokenRange]>, after: Option<Key>, values: bool },
-    /// From the leader to a donor: return the entries of `keys`, which a `Confirm` found missing elsewhere.
+    /// From the leader to a donor: return the entries of `keys`, which a `Confirm` found missing elsewhere; as many as
+    /// fit into a page.
     Entries { epoch: Epoch, keys: Vec<Key> },
     /// From the leader to a replica that missed deletes: drop each key's value if it is at or below the given floor.
     /// The floors come from a replica that is not recovering.

@@ -62,6 +62,9 @@ pub struct Limits {
     pub page_keys: usize,
     /// Bytes of keys and values in one page. A larger entry travels alone.
     pub page_bytes: usize,
+    /// Bytes of keys and values in one message: at least a page, and at least the largest entry. The simulated network
+    /// loses a longer message, and a frame on a socket has room for the default.
+    pub frame_bytes: usize,
     /// Transfers that a leader runs at once, at least 1: enough to hide the network's delay, few enough to bound its memory.
     pub streams: usize,
     /// Hints under way to one replica, at least 1: few enough not to bury a node that has just come back.
@@ -81,6 +84,7 @@ impl Limits {
     pub const DEFAULT: Limits = Limits {
         page_keys: 500,
         page_bytes: 256 << 10,
+        frame_bytes: super::Key::MAX_LEN + MAX_VALUE_CAP,
         streams: 16,
         hint_window: 16,
         repair_parts: 16,

@@ -6,13 +6,14 @@ use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Envelope, PeerList};
-use crate::types::MAX_VALUE_CAP;
+use crate::types::Limits;
 
 /// The format version that this build writes. It reads no other.
 pub const VERSION: u8 = 3;
 
-/// The longest content of a frame, in bytes. It has room for a page that ends with the largest possible value.
-pub const MAX_CONTENT_BYTES: usize = MAX_VALUE_CAP + (1 << 20);
+/// The longest content of a frame, in bytes. Beside the keys and values it has 4 MiB for the rest: the floors of all
+/// ranges of a node with the most virtual nodes and replicas take less than half of that.
+pub const MAX_CONTENT_BYTES: usize = Limits::DEFAULT.frame_bytes + (4 << 20);
 
 /// A decoded frame.
 #[derive(Clone, Debug)]

@@ -4,7 +4,7 @@ use kvsim::cluster::{ClusterConfig, HealScope, RequestOptions};
 use kvsim::error::Error;
 use kvsim::protocol::hints::HintOptions;
 use kvsim::types::rng::Rng;
-use kvsim::types::{Level, Time};
+use kvsim::types::{Level, Limits, Time};
 
 use super::workload::assert_sound;
 use super::{at, cluster_of, fill, small};
@@ -238,4 +238,39 @@ fn a_clearing_that_takes_effect_late_is_known() {
     let is_there = cluster.get(b"key", &PLAIN).unwrap().value.is_some();
     assert!(cleared.is_err() || !is_there);
     assert_sound(&mut cluster);
+}
+
+/// Together the missed values are longer than a frame.
+#[test]
+fn repair_sends_large_values_in_pages() {
+    let limits = Limits { page_bytes: 2_500, frame_bytes: 2_500, ..Limits::DEFAULT };
+    let mut cluster = cluster_of(3, ClusterConfig { limits, ..small(1) });
+    miss_large_values(&mut cluster);
+    let report = cluster.repair().unwrap();
+    assert_eq!(report.left_out, Vec::<String>::new());
+    assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 20);
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn message_above_the_frame_limit_is_lost_and_reported() {
+    let limits = Limits { frame_bytes: 2_500, ..Limits::DEFAULT };
+    let mut cluster = cluster_of(3, ClusterConfig { limits, ..small(1) });
+    miss_large_values(&mut cluster);
+    assert!(!cluster.repair().unwrap().left_out.is_empty());
+    assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
+    let violations = cluster.check().violations;
+    assert!(violations[0].starts_with("AV-2") && violations[0].contains("has room for 2500"), "{violations:?}");
+}
+
+/// Writes 20 values of 1,000 bytes that node3 misses. Their hints are lost.
+fn miss_large_values(cluster: &mut kvsim::cluster::Cluster) {
+    cluster.kill("node3").unwrap();
+    let through = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
+    for number in 0..20 {
+        cluster.put(format!("key{number}").as_bytes(), &[b'x'; 1_000], &through).unwrap();
+    }
+    cluster.kill("node1").unwrap();
+    cluster.restart("node1").unwrap();
+    cluster.restart("node3").unwrap();
 }

@@ -75,12 +75,12 @@ impl Replica {
     }
 
     fn entries(&self, keys: &[Key]) -> Result<Staged, Refusal> {
-        let mut entries = Vec::with_capacity(keys.len());
-        for key in keys {
-            let Some(entry) = self.store.peek(key)? else { continue };
-            entries.push((key.clone(), if planted!(L16) { Entry { expires: None, ..entry } } else { entry }));
+        let bytes = if planted!(L40) { usize::MAX } else { self.limits.page_bytes };
+        let (mut entries, more) = self.store.entries_of(keys, bytes)?;
+        if planted!(L16) {
+            entries.iter_mut().for_each(|(_, entry)| entry.expires = None);
         }
-        Ok(Staged::after(None, Reply::Page { entries, more: false, floors: Vec::new() }))
+        Ok(Staged::after(None, Reply::Page { entries, more, floors: Vec::new() }))
     }
 
     pub(super) fn absorb(&self, epoch: Epoch, floors: &[RangeFloor], page: &[(Key, Entry)]) -> Result<Staged, Refusal> {

@@ -63,7 +63,7 @@ pub struct Stream {
     /// The last key of the current page. The next page begins after it.
     cursor: Option<Key>,
     more: bool,
-    /// The keys of the current page that the receiver lacks.
+    /// The keys of the current page that the receiver lacks, and that have yet to be fetched.
     missing: Vec<Key>,
 }
 
@@ -107,7 +107,13 @@ impl Stream {
                 moved.compared.dropped += dropped;
                 self.fetch_missing()
             }
-            (Request::Entries { .. }, Reply::Page { entries, .. }) => self.absorb(Vec::new(), entries),
+            (Request::Entries { keys, .. }, Reply::Page { entries, more, .. }) => {
+                // Large values fill a page before all keys are answered.
+                if let Some((last, _)) = entries.last().filter(|_| more) {
+                    self.missing = keys.iter().skip_while(|key| *key != last).skip(1).cloned().collect();
+                }
+                self.absorb(Vec::new(), entries)
+            }
             (Request::Absorb { .. }, Reply::Absorbed { arrived, fresh, bytes, fresh_bytes, applied }) => {
                 let counted = match self.kind {
                     StreamKind::Copy => PairStats { keys: arrived, bytes },
@@ -117,7 +123,7 @@ impl Stream {
                 if counted != PairStats::default() {
                     moved.add((self.donor, self.receiver), counted);
                 }
-                None
+                self.fetch_missing()
             }
             // The reply does not fit the request.
             _ => None,

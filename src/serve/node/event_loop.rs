@@ -290,8 +290,9 @@ impl NodeLoop {
         let mut batches: BTreeMap<NodeId, Vec<u8>> = BTreeMap::new();
         for envelope in envelopes {
             let batch = batches.entry(envelope.to).or_default();
-            // A page that is too long for a frame is lost, and its request times out.
-            let _ = envelope.encode(batch);
+            if let Err(error) = envelope.encode(batch) {
+                self.peers.report_unsent(envelope.to, &self.name(envelope.to), error);
+            }
             if batch.len() >= BATCH_BYTES {
                 self.peers.send(envelope.to, mem::take(batch));
             }

@@ -6,6 +6,7 @@
 //! A peer that accepts a connection and does not answer holds its batch up to [`TIMEOUT`], or twice that if it does not
 //! even read. The batches behind it are dropped.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -17,7 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::peer_connection::{ACCEPTED, PeerConnection};
 use crate::serve::http::Identity;
 use crate::types::NodeId;
-use crate::wire::PeerAddr;
+use crate::wire::{FrameError, PeerAddr};
 
 /// Limits a queue by bytes, since a few of its items can be as large as many others.
 #[derive(Clone)]
@@ -47,6 +48,8 @@ pub struct PeerLink {
     address: String,
     queue: SyncSender<QueuedFrames>,
     budget: ByteBudget,
+    /// Set once the user knows that a message to this peer could not be encoded.
+    has_reported_unsent: Cell<bool>,
     thread: JoinHandle<()>,
 }
 
@@ -61,7 +64,8 @@ impl Peers {
             let connection =
                 PeerConnection::new(&address, Identity { cluster: self.cluster, node: Some(node) }, TIMEOUT);
             let thread = thread::spawn(move || deliver(&waiting, connection, &peer, print));
-            self.links.insert(node, PeerLink { address, queue, budget: ByteBudget::new(), thread });
+            let (budget, has_reported_unsent) = (ByteBudget::new(), Cell::new(false));
+            self.links.insert(node, PeerLink { address, queue, budget, has_reported_unsent, thread });
         }
     }
 
@@ -69,6 +73,13 @@ impl Peers {
     pub fn send(&self, to: NodeId, frames: Vec<u8>) {
         let Some(link) = self.links.get(&to).filter(|_| !frames.is_empty()) else { return };
         let _ = link.budget.reserve(frames.len()).map(|permit| link.queue.try_send((frames, permit)));
+    }
+
+    /// Tells the user that a message to a node has no frame. It does so once, because the message will be repeated.
+    pub fn report_unsent(&self, to: NodeId, label: &str, error: FrameError) {
+        if self.links.get(&to).is_some_and(|link| !link.has_reported_unsent.replace(true)) {
+            (self.print)(&format!("a message to node {label} was not sent: {error}"));
+        }
     }
 
     /// Sends what still waits, and ends the threads.
@@ -114,6 +125,17 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn unsent_message_is_reported_once() {
+        static LINES: std::sync::Mutex<Vec<String>> = std::sync::Mutex::new(Vec::new());
+        let print = |line: &str| LINES.lock().unwrap().push(line.to_owned());
+        let (mut peers, node) = (Peers { cluster: 1, links: BTreeMap::new(), print }, NodeId(2));
+        let since = crate::types::Time(0);
+        peers.set_address(PeerAddr { node, label: "b".into(), address: "127.0.0.1:1".into(), since });
+        (0..2).for_each(|_| peers.report_unsent(node, "b", FrameError::TooLong));
+        assert_eq!(*LINES.lock().unwrap(), [format!("a message to node b was not sent: {}", FrameError::TooLong)]);
+    }
 
     #[test]
     fn so_many_bytes_wait_and_no_more() {

@@ -37,16 +37,31 @@ impl Store {
         bytes: usize,
     ) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let (page, more) = self.table.page(ranges, after, limit);
+        let (entries, is_cut) = self.read_page(page, bytes)?;
+        Ok((entries, more || is_cut))
+    }
+
+    /// Like [`Store::entries`], for those of `keys` that the store has, in their order.
+    ///
+    /// # Errors
+    /// A record cannot be read.
+    pub fn entries_of(&self, keys: &[Key], bytes: usize) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
+        let with_slot = |key: &Key| Some((key.clone(), self.table.lock(key.token()).current(key)?));
+        self.read_page(keys.iter().filter_map(with_slot).collect(), bytes)
+    }
+
+    /// Reads the first entries of `page` whose records fit into `bytes`, but at least one. Returns true if some are left.
+    fn read_page(&self, page: Vec<(Key, Slot)>, bytes: usize) -> Result<(Vec<(Key, Entry)>, bool), StorageError> {
         let (mut entries, mut total) = (Vec::with_capacity(page.len()), 0);
-        for (index, (key, slot)) in page.into_iter().enumerate() {
+        for (key, slot) in page {
             total += slot.at.length as usize;
-            if total > bytes && index > 0 {
+            if total > bytes && !entries.is_empty() {
                 return Ok((entries, true));
             }
             // A key that was discarded since the page was taken is left out.
             entries.extend(self.peek(&key)?.map(|entry| (key, entry)));
         }
-        Ok((entries, more))
+        Ok((entries, false))
     }
 
     /// Calls `visit` with each key in `range`, its version, and whether it has a value at `now`.
