@@ -69,6 +69,18 @@ fn nothing_acknowledged_is_lost_when_all_are_killed() {
     }
 }
 
+/// A repair may begin at the leader before the end of the one before it is handled.
+#[test]
+fn overlapping_repairs_get_their_own_answers() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    std::thread::scope(|scope| {
+        for node in nodes.iter().cycle().take(6) {
+            scope.spawn(|| (0..100).for_each(|_| drop(world::done(*node, "/repair"))));
+        }
+    });
+}
+
 /// Two of three come back at other ports, and nobody tells them where the other is.
 #[test]
 fn nodes_that_have_moved_find_each_other() {

@@ -4,12 +4,14 @@
 //! states of [`AdminState`]: it waits for an idle leader, submits a change to it, and waits for the change to end.
 //!
 //! A job is polled between events. The blocking methods play events until it is done; `kvsim serve` polls it while the
-//! requests of other clients go on.
+//! requests of other clients go on. Jobs may overlap: each gets the end of its own change, and one that had to wait is
+//! validated again, because another may have changed the ring meanwhile.
 
 use std::collections::BTreeSet;
+use std::sync::mpsc::Receiver;
 use std::task::{Poll, ready};
 
-use super::change::ChangeKind;
+use super::change::{ChangeEnd, ChangeKind};
 use super::report::{RepairReport, RestartReport, RingChangeReport};
 use super::{Cluster, NodeId};
 use crate::error::{Error, outcome};
@@ -77,14 +79,27 @@ pub struct AdminJob {
     /// Starts anew with each state.
     timer: WaitTimer,
     started: Time,
+    /// Brings the end of the change that the job has submitted.
+    submitted: Option<Receiver<ChangeEnd>>,
+    end: Option<ChangeEnd>,
+}
+
+impl AdminJob {
+    /// Returns true if the job's own change has ended.
+    fn has_ended(&mut self) -> bool {
+        if let Some(end) = self.submitted.as_ref().and_then(|submitted| submitted.try_recv().ok()) {
+            self.end = Some(end);
+        }
+        self.end.is_some()
+    }
 }
 
 /// A validated command.
 #[derive(Debug)]
 enum AdminWork {
     Add { label: String, weight: f64, contact: Option<NodeId> },
-    Remove { nodes: BTreeSet<NodeId>, change: Change },
-    Restart { id: NodeId, report: RestartReport },
+    Remove { labels: Vec<String>, force: bool },
+    Restart { id: NodeId, report: RestartReport, tasks_before: u64 },
     Repair,
     Clear { keys: u64 },
 }
@@ -188,7 +203,11 @@ impl Cluster {
 
     fn launch(&mut self, command: AdminCommand) -> Result<(), Error> {
         let mut job = self.start_admin(command)?;
-        self.run_until(|cluster| cluster.poll_running(&mut job))
+        self.run_until(|cluster| cluster.poll_running(&mut job))?;
+        if job.has_ended() {
+            job.end.into_iter().for_each(|end| self.changes.deliver(None, end));
+        }
+        Ok(())
     }
 
     /// Validates a command and does the part of it that takes no time.
@@ -196,13 +215,13 @@ impl Cluster {
         if !matches!(command, AdminCommand::Restart { .. }) {
             self.check_room()?;
         }
-        let mut state = AdminState::Queued;
+        let (mut state, mut end) = (AdminState::Queued, None);
         let work = match command {
             AdminCommand::AddNode { label, weight, via } => {
                 let contact = via.map(|via| self.find_coordinator(&via)).transpose()?;
                 let member = self.joiner(&label, weight)?;
                 if self.topology.nodes().is_empty() {
-                    self.add_first_node(member)?;
+                    end = Some(ChangeEnd::Members(Ok(self.add_first_node(member)?)));
                     state = AdminState::Running;
                 }
                 AdminWork::Add { label, weight, contact }
@@ -214,7 +233,7 @@ impl Cluster {
                     self.appoint_voters()?;
                     state = AdminState::Electing;
                 }
-                AdminWork::Remove { nodes, change }
+                AdminWork::Remove { labels, force }
             }
             AdminCommand::Restart { label } => {
                 let (id, report) = self.restart_process(&label)?;
@@ -224,19 +243,20 @@ impl Cluster {
                     self.appoint_voters()?;
                     state = AdminState::Electing;
                 }
-                AdminWork::Restart { id, report }
+                AdminWork::Restart { id, report, tasks_before: 0 }
             }
             AdminCommand::Repair if self.nodes.is_empty() => return self.check_no_change().and(Err(Error::NoNodes)),
             AdminCommand::Repair => self.check_ready().map(|()| AdminWork::Repair)?,
             AdminCommand::ClearData => {
                 self.check_ready()?;
                 if self.nodes.is_empty() {
+                    end = Some(ChangeEnd::Data(ChangeOutcome::Complete(TransferStats::default())));
                     state = AdminState::Running;
                 }
-                AdminWork::Clear { keys: self.count() }
+                AdminWork::Clear { keys: 0 }
             }
         };
-        Ok(AdminJob { work, state, timer: WaitTimer::new(self.now), started: self.now })
+        Ok(AdminJob { work, state, timer: WaitTimer::new(self.now), started: self.now, submitted: None, end })
     }
 
     /// Advances a job, and returns its result once it is done.
@@ -246,29 +266,30 @@ impl Cluster {
 
     fn poll_job(&mut self, job: &mut AdminJob) -> Poll<Result<AdminResult, Error>> {
         ready!(self.poll_running(job))?;
-        if !matches!(job.work, AdminWork::Restart { .. }) {
-            ready!(self.poll_change(&mut job.timer, self.has_no_change()))?;
+        if let AdminWork::Restart { id, report, tasks_before } = &mut job.work {
+            report.notes.extend(ready!(self.poll_settled(&[*id], *tasks_before, &mut job.timer))?);
+            return Poll::Ready(Ok(AdminResult::Restarted(report.clone())));
         }
-        let missing = || unreachable!("a change that is over has an outcome");
-        Poll::Ready(match &mut job.work {
-            AdminWork::Add { .. } => self.take_ring_change().unwrap_or_else(missing).map(AdminResult::Added),
-            AdminWork::Remove { .. } => self.take_ring_change().unwrap_or_else(missing).map(AdminResult::Removed),
-            AdminWork::Restart { id, report } => {
-                report.notes.extend(ready!(self.poll_settled(&[*id], &mut job.timer))?);
-                Ok(AdminResult::Restarted(report.clone()))
+        // A job also waits for the tasks that its change has caused, but not for the change of the next job.
+        let is_over = job.has_ended() && !matches!(self.changes.running_kind(), Some(ChangeKind::Task(_)));
+        let waited = ready!(self.poll_change(&mut job.timer, is_over));
+        let Some(end) = job.end.take() else {
+            return Poll::Ready(Err(waited.err().unwrap_or_else(|| self.no_leader())));
+        };
+        Poll::Ready(match (end, &job.work) {
+            (ChangeEnd::Members(result), AdminWork::Add { .. }) => result.map(AdminResult::Added),
+            (ChangeEnd::Members(result), _) => result.map(AdminResult::Removed),
+            (ChangeEnd::Data(ChangeOutcome::Complete(_)), AdminWork::Clear { keys }) => Ok(AdminResult::Cleared(*keys)),
+            (ChangeEnd::Data(ChangeOutcome::Aborted { silent }), AdminWork::Clear { .. }) => {
+                Err(Error::ChangeAborted { label: self.label(silent) })
             }
-            AdminWork::Repair => match self.changes.last.take() {
-                Some(ChangeOutcome::Aborted { silent }) => Err(Error::NodeDown { label: self.label(silent) }),
-                Some(ChangeOutcome::Complete(moved)) => {
-                    let report = RepairReport::of(&moved, |node| self.label(node), self.now.since(job.started));
-                    Ok(AdminResult::Repaired(report))
-                }
-                None => unreachable!("a repair that is over has an outcome"),
-            },
-            AdminWork::Clear { keys } => match self.changes.last.take() {
-                Some(ChangeOutcome::Aborted { silent }) => Err(Error::ChangeAborted { label: self.label(silent) }),
-                _ => Ok(AdminResult::Cleared(*keys)),
-            },
+            (ChangeEnd::Data(ChangeOutcome::Complete(moved)), _) => {
+                let report = RepairReport::of(&moved, |node| self.label(node), self.now.since(job.started));
+                Ok(AdminResult::Repaired(report))
+            }
+            (ChangeEnd::Data(ChangeOutcome::Aborted { silent }), _) => {
+                Err(Error::NodeDown { label: self.label(silent) })
+            }
         })
     }
 
@@ -279,43 +300,50 @@ impl Cluster {
             (job.state, job.timer) = (AdminState::Queued, WaitTimer::new(self.now));
         }
         if job.state == AdminState::Queued {
-            ready!(self.poll_submit(&job.work, &mut job.timer))?;
+            job.submitted = ready!(self.poll_submit(&mut job.work, &mut job.timer))?;
             (job.state, job.timer) = (AdminState::Running, WaitTimer::new(self.now));
         }
         Poll::Ready(Ok(()))
     }
 
-    /// Waits for an idle leader and gives it the change.
-    fn poll_submit(&mut self, work: &AdminWork, timer: &mut WaitTimer) -> Poll<Result<(), Error>> {
-        if let AdminWork::Restart { .. } = work {
-            // The leader helps a restarted node without being asked.
-            self.changes.tasks.clear();
-            return Poll::Ready(Ok(()));
-        }
-        let leader = ready!(self.poll_idle_leader(timer))?;
-        match work {
+    /// Waits for an idle leader and gives it the change. Returns the channel on which the change's end arrives.
+    fn poll_submit(
+        &mut self,
+        work: &mut AdminWork,
+        timer: &mut WaitTimer,
+    ) -> Poll<Result<Option<Receiver<ChangeEnd>>, Error>> {
+        let (leader, kind, change) = match work {
+            AdminWork::Restart { tasks_before, .. } => {
+                // The leader helps a restarted node without being asked.
+                *tasks_before = self.changes.tasks_ended;
+                return Poll::Ready(Ok(None));
+            }
             AdminWork::Add { label, weight, contact } => {
+                let leader = ready!(self.poll_idle_leader(timer))?;
                 let member = self.joiner(label, *weight)?;
+                let contact = contact.filter(|contact| self.nodes.contains_key(contact));
                 let contact = contact.or_else(|| self.ids_where(|_, host| host.is_serving()).first().copied());
                 self.create_node(&member, self.empty_topology(), contact)?;
-                self.begin_change(leader, ChangeKind::Add, Change::Add(member));
+                (leader, ChangeKind::Add, Change::Add(member))
             }
-            AdminWork::Remove { nodes, change } => {
+            AdminWork::Remove { labels, force } => {
+                let leader = ready!(self.poll_idle_leader(timer))?;
+                let (nodes, change) = self.removal(labels, *force)?;
                 nodes.iter().for_each(|node| self.note(self.event_at(*node, "remove")));
-                let is_forced = matches!(change, Change::ForceRemove(_));
-                self.begin_change(leader, ChangeKind::Remove { is_forced }, change.clone());
+                (leader, ChangeKind::Remove { is_forced: matches!(change, Change::ForceRemove(_)) }, change)
             }
-            AdminWork::Clear { .. } => {
+            AdminWork::Clear { keys } => {
+                let leader = ready!(self.poll_idle_leader(timer))?;
+                *keys = self.count();
                 // The version of the clearing must be above every version issued so far.
                 let newest = self.newest;
-                if let Some(before) = self.with_node(leader, |node, now| node.version(&Now { newest, ..*now })) {
-                    self.begin_change(leader, ChangeKind::Clear(before), Change::Clear(before));
-                }
+                let before = self.with_node(leader, |node, now| node.version(&Now { newest, ..*now }));
+                let before = before.ok_or_else(|| self.no_leader())?;
+                (leader, ChangeKind::Clear(before), Change::Clear(before))
             }
-            AdminWork::Repair => self.begin_change(leader, ChangeKind::Repair, Change::Repair),
-            AdminWork::Restart { .. } => {}
-        }
-        Poll::Ready(Ok(()))
+            AdminWork::Repair => (ready!(self.poll_idle_leader(timer))?, ChangeKind::Repair, Change::Repair),
+        };
+        Poll::Ready(Ok(Some(self.begin_change(leader, kind, change))))
     }
 
     /// Waits for a leader that can propose. Returns E204 if none can be elected, or none is in time.
@@ -328,10 +356,15 @@ impl Cluster {
     }
 
     /// Waits for a leader that runs no change. Returns E301 if the running change does not end in time.
-    fn poll_idle_leader(&self, timer: &mut WaitTimer) -> Poll<Result<NodeId, Error>> {
+    fn poll_idle_leader(&mut self, timer: &mut WaitTimer) -> Poll<Result<NodeId, Error>> {
+        if self.nodes.is_empty() {
+            return Poll::Ready(Err(Error::NoNodes));
+        }
         let leader = ready!(self.poll_leader(*timer.leaderless_since.get_or_insert(self.now)))?;
         timer.leaderless_since = None;
-        if self.ring_change().is_none() && self.is_idle(leader) {
+        // The change of an earlier job goes first.
+        self.retry_change();
+        if self.has_no_change() && self.is_idle(leader) {
             return Poll::Ready(Ok(leader));
         }
         if self.may_wait(timer.since) && self.blocked().is_none() {
@@ -366,15 +399,14 @@ impl Cluster {
     }
 
     /// Founds the cluster anew: without nodes there is no leader who could admit one.
-    fn add_first_node(&mut self, member: Member) -> Result<(), Error> {
+    fn add_first_node(&mut self, member: Member) -> Result<RingChangeReport, Error> {
         let tracker = self.track(&Change::Add(member.clone()));
         self.create_founders(std::slice::from_ref(&member))?;
         self.checkers.on_committed(&self.simulation, member.id, &self.simulation.topology);
         self.hurry_election();
         self.remove_former_members();
-        let report = tracker.map(|tracker| self.move_report(&tracker, &TransferStats::default(), &[], self.now));
-        self.changes.ended = report.map(Ok);
-        Ok(())
+        let tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));
+        Ok(self.move_report(&tracker, &TransferStats::default(), &[], self.now))
     }
 
     /// Returns the member that `label` would become, or the reason why it cannot join now.

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::mem;
+use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 
 use super::movement::MoveTracker;
 use super::report::{ChangeUnderWay, RepairCounts, RingChangeReport};
@@ -33,13 +34,13 @@ pub(super) struct ChangeLog {
     /// A completed removal whose nodes still have clients, with its report.
     retiring: Option<(ObservedChange, RingChangeReport)>,
     /// A repair or clearing that was lost with its leader. The next idle leader starts it again.
-    retry: Option<(ChangeKind, Change)>,
-    /// The result of the operator's last join or removal.
-    pub(super) ended: Option<Result<RingChangeReport, Error>>,
-    /// The outcome of the operator's last change that kept the members.
-    pub(super) last: Option<ChangeOutcome>,
-    /// The outcomes of the leader's own tasks since a node was last started.
-    pub(super) tasks: BTreeMap<LeaderTask, ChangeOutcome>,
+    retry: Option<(ChangeKind, Change, ChangeWaiter)>,
+    /// The result of the last join or removal that no job waited for.
+    unclaimed: Option<Result<RingChangeReport, Error>>,
+    /// The last outcome of each of the leader's own tasks, with the number of tasks that had ended before it.
+    tasks: BTreeMap<LeaderTask, (u64, ChangeOutcome)>,
+    /// The number of the leader's own tasks that have ended.
+    pub(super) tasks_ended: u64,
     pub(super) repairs: RepairCounts,
     /// The newest term in which a leader was ready to propose.
     pub(super) term: u64,
@@ -60,6 +61,19 @@ struct ObservedChange {
     /// The progress under the previous leader.
     percent_before: u8,
     started: Time,
+    waiter: ChangeWaiter,
+}
+
+/// The way to the job that asked for a change, if one did. Jobs overlap, so each has a channel of its own.
+type ChangeWaiter = Option<Sender<ChangeEnd>>;
+
+/// The end of an operator's change.
+#[derive(Debug)]
+pub(super) enum ChangeEnd {
+    /// The result of a join or a removal.
+    Members(Result<RingChangeReport, Error>),
+    /// The outcome of a repair or a clearing.
+    Data(ChangeOutcome),
 }
 
 /// The purpose of a change: an operator's command, a change that was found in the topology, or a leader's own task.
@@ -91,6 +105,20 @@ impl ChangeLog {
         }
     }
 
+    /// Returns the outcomes of the leader's own tasks that have ended since `tasks_ended` was `mark`.
+    pub(super) fn tasks_since(&self, mark: u64) -> BTreeMap<LeaderTask, ChangeOutcome> {
+        let recent = self.tasks.iter().filter(|(_, (number, _))| *number >= mark);
+        recent.map(|(task, (_, outcome))| (*task, outcome.clone())).collect()
+    }
+
+    /// Gives the end of a change to its job. If none waits, it is left for [`Cluster::take_ring_change`].
+    pub(super) fn deliver(&mut self, waiter: ChangeWaiter, end: ChangeEnd) {
+        let sent = if let Some(waiter) = waiter { waiter.send(end) } else { Err(SendError(end)) };
+        if let Err(SendError(ChangeEnd::Members(result))) = sent {
+            self.unclaimed = Some(result);
+        }
+    }
+
     fn current(&self) -> Option<&ObservedChange> {
         self.running.as_ref().or(self.retiring.as_ref().map(|(change, _)| change))
     }
@@ -99,7 +127,7 @@ impl ChangeLog {
 impl ObservedChange {
     fn new(id: ChangeId, leader: NodeId, kind: ChangeKind, started: Time) -> ObservedChange {
         let moved_before = TransferStats::default();
-        ObservedChange { id, leader, kind, tracker: None, moved_before, percent_before: 0, started }
+        ObservedChange { id, leader, kind, tracker: None, moved_before, percent_before: 0, started, waiter: None }
     }
 
     /// Returns the nodes that join or leave.
@@ -109,9 +137,9 @@ impl ObservedChange {
 }
 
 impl Cluster {
-    /// Takes the result of the last join or removal, if one has ended since the previous call.
+    /// Takes the result of the last join or removal that has ended, since the previous call, with no call waiting for it.
     pub fn take_ring_change(&mut self) -> Option<Result<RingChangeReport, Error>> {
-        self.changes.ended.take()
+        self.changes.unclaimed.take()
     }
 
     /// Returns the stage and the percent done of the change in progress.
@@ -190,21 +218,29 @@ impl Cluster {
         })
     }
 
-    /// Gives an operator's change to an idle leader.
-    pub(super) fn begin_change(&mut self, leader: NodeId, kind: ChangeKind, change: Change) {
+    /// Gives an operator's change to an idle leader. Returns the channel on which its end arrives.
+    pub(super) fn begin_change(&mut self, leader: NodeId, kind: ChangeKind, change: Change) -> Receiver<ChangeEnd> {
+        let (waiter, end) = channel();
+        self.submit_change(leader, kind, change, Some(waiter));
+        end
+    }
+
+    fn submit_change(&mut self, leader: NodeId, kind: ChangeKind, change: Change, waiter: ChangeWaiter) {
         let Some(id) = self.agent(leader).map(Agent::next_change) else { return };
         let tracker = self.track(&change);
-        self.changes.running = Some(ObservedChange { tracker, ..ObservedChange::new(id, leader, kind, self.now) });
+        self.changes.running =
+            Some(ObservedChange { tracker, waiter, ..ObservedChange::new(id, leader, kind, self.now) });
         let begun = self.with_node(leader, |node, now| node.change_ring(now, change));
         debug_assert_eq!(begun, Some(Ok(id)), "the leader is ready and idle");
     }
 
-    fn retry_change(&mut self) {
+    /// Starts the repair or clearing that was lost with its leader, if the present leader is idle.
+    pub(super) fn retry_change(&mut self) {
         let is_free = self.changes.running.is_none() && self.topology.stage().is_none();
         if let Some(leader) = self.ready_leader().filter(|leader| is_free && self.is_idle(*leader))
-            && let Some((kind, change)) = self.changes.retry.take()
+            && let Some((kind, change, waiter)) = self.changes.retry.take()
         {
-            self.begin_change(leader, kind, change);
+            self.submit_change(leader, kind, change, waiter);
         }
     }
 
@@ -246,8 +282,10 @@ impl Cluster {
         let joins = change.kind == ChangeKind::Add;
         let is_done = |node: &NodeId| self.ring_members().iter().any(|member| member.id == *node) == joins;
         match (change.kind, resumed) {
-            (ChangeKind::Clear(before), _) => self.changes.retry = Some((change.kind, Change::Clear(before))),
-            (ChangeKind::Repair, _) => self.changes.retry = Some((change.kind, Change::Repair)),
+            (ChangeKind::Clear(before), _) => {
+                self.changes.retry = Some((change.kind, Change::Clear(before), change.waiter))
+            }
+            (ChangeKind::Repair, _) => self.changes.retry = Some((change.kind, Change::Repair, change.waiter)),
             (_, Some(id)) => self.changes.running = Some(ObservedChange { id, ..change }),
             _ if change.nodes().iter().all(is_done) => {
                 self.end_change(change, ChangeOutcome::Complete(TransferStats::default()))
@@ -274,9 +312,15 @@ impl Cluster {
         }
         self.note(TraceEvent { what, peer, number, ..self.event_at(change.leader, "change") });
         match (change.kind, outcome, &change.tracker) {
-            (ChangeKind::Task(task), outcome, _) => drop(self.changes.tasks.insert(task, outcome)),
-            (_, outcome, None) => self.changes.last = Some(outcome),
-            (_, ChangeOutcome::Aborted { silent }, _) => self.changes.ended = Some(Err(self.aborted(&change, silent))),
+            (ChangeKind::Task(task), outcome, _) => {
+                self.changes.tasks.insert(task, (self.changes.tasks_ended, outcome));
+                self.changes.tasks_ended += 1;
+            }
+            (_, outcome, None) => self.changes.deliver(change.waiter, ChangeEnd::Data(outcome)),
+            (_, ChangeOutcome::Aborted { silent }, _) => {
+                let error = self.aborted(&change, silent);
+                self.changes.deliver(change.waiter, ChangeEnd::Members(Err(error)));
+            }
             (ChangeKind::Remove { is_forced }, ChangeOutcome::Complete(moved), Some(tracker)) => {
                 let lost = self.retire(&change.nodes(), is_forced);
                 let mut report = self.move_report(tracker, &moved, &lost, change.started);
@@ -287,7 +331,8 @@ impl Cluster {
                 return self.finish_retirement();
             }
             (_, ChangeOutcome::Complete(moved), Some(tracker)) => {
-                self.changes.ended = Some(Ok(self.move_report(tracker, &moved, &[], change.started)));
+                let report = self.move_report(tracker, &moved, &[], change.started);
+                self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
             }
         }
         self.remove_former_members();
@@ -335,7 +380,8 @@ impl Cluster {
         let notes = self.remove_former_members();
         if let Some((change, mut report)) = self.changes.retiring.take() {
             report.notes.extend(notes);
-            self.changes.ended = Some(Ok(RingChangeReport { took: self.now.since(change.started), ..report }));
+            report.took = self.now.since(change.started);
+            self.changes.deliver(change.waiter, ChangeEnd::Members(Ok(report)));
         }
         self.retry_change();
     }

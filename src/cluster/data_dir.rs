@@ -232,7 +232,6 @@ impl Cluster {
         self.hurry_election();
         // All nodes have the newest topology now, which completes a clearing that only some logs had.
         self.checkers.acks.on_cleared(newest.record().cleared_before);
-        self.changes.last = None;
         // The leader resumes the change that the topology names. If that removes the last node, no leader remains.
         match has_nodes.then(|| self.await_leader()) {
             Some(Err(Error::Storage(StorageError::DiskFull { file }))) => {
@@ -244,9 +243,9 @@ impl Cluster {
         }
         let mut timer = WaitTimer::new(self.now);
         self.run_until(|cluster| cluster.poll_change(&mut timer, cluster.has_no_change()))?;
-        self.changes.tasks.clear();
+        let tasks_before = self.changes.tasks_ended;
         let (nodes, mut timer) = (self.ids_where(|_, _| true), WaitTimer::new(self.now));
-        report.notes.extend(self.run_until(|cluster| cluster.poll_settled(&nodes, &mut timer))?);
+        report.notes.extend(self.run_until(|cluster| cluster.poll_settled(&nodes, tasks_before, &mut timer))?);
         Ok(())
     }
 

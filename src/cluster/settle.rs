@@ -13,17 +13,19 @@ use crate::protocol::agent::{Agent, LeaderTask};
 use crate::protocol::ring_change::ChangeOutcome;
 
 impl Cluster {
-    /// Waits until the `started` nodes have settled as far as they can now. Returns notes for the operator.
+    /// Waits until the `started` nodes have settled as far as they can now. Returns notes for the operator, also on
+    /// the tasks that the leader has ended after the first `tasks_before`.
     ///
     /// A missing leader or a blocked change is no error here: the leader tries again later.
     pub(super) fn poll_settled(
         &mut self,
         started: &[NodeId],
+        tasks_before: u64,
         timer: &mut WaitTimer,
     ) -> Poll<Result<Vec<String>, Error>> {
         let is_over = !self.is_settling(started, self.now.since(timer.since) < LEADER_TIMEOUT);
         let result = ready!(self.poll_change(timer, is_over));
-        let tasks = std::mem::take(&mut self.changes.tasks);
+        let tasks = self.changes.tasks_since(tasks_before);
         let mut notes: Vec<_> = tasks.iter().filter_map(|(task, outcome)| self.task_note(*task, outcome)).collect();
         let unsettled = started.iter().copied().filter(|id| !self.is_settled(*id));
         let blocker = match result {
@@ -114,7 +116,9 @@ impl Cluster {
     /// Describes a node that no leader has been able to help yet.
     fn waiting_note(&self, id: NodeId) -> String {
         let label = self.label(id);
-        if !self.is_recovering(id) {
+        if self.is_down(id) {
+            return format!("{label} has gone down again");
+        } else if !self.is_recovering(id) {
             return format!("{label} serves, and no leader has heard it yet");
         }
         let leader = self.leader_agent().filter(|leader| self.is_heard_by(leader, id));

@@ -17,6 +17,7 @@
 //! at most 100,000 requests per virtual second, so that a thousand of them run in about real time.
 
 use std::collections::BTreeMap;
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 use super::metrics::{OpStats, OpStatus};
 use super::report::{ClientsOptions, ClientsReport, OpReport};
@@ -64,6 +65,8 @@ pub(super) struct SimulatedClients {
     reads: OpStats,
     writes: OpStats,
     stale: u64,
+    /// Takes the report, in place of [`Cluster::take_clients`].
+    waiter: Option<Sender<ClientsReport>>,
 }
 
 /// A request that a simulated client waits for.
@@ -118,11 +121,22 @@ impl Cluster {
             reads: OpStats::default(),
             writes: OpStats::default(),
             stale: 0,
+            waiter: None,
         });
         for _ in 0..options.clients {
             self.queue.schedule(self.now, SimEvent::ClientTurn);
         }
         Ok(())
+    }
+
+    /// Like [`Cluster::start_clients`], for callers that overlap: the report arrives on a channel of this run alone.
+    pub(crate) fn start_own_clients(&mut self, options: ClientsOptions) -> Result<Receiver<ClientsReport>, Error> {
+        self.start_clients(options)?;
+        let (waiter, report) = channel();
+        if let Some(clients) = &mut self.workload.running {
+            clients.waiter = Some(waiter);
+        }
+        Ok(report)
     }
 
     /// Takes the report of the simulated clients, if they have ended since the previous call.
@@ -142,8 +156,11 @@ impl Cluster {
         let (Some(clients), now) = (&mut self.workload.running, self.simulation.now) else { return };
         if now.since(clients.started) >= clients.options.duration {
             clients.active -= 1;
-            if let Some(clients) = self.workload.running.take_if(|clients| clients.active == 0) {
-                self.workload.ended = Some(clients.report(now));
+            if let Some(mut clients) = self.workload.running.take_if(|clients| clients.active == 0) {
+                match clients.waiter.take() {
+                    Some(waiter) => drop(waiter.send(clients.report(now))),
+                    None => self.workload.ended = Some(clients.report(now)),
+                }
             }
             return;
         }

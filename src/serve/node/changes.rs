@@ -1,6 +1,6 @@
 //! Answers RPCs. The leader runs joins and operators' commands as ring changes, one at a time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value as Json, json};
 use tokio::sync::oneshot;
@@ -27,8 +27,8 @@ type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
 /// The RPCs that wait for an answer.
 #[derive(Default)]
 pub struct PendingChanges {
-    /// The RPC whose ring change is running.
-    running: Option<(ChangeId, ChangePurpose, RpcResponder)>,
+    /// The RPCs whose ring changes have begun. The next may begin before the event that ends the last one is handled.
+    running: BTreeMap<ChangeId, (ChangePurpose, RpcResponder)>,
     /// The RPCs that wait for the leader to finish a task of its own, each with its deadline.
     pub queued: Vec<(RpcRequest, RpcResponder, Time)>,
 }
@@ -53,7 +53,7 @@ impl NodeLoop {
         let (agent, changes) = (self.node.agent(), &self.changes);
         // The leader's own tasks end soon, so it is worth waiting for them.
         let may_wait =
-            changes.running.is_none() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
+            changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
         let begun = match &request {
             RpcRequest::Peers => return drop(reply.send(Ok(RpcReply::Done(json!(self.addresses.to_vec()))))),
             _ if !agent.election().is_leader() => {
@@ -66,7 +66,7 @@ impl NodeLoop {
             RpcRequest::Change(command) => self.begin_admin(command),
         };
         match begun {
-            Ok((change, purpose)) => self.changes.running = Some((change, purpose, reply)),
+            Ok((change, purpose)) => drop(self.changes.running.insert(change, (purpose, reply))),
             Err(Error::ChangeInProgress { .. }) if may_wait => self.changes.queued.push((request, reply, deadline)),
             Err(error) => drop(reply.send(Err(error))),
         }
@@ -111,30 +111,38 @@ impl NodeLoop {
         outcome::rejected(rejection, &|node| self.name(node))
     }
 
-    /// Answers the running RPC, if the event decides it.
+    /// Answers the RPCs that the event decides.
     pub fn on_agent_event(&mut self, event: AgentEvent) {
         if let AgentEvent::Committed(_) = event {
             self.update_membership();
         }
-        let Some((running, purpose, _)) = &self.changes.running else { return };
-        let answer = match (event, purpose) {
+        for (change, (purpose, reply)) in std::mem::take(&mut self.changes.running) {
+            match self.answer(&event, change, &purpose) {
+                Some(answer) => drop(reply.send(answer.map(RpcReply::Done))),
+                None => drop(self.changes.running.insert(change, (purpose, reply))),
+            }
+        }
+    }
+
+    /// Returns the answer to the RPC whose change is `running`, if the event decides it.
+    fn answer(&self, event: &AgentEvent, running: ChangeId, purpose: &ChangePurpose) -> Option<Result<Json, Error>> {
+        Some(match (event, purpose) {
             (AgentEvent::Committed(topology), ChangePurpose::Join(node)) if topology.label(*node).is_some() => {
                 Ok(self.join_response(*node))
             }
-            (AgentEvent::ChangeEnded { change, ended }, _) if change == *running => match (ended, purpose) {
+            (AgentEvent::ChangeEnded { change, ended }, _) if *change == running => match (ended, purpose) {
                 (ChangeOutcome::Complete(_), ChangePurpose::Join(node)) => Ok(self.join_response(*node)),
-                (ChangeOutcome::Complete(moved), ChangePurpose::Admin(command)) => Ok(self.report(command, &moved)),
+                (ChangeOutcome::Complete(moved), ChangePurpose::Admin(command)) => Ok(self.report(command, moved)),
                 (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Repair)) => {
-                    Err(Error::NodeDown { label: self.name(silent) })
+                    Err(Error::NodeDown { label: self.name(*silent) })
                 }
-                (ChangeOutcome::Aborted { silent }, _) => Err(Error::ChangeAborted { label: self.name(silent) }),
+                (ChangeOutcome::Aborted { silent }, _) => Err(Error::ChangeAborted { label: self.name(*silent) }),
             },
-            (AgentEvent::ChangeAbandoned { change, .. }, _) if change == *running => {
+            (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => {
                 Err(Error::Relayed { text: STEPPED_DOWN.to_owned() })
             }
-            _ => return,
-        };
-        let _ = self.changes.running.take().map(|(.., reply)| reply.send(answer.map(RpcReply::Done)));
+            _ => return None,
+        })
     }
 
     fn join_response(&self, NodeId(number): NodeId) -> Json {

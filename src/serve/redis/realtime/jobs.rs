@@ -118,12 +118,14 @@ async fn execute(context: &TaskContext, statement: ParsedCommand, in_transaction
             let instead = "all other clients would wait for it: run it before MULTI or after EXEC";
             return unavailable("a transaction", instead);
         }
-        context.reactor().cluster.start_clients(options)?;
+        let report = context.reactor().cluster.start_own_clients(options)?;
         let report = context.until(|Reactor { cluster, waits, .. }| {
-            if waits.cancelled.contains(&context.id) {
+            let report = report.try_recv().ok();
+            // Once these clients have ended, those that run are another job's.
+            if report.is_none() && waits.cancelled.contains(&context.id) {
                 cluster.stop_clients();
             }
-            cluster.take_clients()
+            report
         });
         return Ok(Response::ClientsEnded(report.await));
     }

@@ -131,6 +131,15 @@ impl<C: TimeSource> RealtimeEngine<C> {
         }
     }
 
+    /// Polls the tasks that wait for a condition of the cluster.
+    fn poll_conditions(&mut self, reply: &mut dyn FnMut(ReplyTo, Resp)) {
+        let polling = self.reactor().waits.polling.clone();
+        for id in polling {
+            self.poll(id, reply);
+            self.run_ready(reply);
+        }
+    }
+
     fn poll(&mut self, id: u64, reply: &mut dyn FnMut(ReplyTo, Resp)) {
         let Some((reply_to, future)) = self.tasks.get_mut(&id) else { return };
         // No waker is needed: the reactor lists the tasks that can continue.
@@ -156,6 +165,10 @@ impl<C: TimeSource> RealtimeEngine<C> {
 impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
     fn work(&mut self, jobs: Vec<Job>, calls: Vec<HttpCall>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
         self.play(reply);
+        if !(jobs.is_empty() && calls.is_empty()) {
+            // Older jobs go first, or a stream of new admin commands could keep the leader busy for ever.
+            self.poll_conditions(reply);
+        }
         for call in calls {
             let task = async move |context| {
                 jobs::answer_http(&context, call).await;
@@ -166,11 +179,7 @@ impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
         for Job { reply_to, kind } in jobs {
             self.spawn(Some(reply_to), async move |context| Some(jobs::run(&context, kind).await), reply);
         }
-        let polling = self.reactor().waits.polling.clone();
-        for id in polling {
-            self.poll(id, reply);
-            self.run_ready(reply);
-        }
+        self.poll_conditions(reply);
         self.sync();
     }
 

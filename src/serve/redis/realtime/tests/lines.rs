@@ -5,6 +5,7 @@ use crate::cluster::ClusterConfig;
 use crate::command::grammar::SPECS;
 use crate::serve::redis::engine::RedisEngine;
 use crate::types::Time;
+use crate::types::rng::RngStreams;
 use crate::wire::resp::Resp;
 
 #[test]
@@ -93,6 +94,65 @@ fn what_takes_time_keeps_nobody_waiting() {
     assert!(error.starts_with("KV-E"), "{error}");
     let Resp::Error(error) = world.say("clear --data --yes") else { panic!() };
     assert!(error.starts_with("KV-E"), "{error}");
+}
+
+/// Starts `next` after the work of `first` has ended, but before `first` is polled again. Returns both replies.
+fn back_to_back(first: &str, next: &str) -> [Resp; 2] {
+    let mut world = World::new(3);
+    world.tell("mput a 1 b 2");
+    // Each read takes a round trip, and all of them fall into one long turn.
+    let requests = [world.line(1, first), world.line(2, &format!("{}{next}", "get -q a; ".repeat(400)))];
+    world.turn();
+    world.set(world.elapsed().plus(Time(3 * Time::SECOND.0)));
+    requests.map(|request| world.reply(request))
+}
+
+#[test]
+fn overlapping_jobs_get_their_own_results() {
+    let repair = ("repair", "nothing to repair");
+    let pairs = [
+        [repair, repair],
+        [("addnode node6", "Node added: node6"), ("addnode node7", "Node added: node7")],
+        [("removenode node5", "Node removed: node5"), ("addnode node6", "Node added: node6")],
+        [("clients 2 --for 50ms", "2 clients"), ("clients 3 --for 50ms", "3 clients")],
+    ];
+    for [first, next] in pairs {
+        for (reply, (line, expected)) in back_to_back(first.0, next.0).into_iter().zip([first, next]) {
+            assert!(matches!(&reply, Resp::Text(text) if text.contains(expected)), "{line}: {reply:?}");
+        }
+    }
+}
+
+#[test]
+fn a_queued_removal_is_validated_again() {
+    let mut world = World::new(3);
+    let leader = world.engine.reactor().cluster.leader().leader.unwrap();
+    let leaver = if leader == "node5" { "node4" } else { "node5" };
+    // Both jobs wait for the next leader.
+    world.tell(&format!("pause {leader}"));
+    let requests = [1, 2].map(|client| world.line(client, &format!("removenode {leaver}")));
+    world.line(3, &format!("resume {leader}"));
+    let [first, second] = requests.map(|request| world.reply(request));
+    assert!(matches!(&first, Resp::Text(text) if text.starts_with("Node removed")), "{first:?}");
+    assert!(matches!(&second, Resp::Error(error) if error.starts_with("KV-E133 ")), "{second:?}");
+}
+
+#[test]
+fn random_overlapping_jobs_are_all_answered() {
+    let lines =
+        ["repair", "clear --data --yes", "addnode N", "removenode N", "removenode N --force", "kill N", "restart N"];
+    for seed in 0..12 {
+        let mut world = World::of(ClusterConfig { nodes: 4, vnodes: 4, seed, ..ClusterConfig::default() });
+        let mut rng = RngStreams::new(seed).stream("jobs");
+        let mut requests = Vec::new();
+        for client in 0..80 {
+            let line = lines[rng.below(lines.len() as u64) as usize].replace('N', &format!("node{}", 1 + rng.below(6)));
+            requests.push(world.line(client, &line));
+            world.turn();
+            world.set(world.elapsed().plus(Time(rng.below(3) * rng.below(100_000))));
+        }
+        requests.into_iter().for_each(|request| drop(world.reply(request)));
+    }
 }
 
 #[test]
