@@ -2,7 +2,7 @@
 """What do the users of a shop see when nodes of its store die? An application test on `kvsim serve`.
 
     pip install redis
-    python examples/application_test.py target/release/kvsim [--fast]
+    python examples/application_test.py target/release/kvsim
 
 Five nodes hold three copies of each key, and two of the three must answer. So any one node can be lost, and nobody sees
 it. Without two nodes, the keys that had copies on both have lost their quorum: the shop is told, and keeps those orders.
@@ -129,9 +129,8 @@ def test(url):
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="An application test on kvsim serve.")
     parser.add_argument("kvsim", nargs="?", default="kvsim", help="the program (from PATH)")
-    parser.add_argument("--fast", action="store_true", help="without the delays of a network")
     arguments = parser.parse_args()
-    command = [arguments.kvsim, "serve", "--redis", "127.0.0.1:0", "--fast" if arguments.fast else "--realtime"]
+    command = [arguments.kvsim, "serve", "--redis", "127.0.0.1:0"]
     server = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     try:
         # Port 0 is any free one, and the server says which.

@@ -72,23 +72,21 @@ fn node_redis() {
     }
 }
 
-/// The example of the guide, under either kind of cluster.
+/// The example of the guide.
 #[test]
 fn an_application_test_in_python() {
     let Some(python) = python() else { return };
-    for mode in [None, Some("--fast")] {
-        let mut command = Command::new(&python);
-        command.arg(Path::new(ROOT).join("examples/application_test.py"));
-        command.arg(assert_cmd::cargo::cargo_bin!("kvsim")).args(mode);
-        let (said, _) = outputs(&mut command);
-        assert!(said.contains("KV-E201") && said.contains("none of them lost"), "{said}");
-    }
+    let mut command = Command::new(&python);
+    command.arg(Path::new(ROOT).join("examples/application_test.py"));
+    command.arg(assert_cmd::cargo::cargo_bin!("kvsim"));
+    let (said, _) = outputs(&mut command);
+    assert!(said.contains("KV-E201") && said.contains("none of them lost"), "{said}");
 }
 
 /// Runs a program of `tests/redis_clients` on the server.
 fn suite(mut command: Command, program: &str, server: &Server) {
     command.arg(Path::new(ROOT).join("tests/redis_clients").join(program)).arg(server.url());
-    command.args(server.kind.is_cluster().then_some("kvsim"));
+    command.args((server.kind == Kind::Realtime).then_some("kvsim"));
     let (said, _) = outputs(&mut command);
     assert!(said.lines().count() > 10 && said.lines().all(|line| line.starts_with("ok ")), "{said}");
 }

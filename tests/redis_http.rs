@@ -485,7 +485,7 @@ fn no_client_opens_a_file_of_the_server(server: &Server) {
 
 /// The pages are what the prompt's commands say, and so is what comes of a change.
 fn the_cluster_is_seen_and_changed(server: &Server) {
-    let (http, mut redis) = (server.http(), server.redis());
+    let http = server.http();
     let ids = |page: &Json| -> Vec<String> {
         page.as_array().unwrap().iter().map(|node| node["id"].as_str().unwrap().to_owned()).collect()
     };
@@ -502,6 +502,13 @@ fn the_cluster_is_seen_and_changed(server: &Server) {
     assert_eq!((removed.status, &removed.json()["nodes"]), (200, &json!(["node3"])), "{}", removed.text());
     assert_eq!(ids(&server.page("status")["nodes"]), ["node1", "node2", "node4", "node5"]);
     assert_eq!(http.get("k").text(), "v");
+}
+
+#[test]
+fn a_dead_node_is_removed_by_force() {
+    let server = Server::start("--realtime");
+    let (http, mut redis) = (server.http(), server.redis());
+    assert_eq!(http.ask("DELETE", "/members/node3", b"").status, 200);
     assert!(!redis.ask(&["KVSIM", "kill node2"]).starts_with('-'));
     patiently("it is taken for dead", || {
         let removed = http.ask("DELETE", "/members/node2?force=true", b"");

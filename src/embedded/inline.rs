@@ -7,13 +7,9 @@
 //!
 //! Threads wait for each other only at the locks of a replica. The topology and the table of nodes are swapped whole. An
 //! operation that planned with an old topology is refused by the replicas, and plans again.
-//!
-//! [`InjectedFaults`] silence and partition nodes. They are part of the table of nodes, and cost one check while there are
-//! none.
 
 mod change;
 mod commit_round;
-mod faults;
 mod nodes;
 mod running_op;
 
@@ -26,7 +22,6 @@ use crate::topology::{Need, NoPlan, Topology};
 use crate::types::{Key, NodeId};
 
 use commit_round::CommitRound;
-pub use faults::InjectedFaults;
 pub use nodes::NodeTable;
 pub use running_op::RunningOp;
 
@@ -82,13 +77,6 @@ impl InlineDriver {
     /// Makes a replica unreachable, and returns it. Call it after a topology without the replica is published.
     pub fn withdraw(&self, node: NodeId) -> Option<Arc<Replica>> {
         self.nodes.rcu(|nodes| nodes.with_replica(node, None)).get(node).cloned()
-    }
-
-    /// Injects or ends faults, and returns what `change` returns. Running operations may notice only later.
-    pub fn change_faults<T: Default>(&self, change: impl Fn(&mut InjectedFaults) -> T) -> T {
-        let mut result = T::default();
-        self.nodes.rcu(|nodes| nodes.with_faults(|faults| result = change(faults)));
-        result
     }
 
     /// Runs all operations to their end. They share one commit per round of each log that they touch.

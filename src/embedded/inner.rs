@@ -1,6 +1,5 @@
 //! The state that all clones of a store share, and the path from a call to its result.
 
-use std::borrow::Cow;
 use std::slice;
 
 use super::builder::StoreSettings;
@@ -8,7 +7,7 @@ use super::inline::{FinishedOp, InlineDriver, RunningOp};
 use super::locks::{LockStripes, RingGuard, RingLock};
 use crate::error::Error;
 use crate::error::outcome::{self, NodeFacts, ReadOrWrite};
-use crate::protocol::operation::{FailureReason, Outcome, Unavailable};
+use crate::protocol::operation::{Outcome, Unavailable};
 use crate::storage::StorageError;
 use crate::storage::directory::Directory;
 use crate::storage::disk::Disk;
@@ -109,13 +108,13 @@ impl StoreInner {
     /// Writes one entry. The caller must hold the key's stripe.
     #[inline]
     pub fn put(&self, key: Key, entry: Entry) -> Result<(), Error> {
-        self.stored(self.run(&mut self.driver.start_put(key, entry, self.write_level(), None)))
+        self.stored(self.run(&mut self.driver.start_put(key, entry, self.write_level())))
     }
 
     /// Returns the newest entry of a key, if it has a visible value.
     #[inline]
     pub fn get(&self, key: Key) -> Result<Option<Entry>, Error> {
-        self.visible(self.run(&mut self.driver.start_get(key, self.read_level(), None)))
+        self.visible(self.run(&mut self.driver.start_get(key, self.read_level())))
     }
 
     /// Runs one operation in place: it is too large to be moved on a hot path.
@@ -129,13 +128,13 @@ impl StoreInner {
     /// Writes entries in order, with one commit of each log, and returns what `finish` makes of each put.
     pub fn put_all<T>(&self, puts: impl Iterator<Item = (Key, Entry)>, finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
         let level = self.write_level();
-        self.driver.start_and_run(puts.map(|(key, entry)| self.driver.start_put(key, entry, level, None)), finish)
+        self.driver.start_and_run(puts.map(|(key, entry)| self.driver.start_put(key, entry, level)), finish)
     }
 
     /// Reads keys together, and returns what `finish` makes of each get.
     pub fn get_all<T>(&self, keys: &[Key], finish: impl Fn(FinishedOp) -> T) -> Vec<T> {
         let level = self.read_level();
-        self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level, None)), finish)
+        self.driver.start_and_run(keys.iter().map(|key| self.driver.start_get(key.clone(), level)), finish)
     }
 
     /// Returns the result of a put.
@@ -169,8 +168,7 @@ impl StoreInner {
 
     /// Returns the error of an operation that has `failed`.
     pub fn error(&self, op: &RunningOp, failed: &Result<Outcome, Unavailable>, kind: ReadOrWrite) -> Error {
-        let coordinator = op.coordinator();
-        outcome::error(failed, kind, coordinator, &InlineFacts { coordinator, driver: &self.driver })
+        outcome::error(failed, kind, op.coordinator(), &self.driver)
     }
 
     /// Syncs every log, whatever the policy. Tries all of them, and returns the first error.
@@ -214,29 +212,12 @@ pub fn planned(op: FinishedOp<'_>, kind: ReadOrWrite) -> Result<&mut RunningOp, 
     })
 }
 
-/// A coordinator's view of the other nodes, for error messages.
-struct InlineFacts<'a> {
-    coordinator: NodeId,
-    driver: &'a InlineDriver,
-}
-
-impl NodeFacts for InlineFacts<'_> {
+impl NodeFacts for InlineDriver {
     fn name(&self, node: NodeId) -> String {
-        self.driver.topology().label(node).map_or("a node that left", |label| label).to_owned()
+        self.topology().label(node).map_or("a node that left", |label| label).to_owned()
     }
 
-    fn is_alive(&self, node: NodeId) -> bool {
-        self.driver.nodes().faults().is_none_or(|faults| faults.is_believed_alive(self.coordinator, node))
-    }
-
-    /// Names the injected fault, if one explains the failure.
-    fn why(&self, node: NodeId, _: FailureReason, known: Cow<'static, str>) -> Cow<'static, str> {
-        match self.driver.nodes().faults() {
-            Some(faults) if faults.is_down(node) => "down".into(),
-            Some(faults) if faults.are_parted(self.coordinator, node) => {
-                format!("partitioned from {}", self.name(self.coordinator)).into()
-            }
-            _ => known,
-        }
+    fn is_alive(&self, _: NodeId) -> bool {
+        true
     }
 }

@@ -208,7 +208,7 @@ impl ValueTotals {
     fn of(inner: &StoreInner) -> Option<ValueTotals> {
         let (topology, nodes) = (inner.driver.topology(), inner.driver.nodes());
         let (epoch, servers) = (topology.epoch(), topology.record().members.len());
-        if topology.stage().is_some() || nodes.faults().is_some() || nodes.iter().count() != servers {
+        if topology.stage().is_some() || nodes.iter().count() != servers {
             return None;
         }
         let values = nodes.iter().map(|replica| {
@@ -235,7 +235,7 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
         loop {
             let topology = inner.topology();
             keys.clear();
-            for replica in inner.driver.nodes().up() {
+            for replica in inner.driver.nodes().iter() {
                 replica.store().visit(slice, now, |key, version, visible| {
                     // A server may not have heard of a clear yet.
                     let visible = visible && version > topology.record().cleared_before;
@@ -256,7 +256,7 @@ pub fn each_key(inner: &StoreInner, mut see: impl FnMut(Token, &[NodeId])) {
     }
 }
 
-/// Iterates over the keys of all servers that are up, in (token, key) order. Gives each key once, with its newest version and
+/// Iterates over the keys of all servers, in (token, key) order. Gives each key once, with its newest version and
 /// the servers that hold a value of it. The ring may change meanwhile; no lock is held between two pages.
 pub struct MergedScan<'a> {
     inner: &'a StoreInner,
@@ -283,7 +283,7 @@ impl<'a> MergedScan<'a> {
         let (page_size, now, topology) = (wanted.clamp(1, PAGE), inner.now(), inner.topology());
         let nodes = inner.driver.nodes();
         let start = |replica| ReplicaScan { replica: Arc::clone(replica), page: VecDeque::new(), more: true };
-        MergedScan { inner, range, page_size, now, last, topology, replicas: nodes.up().map(start).collect() }
+        MergedScan { inner, range, page_size, now, last, topology, replicas: nodes.iter().map(start).collect() }
     }
 
     /// Reads the next page of each server whose page is used up.

@@ -4,13 +4,11 @@
 //! `protocol` on the caller's thread. Votes, retries and the order of a ring change belong to `protocol`.
 //!
 //! Tests: `tests/store_*.rs` use the public API; `tests/shuttle.rs` explores thread schedules; `open/tests.rs` crashes at
-//! every step; `inline/tests.rs` covers the driver, and `faults/tests.rs` servers that are down or partitioned.
+//! every step; `inline/tests.rs` covers the driver.
 
 mod batch;
 mod builder;
 mod error;
-#[cfg(feature = "cli")]
-mod faults;
 pub mod inline;
 mod inner;
 mod listing;

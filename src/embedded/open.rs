@@ -118,11 +118,11 @@ impl StoreInner {
         self.driver.nodes().iter().map(|replica| self.begin_boot(replica)).fold(Ok(()), Result::and)?;
         self.driver.fence(topology).map_err(|node| self.aborted(node, topology))?;
         let settled = self.settled_topology()?;
-        for node in self.servers_up(Replica::has_foreign_data) {
+        for node in self.servers_where(Replica::has_foreign_data) {
             self.change(&settled, Change::HandOff(node), &mut |_, _| ())?;
         }
         let (mut restored, mut possible_loss) = (Vec::new(), false);
-        for node in self.servers_up(Replica::is_recovering) {
+        for node in self.servers_where(Replica::is_recovering) {
             possible_loss |= self.change(&settled, Change::Restore(node), &mut |_, _| ())?.possible_loss;
             restored.extend(settled.label(node).map(|label| &**label));
         }

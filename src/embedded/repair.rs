@@ -15,26 +15,21 @@ use crate::types::{Epoch, Time};
 type WriteMark = (Epoch, u64);
 
 impl StoreInner {
-    /// Makes the reachable servers equal. Fails if there is no server (E135), or all are down (E136).
+    /// Makes the servers whose logs work equal. Fails if there is no server (E135).
     pub fn repair(&self, _alone: &RingGuard) -> Result<TransferStats, Error> {
         let topology = self.settled_topology()?;
         if topology.record().members.is_empty() {
             return Err(Error::NoNodes);
         }
-        self.check_any_up(&topology)?;
-        // A server that cannot be reached gets the topology later.
+        // A server whose log has failed gets the topology later.
         let _ = self.driver.fence(&topology);
         let topology = self.changeable_topology()?;
-        for node in self.servers_up(Replica::has_foreign_data) {
+        for node in self.servers_where(Replica::has_foreign_data) {
             // If too few of the owners are there, the server keeps the data for a later hand-off.
             let _ = self.change(&topology, Change::HandOff(node), &mut |_, _| ());
         }
-        let returning = self.driver.nodes().faults().map(|faults| faults.returning.clone()).unwrap_or_default();
         let repair = RingChange::repair_before(Arc::clone(&topology), self.quiet_time(), self.now());
-        let moved = self.complete(&topology, repair, &mut |_, _| ())?;
-        let caught_up = &returning - &moved.left_out;
-        self.driver.change_faults(|faults| faults.returning.retain(|node| !caught_up.contains(node)));
-        Ok(moved)
+        self.complete(&topology, repair, &mut |_, _| ())
     }
 
     /// Lets the servers drop what is deleted or expired. Repairs them first, unless they were equal at the mark `equal` and
@@ -59,7 +54,7 @@ impl StoreInner {
         let is_sound = |replica: &Arc<Replica>| {
             !replica.has_foreign_data() && !replica.is_recovering() && replica.store().failure().is_none()
         };
-        let are_sound = topology.stage().is_none() && nodes.faults().is_none() && nodes.iter().all(is_sound);
+        let are_sound = topology.stage().is_none() && nodes.iter().all(is_sound);
         are_sound.then(|| (topology.epoch(), self.driver.missed()))
     }
 

@@ -1,7 +1,5 @@
 //! Adds and removes servers, and clears the store: the calls that change the topology.
 
-use std::collections::BTreeSet;
-
 use super::inner::StoreInner;
 use super::locks::RingGuard;
 use super::{Error, KeyValueStore, listing};
@@ -110,7 +108,7 @@ impl KeyValueStore {
     /// ```
     pub fn remove_server(&self, label: &str) -> Result<bool, Error> {
         let inner = self.try_inner()?;
-        was_there(inner.remove(&inner.ring_lock.wait(), &[label], false, &mut |_, _| ()))
+        was_there(inner.remove(&inner.ring_lock.wait(), label, &mut |_, _| ()))
     }
 
     /// Like [`remove_server`](KeyValueStore::remove_server), but it does not wait for ring changes of other threads.
@@ -127,16 +125,13 @@ impl KeyValueStore {
     /// # Ok::<(), kvsim::Error>(())
     /// ```
     pub fn try_remove_server(&self, label: &str) -> Result<bool, Error> {
-        was_there(self.leave(&[label], false, &mut |_, _| ()))
+        was_there(self.leave(label, &mut |_, _| ()))
     }
 
-    /// Like [`try_remove_server`](KeyValueStore::try_remove_server), for servers that leave together. Returns what moved.
-    ///
-    /// A server that is down leaves only by `force`; the others then copy among themselves. Several servers leave together only
-    /// if all of them are down. Fails if a name is unknown (E133), if these rules are broken, or if all servers are down (E136).
-    pub(crate) fn leave(&self, labels: &[impl AsRef<str>], force: bool, hook: RequestHook) -> ChangeResult {
+    /// Like [`try_remove_server`](KeyValueStore::try_remove_server). Returns what moved, or E133 if the name is unknown.
+    pub(crate) fn leave(&self, label: &str, hook: RequestHook) -> ChangeResult {
         let inner = self.try_inner()?;
-        inner.remove(&inner.try_ring_lock()?, labels, force, hook)
+        inner.remove(&inner.try_ring_lock()?, label, hook)
     }
 
     /// Returns the servers' names, sorted. A server that is being added or removed counts as before until that has ended.
@@ -265,7 +260,7 @@ impl StoreInner {
         match topology.find(label) {
             Some(member) if *member.label == *label => return Ok(None),
             Some(member) => return Err(ClusterError::NodeExists { label: member.label.to_string() }),
-            None => self.check_any_up(&topology)?,
+            None => {}
         }
         let (record, given) = (topology.record(), topology.record().members.len() + 1);
         if given > MAX_NODES {
@@ -282,23 +277,15 @@ impl StoreInner {
         Ok(Some(moved))
     }
 
-    fn remove(&self, _: &RingGuard, labels: &[impl AsRef<str>], force: bool, hook: RequestHook) -> ChangeResult {
+    fn remove(&self, _: &RingGuard, label: &str, hook: RequestHook) -> ChangeResult {
         let topology = self.changeable_topology()?;
-        let members = labels.iter().map(|label| self.member(label.as_ref())).collect::<Result<Vec<_>, _>>()?;
-        let label = members.first().ok_or(ClusterError::NoNodes)?.label.to_string();
-        let leavers: BTreeSet<NodeId> = members.iter().map(|member| member.id).collect();
-        let are_all = leavers.len() == topology.record().members.len();
-        let moved = match members.iter().find(|member| !self.driver.nodes().is_down(member.id)) {
-            Some(up) if leavers.len() > 1 => Err(ClusterError::LeavingNodeUp { label: up.label.to_string() }),
-            Some(_) if are_all => self.remove_last(&topology, label),
-            Some(leaver) => self.change(&topology, Change::Remove(leaver.id), hook),
-            None if !force => Err(ClusterError::LeavingNodeDown { label }),
-            None if are_all => Err(ClusterError::NodeDown { label }),
-            None => {
-                self.change(&topology, Change::ForceRemove(leavers), hook).map_err(|error| self.advise(error, labels))
-            }
-        }?;
-        members.iter().for_each(|member| self.retire(member.id, &member.label));
+        let leaver = self.member(label)?.id;
+        let moved = if topology.record().members.len() == 1 {
+            self.remove_last(&topology, label.to_owned())?
+        } else {
+            self.change(&topology, Change::Remove(leaver), hook)?
+        };
+        self.retire(leaver, label);
         Ok(moved)
     }
 
@@ -314,26 +301,11 @@ impl StoreInner {
         self.publish_empty_ring(topology).map(|()| TransferStats::default())
     }
 
-    /// Improves the `error` of a forced removal that needed another server that is down: that one could leave too.
-    fn advise(&self, error: ClusterError, leavers: &[impl AsRef<str>]) -> ClusterError {
-        let is_down = |label| self.member(label).is_ok_and(|member| self.driver.nodes().is_down(member.id));
-        match &error {
-            ClusterError::ChangeAborted { label }
-                if is_down(label) && leavers.len() + 1 != self.topology().record().members.len() =>
-            {
-                let leavers = leavers.iter().map(|leaver| leaver.as_ref().to_owned()).chain([label.clone()]).collect();
-                ClusterError::ReceiverDown { label: label.clone(), leavers }
-            }
-            _ => error,
-        }
-    }
-
     pub fn clear_data(&self, _: &RingGuard) -> ChangeResult<()> {
         let topology = self.changeable_topology()?;
         if topology.record().members.is_empty() {
             return Ok(());
         }
-        self.check_any_up(&topology)?;
         self.change(&topology, Change::Clear(self.driver.clock().version()), &mut |_, _| ()).map(drop)
     }
 
@@ -351,15 +323,9 @@ impl StoreInner {
         member.cloned().ok_or_else(|| ClusterError::UnknownNode { label: label.to_owned(), known: known() })
     }
 
-    /// Returns the servers that are up and that `selects` accepts.
-    pub fn servers_up(&self, selects: impl Fn(&Replica) -> bool) -> Vec<NodeId> {
-        self.driver.nodes().up().filter(|replica| selects(replica)).map(|replica| replica.id()).collect()
-    }
-
-    /// Fails with E136 if there are servers and all are down: no log would record a change.
-    pub fn check_any_up(&self, topology: &Topology) -> Result<(), ClusterError> {
-        let first = topology.record().members.first().filter(|_| self.driver.nodes().up().next().is_none());
-        first.map_or(Ok(()), |first| Err(ClusterError::NodeDown { label: first.label.to_string() }))
+    /// Returns the servers that `selects` accepts.
+    pub fn servers_where(&self, selects: impl Fn(&Replica) -> bool) -> Vec<NodeId> {
+        self.driver.nodes().iter().filter(|replica| selects(replica)).map(|replica| replica.id()).collect()
     }
 
     /// Returns the topology from which a change may start.
@@ -406,22 +372,12 @@ impl StoreInner {
         }
     }
 
-    /// Runs a change. After an error it stays under way: E301 if an injected fault explains that.
+    /// Runs a change. After an error it stays under way.
     fn drive(&self, topology: &Topology, change: RingChange, hook: RequestHook) -> ChangeResult<ChangeOutcome> {
         self.progress.store(0, Ordering::Relaxed);
         let outcome =
             self.driver.change(change, |change| self.progress.store(change.percent(), Ordering::Relaxed), hook);
-        outcome.map_err(|silent| match self.driver.nodes().faults() {
-            Some(faults) if faults.is_down(silent) => {
-                ClusterError::ChangeBlocked { label: label_in(topology, silent), percent: self.progress() }
-            }
-            Some(faults) if !faults.partitions().is_empty() => ClusterError::ChangeHasNoLeader {
-                percent: self.progress(),
-                why: "no node reaches enough of the others".to_owned(),
-                remedy: "end the partition (at the prompt: heal)".to_owned(),
-            },
-            _ => self.aborted(silent, topology),
-        })
+        outcome.map_err(|silent| self.aborted(silent, topology))
     }
 
     /// Returns the error of a change that needed the server `silent`: the failure of its log, or else E136.

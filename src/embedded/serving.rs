@@ -4,13 +4,14 @@
 //! and a level, and report which servers answered.
 
 use super::KeyValueStore;
-use super::inline::{FinishedOp, InjectedFaults, RunningOp};
+use super::inline::{FinishedOp, RunningOp};
 use super::inner::{StoreInner, planned};
 use super::listing::{MergedScan, PAGE};
 use crate::error::Error;
 use crate::error::outcome::ReadOrWrite;
 use crate::node::Replica;
 use crate::protocol::operation::Outcome;
+use crate::protocol::ring_change::TransferStats;
 use crate::sync::atomic::Ordering;
 use crate::sync::{Arc, RwLockReadGuard};
 use crate::topology::Topology;
@@ -39,7 +40,7 @@ pub struct BatchWrite {
 pub struct TraceOptions<'a> {
     /// The level, instead of the store's.
     pub level: Option<Level>,
-    /// The coordinator, instead of the key's first server that is up.
+    /// The coordinator. It must be a server, but makes no difference: all of them reach each other.
     pub via: Option<&'a str>,
 }
 
@@ -58,7 +59,6 @@ pub struct QuorumAcks {
 #[derive(Clone, Debug)]
 pub struct TracedWrite {
     pub quorum: QuorumAcks,
-    pub coordinator: NodeId,
     pub version: Version,
     /// A newer version, which hides this one.
     pub newer: Option<Version>,
@@ -80,13 +80,13 @@ pub struct TracedRead {
 #[derive(Default)]
 pub struct StoreSizes {
     pub nodes: usize,
-    /// The servers that are up, with a working log.
+    /// The servers with a working log.
     pub up: usize,
     /// The copies of each key.
     pub copies: u8,
     /// The keys with a value, summed over all servers.
     pub held: KeyCounts,
-    /// The same sum over the servers that are up.
+    /// The same sum over the servers with a working log.
     pub served: KeyCounts,
     pub log_bytes: u64,
     pub is_on_disk: bool,
@@ -99,7 +99,7 @@ impl KeyValueStore {
         ExclusiveBatch { inner, _writing: inner.stripes.share(BATCHES) }
     }
 
-    /// Like [`set_with_ttl`](KeyValueStore::set_with_ttl). Also fails if the coordinator is unknown (E133) or down (E136).
+    /// Like [`set_with_ttl`](KeyValueStore::set_with_ttl). Also fails if the coordinator is unknown (E133).
     pub(crate) fn traced_set(
         &self,
         key: &[u8],
@@ -116,8 +116,9 @@ impl KeyValueStore {
     /// Like [`get`](KeyValueStore::get).
     pub(crate) fn traced_get(&self, key: &[u8], options: TraceOptions) -> Result<TracedRead, Error> {
         let (inner, key) = (self.try_inner()?, Key::new(key)?);
-        let (level, via) = (options.level.unwrap_or(inner.read_level()), inner.coordinator(options)?);
-        inner.trace_read(inner.run(&mut inner.driver.start_get(key, level, via)))
+        inner.check_coordinator(options)?;
+        let level = options.level.unwrap_or(inner.read_level());
+        inner.trace_read(inner.run(&mut inner.driver.start_get(key, level)))
     }
 
     /// Like [`remove`](KeyValueStore::remove), but writes a tombstone even if the key was not there.
@@ -132,6 +133,13 @@ impl KeyValueStore {
     pub(crate) fn try_clear_data(&self) -> Result<(), Error> {
         let inner = self.try_inner()?;
         inner.clear_data(&inner.try_ring_lock()?)
+    }
+
+    /// Makes the servers of every range equal. Afterwards they may drop what all know to be deleted or expired. Fails if
+    /// there is no server (E135), or the ring is changing (E301).
+    pub(crate) fn repair(&self) -> Result<TransferStats, Error> {
+        let inner = self.try_inner()?;
+        inner.repair(&inner.try_ring_lock()?)
     }
 
     /// Looks at about `limit` keys from the token `from` on, in (token, key) order. Returns those with a value, and the
@@ -150,7 +158,7 @@ impl KeyValueStore {
         (keys, None)
     }
 
-    /// Returns every key with a value, in (token, key) order, and the servers that are up and hold one. Takes O(keys).
+    /// Returns every key with a value, in (token, key) order, and the servers that hold one. Takes O(keys).
     pub(crate) fn key_holders(&self) -> impl Iterator<Item = (Key, Vec<NodeId>)> {
         let scan = MergedScan::new(self.inner(), TokenRange::ALL, None, PAGE);
         scan.filter(|(newest, _)| newest.visible).map(|(newest, holders)| (newest.key, holders))
@@ -164,7 +172,7 @@ impl KeyValueStore {
             StoreSizes { nodes: topology.nodes().len(), copies: settings.copies, is_on_disk, ..Default::default() };
         for replica in nodes.iter() {
             let stats = replica.store().stats();
-            let serves = replica.store().failure().is_none() && !nodes.is_down(replica.id());
+            let serves = replica.store().failure().is_none();
             sizes.up += usize::from(serves);
             sizes.held.add(&stats.databases);
             // A server that has not yet heard of a clear still has the old data.
@@ -185,12 +193,7 @@ impl KeyValueStore {
         self.inner().topology()
     }
 
-    /// Returns the faults that are injected now.
-    pub(crate) fn faults(&self) -> InjectedFaults {
-        self.inner().driver.nodes().faults().cloned().unwrap_or_default()
-    }
-
-    /// Returns a server's replica, even if it is down.
+    /// Returns a server's replica.
     pub(crate) fn replica(&self, node: NodeId) -> Option<Arc<Replica>> {
         self.inner().driver.nodes().get(node).cloned()
     }
@@ -223,7 +226,7 @@ impl KeyValueStore {
 }
 
 impl ExclusiveBatch<'_> {
-    /// Returns the server that is asked for the value of `key` while it is up.
+    /// Returns the server that is asked for the value of `key`.
     pub fn first_replica(&self, key: &Key) -> Option<NodeId> {
         self.inner.driver.topology().replicas(key.token()).as_slice().first().copied()
     }
@@ -256,19 +259,17 @@ impl ExclusiveBatch<'_> {
 
 impl StoreInner {
     fn traced_put(&self, key: Key, entry: Entry, options: TraceOptions) -> Result<TracedWrite, Error> {
-        let (level, via) = (options.level.unwrap_or(self.write_level()), self.coordinator(options)?);
-        self.trace_write(self.run(&mut self.driver.start_put(key, entry, level, via)))
+        self.check_coordinator(options)?;
+        let level = options.level.unwrap_or(self.write_level());
+        self.trace_write(self.run(&mut self.driver.start_put(key, entry, level)))
     }
 
     fn trace_write(&self, op: FinishedOp) -> Result<TracedWrite, Error> {
         let op = planned(op, ReadOrWrite::Write)?;
         match op.take_outcome() {
-            Ok(Outcome::Stored { version, acks, newer }) => Ok(TracedWrite {
-                quorum: self.quorum(op, acks.as_slice()),
-                coordinator: op.coordinator(),
-                version,
-                newer,
-            }),
+            Ok(Outcome::Stored { version, acks, newer }) => {
+                Ok(TracedWrite { quorum: self.quorum(op, acks.as_slice()), version, newer })
+            }
             failed => Err(self.error(op, &failed, ReadOrWrite::Write)),
         }
     }
@@ -286,14 +287,8 @@ impl StoreInner {
         }
     }
 
-    fn coordinator(&self, options: TraceOptions) -> Result<Option<NodeId>, Error> {
-        let Some(label) = options.via else { return Ok(None) };
-        let node = self.member(label)?.id;
-        if self.driver.nodes().is_down(node) {
-            Err(Error::NodeDown { label: label.to_owned() })
-        } else {
-            Ok(Some(node))
-        }
+    fn check_coordinator(&self, options: TraceOptions) -> Result<(), Error> {
+        options.via.map_or(Ok(()), |label| self.member(label).map(drop))
     }
 
     /// Names the servers of an operation. Names none if the ring has shrunk too far meanwhile.

@@ -148,7 +148,7 @@ fn surveys() {
 #[test]
 fn the_cluster_under_it() {
     on_each_by_cli(|cli| {
-        if !cli.server.kind.is_cluster() {
+        if cli.server.kind != Kind::Realtime {
             return;
         }
         let nodes = cli.says(&["kvsim", "nodes"]);

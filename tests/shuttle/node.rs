@@ -147,7 +147,7 @@ fn an_acknowledged_put_is_on_the_disks_of_a_quorum() {
                 let put = |number| {
                     let entry = entry(driver.clock().version());
                     let version = entry.version;
-                    let mut put = [driver.start_put(key(number), entry, Level::Quorum, None).unwrap()];
+                    let mut put = [driver.start_put(key(number), entry, Level::Quorum).unwrap()];
                     driver.run(&mut put);
                     let ended = put[0].take_outcome().unwrap();
                     assert!(matches!(ended, Outcome::Stored { .. }), "{ended:?}");

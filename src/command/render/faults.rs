@@ -1,6 +1,6 @@
 //! The responses of fault commands: the new state, something to try, and the command that ends the fault.
 
-use super::{TextWriter, TimeBase, clock, counted, metrics, timespan};
+use super::{TextWriter, clock, counted, metrics, timespan};
 use crate::cluster::{DiskFault, Fault, FaultReport, HealReport};
 use crate::types::Time;
 
@@ -24,7 +24,7 @@ pub(super) fn healed(out: &mut TextWriter, report: &HealReport) {
     report.ended.iter().for_each(|fault| out.line(&format!("ended: {fault}")));
     metrics::lost_writes(out, &report.lost);
     if !report.ended.is_empty() {
-        out.dim(if out.base == TimeBase::Wall { "next: repair" } else { "next: check" });
+        out.dim("next: check");
     }
 }
 

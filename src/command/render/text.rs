@@ -272,11 +272,7 @@ fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>
 }
 
 fn restarted(out: &mut TextWriter, node: &str, records: u64) {
-    out.lead(&match out.base {
-        TimeBase::Virtual => format!("{node} is up: {} recovered from its log", counted(records, "record")),
-        // The embedded store only switches a node off and on, so there is no log to recover.
-        TimeBase::Wall => format!("{node} is up and has received {} that it had missed", counted(records, "version")),
-    });
+    out.lead(&format!("{node} is up: {} recovered from its log", counted(records, "record")));
 }
 
 fn clients_started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {

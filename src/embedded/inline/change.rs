@@ -5,15 +5,16 @@ use std::num::NonZero;
 use std::panic::resume_unwind;
 
 use super::InlineDriver;
-use super::commit_round::{CommitRound, InlineDelivery, ReplyStatus};
-use crate::protocol::message::Request;
+use super::commit_round::CommitRound;
+use crate::node::Staged;
+use crate::protocol::message::{Refusal, Request};
 use crate::protocol::ring_change::{ChangeOutcome, ChangeStep, RingChange};
 use crate::sync::{Arc, Mutex, PoisonError, thread, try_spawn};
 use crate::topology::Topology;
 use crate::types::NodeId;
 
 /// A change is stuck after so many waits in a row without a reply: more than ten times its timeout for one node. Replicas
-/// in one process answer at once, so it waits for failed logs or for silent nodes.
+/// in one process answer at once, so it waits for failed logs.
 const MAX_FRUITLESS_WAITS: u32 = 100;
 
 impl InlineDriver {
@@ -22,7 +23,7 @@ impl InlineDriver {
     /// `on_progress` sees the change after each published stage and each round of answers. `on_request` sees each request.
     ///
     /// # Errors
-    /// Returns a silent node, or one whose log has failed, without which the change can neither end nor abort. The change
+    /// Returns a node whose log has failed, and without which the change can neither end nor abort. The change
     /// then stays under way, and must be resumed before the next one.
     pub fn change(
         &self,
@@ -39,14 +40,10 @@ impl InlineDriver {
                 requests.push((to, id, request));
                 step = change.poll();
             }
-            for (to, id, delivery) in self.deliver_all(requests, &mut round) {
-                match round.take(id, to, delivery) {
-                    ReplyStatus::Answered(reply) => {
-                        (is_answered, fruitless) = (true, 0);
-                        change.on_reply(to, id, Ok(reply));
-                    }
-                    ReplyStatus::Held => {}
-                    ReplyStatus::Lost => silent = Some(to),
+            for (to, id, staged) in self.deliver_all(requests, &mut round) {
+                if let Some(reply) = round.take(id, to, staged) {
+                    (is_answered, fruitless) = (true, 0);
+                    change.on_reply(to, id, Ok(reply));
                 }
             }
             match step {
@@ -86,13 +83,13 @@ impl InlineDriver {
         &self,
         requests: Vec<(NodeId, u64, Request)>,
         round: &mut CommitRound<u64>,
-    ) -> Vec<(NodeId, u64, InlineDelivery)> {
+    ) -> Vec<(NodeId, u64, Result<Staged, Refusal>)> {
         if requests.iter().any(|(to, ..)| round.nodes.get(*to).is_none()) {
             // The node may have joined since the round began.
             round.refresh();
         }
-        let (from, now) = (round.nodes.leader(), self.clock.now());
-        let deliver = |(to, id, request)| (to, id, round.deliver(from, to, now, &request));
+        let now = self.clock.now();
+        let deliver = |(to, id, request)| (to, id, round.stage(to, now, &request));
         let threads = thread::available_parallelism().map_or(1, NonZero::get).min(requests.len());
         if threads < 2 {
             return requests.into_iter().map(deliver).collect();
@@ -116,8 +113,7 @@ impl InlineDriver {
         let request = Request::Fence { topology: Arc::clone(topology) };
         let (mut round, mut behind) = (CommitRound::new(self), Vec::new());
         for node in self.nodes.load().iter().map(|replica| replica.id()) {
-            let status = round.send((), round.nodes.leader(), node, self.clock.now(), &request);
-            behind.extend(matches!(status, ReplyStatus::Lost).then_some(node));
+            round.send((), node, self.clock.now(), &request);
         }
         round.commit(|(), node, answer| behind.extend(answer.is_err().then_some(node)));
         behind.first().map_or(Ok(()), |node| Err(*node))

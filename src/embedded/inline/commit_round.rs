@@ -21,26 +21,6 @@ pub struct CommitRound<'a, T> {
     logs: Vec<(NodeId, Durability)>,
 }
 
-/// The fate of a request under the injected faults.
-pub enum InlineDelivery {
-    /// The request arrived, and so does its answer.
-    Answered(Result<Staged, Refusal>),
-    /// The request arrived, but its answer is lost.
-    AnswerLost(Result<Staged, Refusal>),
-    /// The request was lost.
-    RequestLost,
-}
-
-/// The sender's view of a request.
-pub enum ReplyStatus {
-    /// The reply is here.
-    Answered(Reply),
-    /// The answer is held back until [`CommitRound::commit`].
-    Held,
-    /// No answer will come.
-    Lost,
-}
-
 impl<'a, T> CommitRound<'a, T> {
     pub fn new(driver: &'a InlineDriver) -> Self {
         CommitRound { driver, nodes: driver.nodes(), earlier: Vec::new(), held: Vec::new(), logs: Vec::new() }
@@ -54,29 +34,19 @@ impl<'a, T> CommitRound<'a, T> {
         }
     }
 
-    /// Delivers a request and takes its answer.
+    /// Stages a request, and returns its reply unless that is held back.
     #[inline]
-    pub fn send(&mut self, tag: T, from: NodeId, to: NodeId, now: Time, request: &Request) -> ReplyStatus {
+    pub fn send(&mut self, tag: T, to: NodeId, now: Time, request: &Request) -> Option<Reply> {
         if self.nodes.get(to).is_none() {
             // The node may have joined since the round began.
             self.refresh();
         }
-        self.take(tag, to, self.deliver(from, to, now, request))
+        self.take(tag, to, self.stage(to, now, request))
     }
 
-    /// Stages a request at the replica `to`, unless a fault is in the way. Pass the result to [`CommitRound::take`].
+    /// Stages a request at the replica `to`. Pass the result to [`CommitRound::take`].
     #[inline]
-    pub fn deliver(&self, from: NodeId, to: NodeId, now: Time, request: &Request) -> InlineDelivery {
-        let is_read = matches!(request, Request::Get { .. } | Request::Version { .. });
-        match self.nodes.faults() {
-            Some(faults) if faults.is_down(to) || faults.is_cut(from, to) => InlineDelivery::RequestLost,
-            Some(faults) if faults.is_cut(to, from) => InlineDelivery::AnswerLost(self.stage(to, now, request)),
-            Some(faults) if is_read && faults.is_returning(to) => InlineDelivery::Answered(Err(Refusal::Recovering)),
-            _ => InlineDelivery::Answered(self.stage(to, now, request)),
-        }
-    }
-
-    fn stage(&self, to: NodeId, now: Time, request: &Request) -> Result<Staged, Refusal> {
+    pub fn stage(&self, to: NodeId, now: Time, request: &Request) -> Result<Staged, Refusal> {
         let Some(replica) = self.nodes.get(to) else {
             // A node is withdrawn after a topology without it is published, so the sender plans with an older one.
             let topology = self.driver.topology.load_full();
@@ -90,21 +60,13 @@ impl<'a, T> CommitRound<'a, T> {
     /// Returns the reply of `from` if it depends on no log, and otherwise holds it back. A refusal is held back too, so
     /// that it does not overtake the acknowledgements that were under way.
     #[inline]
-    pub fn take(&mut self, tag: T, from: NodeId, delivery: InlineDelivery) -> ReplyStatus {
-        let staged = match delivery {
-            InlineDelivery::Answered(Ok(Staged { reply, durability: Durability::None })) => {
-                return ReplyStatus::Answered(reply);
-            }
-            InlineDelivery::Answered(staged) => staged,
-            InlineDelivery::AnswerLost(Ok(Staged { durability, .. })) if durability != Durability::None => {
-                self.commit_later(from, durability);
-                return ReplyStatus::Lost;
-            }
-            InlineDelivery::AnswerLost(_) | InlineDelivery::RequestLost => return ReplyStatus::Lost,
-        };
+    pub fn take(&mut self, tag: T, from: NodeId, staged: Result<Staged, Refusal>) -> Option<Reply> {
+        if let Ok(Staged { reply, durability: Durability::None }) = staged {
+            return Some(reply);
+        }
         let answer = staged.inspect(|staged| self.commit_later(from, staged.durability)).map(|staged| staged.reply);
         self.held.push((tag, from, answer));
-        ReplyStatus::Held
+        None
     }
 
     fn commit_later(&mut self, from: NodeId, durability: Durability) {
@@ -114,9 +76,9 @@ impl<'a, T> CommitRound<'a, T> {
         }
     }
 
-    /// Returns true if no reply is held back, and no log waits for a commit.
+    /// Returns true if no reply is held back.
     pub fn is_empty(&self) -> bool {
-        self.held.is_empty() && self.logs.is_empty()
+        self.held.is_empty()
     }
 
     /// Commits every touched log, then passes on every answer. A reply from a log that failed becomes a refusal.

@@ -1,9 +1,9 @@
 //! One put or get, from its plan to its outcome.
 
-use super::commit_round::{CommitRound, ReplyStatus};
-use super::{InlineDriver, NodeTable, prefetch};
+use super::commit_round::CommitRound;
+use super::{InlineDriver, prefetch};
 use crate::protocol::message::{Refusal, Reply, Request};
-use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable, believed_dead};
+use crate::protocol::operation::{MissingReplicas, NodeList, Operation, Outcome, Step, Unavailable};
 use crate::sync::atomic::Ordering;
 use crate::topology::{Need, NoPlan, Topology};
 use crate::types::{Entry, Key, Level, NodeId, Time, Version};
@@ -31,8 +31,16 @@ struct InlineOpState {
     is_over: bool,
 }
 
+impl InlineOpState {
+    #[inline]
+    fn new(need: &Need, level: Level, version: Option<Version>) -> InlineOpState {
+        let coordinator = need.replicas.as_slice().first().copied().unwrap_or(NodeId(0));
+        InlineOpState { level, version, coordinator, held_replies: 0, outcome: None, is_over: false }
+    }
+}
+
 impl RunningOp {
-    /// Returns the node that sends its requests.
+    /// Returns the key's first replica, which counts as the coordinator.
     pub fn coordinator(&self) -> NodeId {
         self.state.coordinator
     }
@@ -62,29 +70,29 @@ impl RunningOp {
 }
 
 impl InlineDriver {
-    /// Plans a put, coordinated by `via` if given. Its version must come from this driver's clock; it gets a new one if
+    /// Plans a put. Its version must come from this driver's clock; it gets a new one if
     /// the data is cleared meanwhile.
     #[inline]
-    pub fn start_put(&self, key: Key, mut put: Entry, level: Level, via: Option<NodeId>) -> Result<RunningOp, NoPlan> {
+    pub fn start_put(&self, key: Key, mut put: Entry, level: Level) -> Result<RunningOp, NoPlan> {
         let topology = self.topology.load();
         let plan = topology.write_plan(key.token(), level)?;
         let nodes = self.nodes.load();
         prefetch(&nodes, &key, &plan.current, plan.current.replicas.len());
         put.version = self.version_after_clear(put.version, &topology).unwrap_or(put.version);
-        let (state, dead) = begin(&nodes, (&plan.current, plan.next.as_ref()), via, level, Some(put.version));
+        let state = InlineOpState::new(&plan.current, level, Some(put.version));
         let now = put.version.time;
-        Ok(RunningOp { operation: Operation::put(plan, key, put, dead, now, now.plus(TIMEOUT)), state })
+        Ok(RunningOp { operation: Operation::put(plan, key, put, NodeList::NONE, now, now.plus(TIMEOUT)), state })
     }
 
-    /// Plans a get, coordinated by `via` if given.
+    /// Plans a get.
     #[inline]
-    pub fn start_get(&self, key: Key, level: Level, via: Option<NodeId>) -> Result<RunningOp, NoPlan> {
+    pub fn start_get(&self, key: Key, level: Level) -> Result<RunningOp, NoPlan> {
         let (plan, repair) = self.topology.load().read_and_repair_plans(key.token(), level)?;
         let nodes = self.nodes.load();
         prefetch(&nodes, &key, &plan.current, usize::from(plan.current.need));
-        let (state, dead) = begin(&nodes, (&plan.current, plan.next.as_ref()), via, level, None);
+        let state = InlineOpState::new(&plan.current, level, None);
         // A get needs no clock: replicas judge no read by the time, and its own time passes only if nobody answers.
-        Ok(RunningOp { operation: Operation::get(plan, repair, key, dead, Time(0), TIMEOUT), state })
+        Ok(RunningOp { operation: Operation::get(plan, repair, key, NodeList::NONE, Time(0), TIMEOUT), state })
     }
 
     /// Polls an operation until it waits for replies that are held back, or is over.
@@ -93,7 +101,7 @@ impl InlineDriver {
         while !state.is_over {
             // Replicas judge a put by the time of its current version, not of an earlier one.
             let now = state.version.map_or(Time(0), |version| version.time);
-            let mut send = |to, request: &Request| (to, round.send(index, state.coordinator, to, now, request));
+            let mut send = |to, request: &Request| (to, round.send(index, to, now, request));
             let mut sent = None;
             match operation.poll() {
                 Step::Send { to, request } => sent = Some(send(to, request)),
@@ -108,7 +116,7 @@ impl InlineDriver {
                     self.clock.observe(above);
                     operation.set_version(*state.version.insert(self.clock.version()));
                 }
-                // No hint is kept: a repair makes the replica equal to the others when it is back.
+                // No hint is kept: a repair makes the replica equal to the others.
                 Step::Hint { .. } => _ = self.missed.fetch_add(1, Ordering::Relaxed),
                 Step::Answer(outcome) => state.outcome = Some(Ok(outcome)),
                 Step::Wait if state.held_replies > 0 => return,
@@ -117,9 +125,9 @@ impl InlineDriver {
                 Step::Drained => state.is_over = true,
             }
             match sent {
-                Some((from, ReplyStatus::Answered(reply))) => operation.on_reply(from, Ok(reply)),
-                Some((_, ReplyStatus::Held)) => state.held_replies += 1,
-                Some((_, ReplyStatus::Lost)) | None => {}
+                Some((from, Some(reply))) => operation.on_reply(from, Ok(reply)),
+                Some((_, None)) => state.held_replies += 1,
+                None => {}
             }
         }
     }
@@ -155,26 +163,4 @@ impl InlineDriver {
             self.clock.version()
         })
     }
-}
-
-/// Returns the state of a new operation on these sets of replicas, and the nodes that its coordinator believes dead.
-///
-/// The coordinator is `via`, or else the first replica that is up, or else the first. If it believes too few replicas
-/// alive, the operation is over at once.
-#[inline]
-fn begin(
-    nodes: &NodeTable,
-    (current, next): (&Need, Option<&Need>),
-    via: Option<NodeId>,
-    level: Level,
-    version: Option<Version>,
-) -> (InlineOpState, NodeList) {
-    let replicas = || current.replicas.as_slice().iter().copied();
-    let first_up = || replicas().find(|node| !nodes.is_down(*node)).or(replicas().next());
-    let coordinator = via.or_else(first_up).unwrap_or(NodeId(0));
-    let dead = nodes.faults().map_or(Ok(NodeList::NONE), |faults| {
-        believed_dead(current, next, |node| faults.is_believed_alive(coordinator, node))
-    });
-    let (is_over, outcome) = (dead.is_err(), dead.err().map(Err));
-    (InlineOpState { level, version, coordinator, held_replies: 0, outcome, is_over }, dead.unwrap_or(NodeList::NONE))
 }

@@ -58,13 +58,13 @@ impl Cluster {
     }
 
     fn run_put(&self, key: Key, entry: Entry, level: Level) -> Result<Outcome, Unavailable> {
-        let mut op = self.driver.start_put(key, entry, level, None)?;
+        let mut op = self.driver.start_put(key, entry, level)?;
         self.driver.run(std::slice::from_mut(&mut op));
         op.take_outcome()
     }
 
     fn get(&self, name: &str, level: Level) -> Result<Outcome, Unavailable> {
-        let mut op = self.driver.start_get(key(name), level, None)?;
+        let mut op = self.driver.start_get(key(name), level)?;
         self.driver.run(std::slice::from_mut(&mut op));
         op.take_outcome()
     }
@@ -93,8 +93,7 @@ fn key(name: &str) -> Key {
 fn a_batch_commits_each_log_once() {
     let cluster = Cluster::of(3);
     let before = cluster.steps();
-    let puts =
-        (0..100).map(|i| cluster.driver.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum, None));
+    let puts = (0..100).map(|i| cluster.driver.start_put(key(&format!("key{i}")), cluster.entry(), Level::Quorum));
     let mut ops: Vec<RunningOp> = puts.map(Result::unwrap).collect();
     assert_eq!(cluster.steps(), before, "nothing is written before it is run");
     cluster.driver.run(&mut ops);
@@ -157,8 +156,8 @@ fn garbage_of_equal_owners_goes_without_a_comparison() {
 #[test]
 fn an_operation_with_an_old_plan_lands_on_the_new_owners() {
     let mut cluster = Cluster::of(1);
-    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::All, None).unwrap();
-    let mut get = cluster.driver.start_get(key("other"), Level::All, None).unwrap();
+    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::All).unwrap();
+    let mut get = cluster.driver.start_get(key("other"), Level::All).unwrap();
     assert!(matches!(cluster.put("other", Level::All), Ok(Outcome::Stored { .. })));
     cluster.add();
     cluster.add();
@@ -177,8 +176,8 @@ fn an_operation_with_an_old_plan_lands_on_the_new_owners() {
 #[test]
 fn a_ring_that_became_too_small_for_the_level_wants_all_there_are() {
     let cluster = Cluster::of(3);
-    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::Three, None).unwrap();
-    let mut get = cluster.driver.start_get(key("key"), Level::Three, None).unwrap();
+    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::Three).unwrap();
+    let mut get = cluster.driver.start_get(key("key"), Level::Three).unwrap();
     cluster.change(Change::Remove(NodeId(1))).unwrap();
     cluster.driver.run(std::slice::from_mut(&mut put));
     let outcome = put.take_outcome();
@@ -242,7 +241,7 @@ fn a_change_that_can_neither_end_nor_be_undone_says_who_holds_it_up() {
 #[test]
 fn a_fence_shuts_out_older_plans() {
     let cluster = Cluster::of(2);
-    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::One, None).unwrap();
+    let mut put = cluster.driver.start_put(key("key"), cluster.entry(), Level::One).unwrap();
     let mut record = cluster.driver.topology().record().clone();
     record.epoch.0 += 1;
     record.members.clear();
@@ -268,7 +267,7 @@ fn clear_elsewhere(cluster: &Cluster) {
 #[test]
 fn a_put_that_a_clearing_overtook_begins_again() {
     let cluster = Cluster::of(3);
-    let mut ops = [cluster.driver.start_put(key("key"), cluster.entry(), Level::Quorum, None).unwrap()];
+    let mut ops = [cluster.driver.start_put(key("key"), cluster.entry(), Level::Quorum).unwrap()];
     // The first node still takes it, the others have cleared it.
     clear_elsewhere(&cluster);
     cluster.driver.run(&mut ops);
@@ -282,7 +281,7 @@ fn a_put_that_stood_still_is_judged_by_the_time_of_its_new_version() {
     let cluster = Cluster::of(3);
     let old = cluster.driver.clock().now().since(Time(2_000_000));
     let entry = Entry { version: Version { time: old, ..Version::ZERO }, ..cluster.entry() };
-    let mut ops = [cluster.driver.start_put(key("key"), entry.clone(), Level::Quorum, None).unwrap()];
+    let mut ops = [cluster.driver.start_put(key("key"), entry.clone(), Level::Quorum).unwrap()];
     let clear = cluster.change(Change::Clear(cluster.driver.clock().version()));
     assert!(matches!(clear, Ok(ChangeOutcome::Complete(_))));
     cluster.driver.run(&mut ops);

@@ -1,5 +1,4 @@
 use crate::embedded::KeyValueStore;
-use crate::embedded::inline::InjectedFaults;
 
 fn store() -> KeyValueStore {
     let store = KeyValueStore::builder().tokens(8).build().unwrap();
@@ -23,12 +22,9 @@ fn a_write_that_missed_a_server_is_brought_there_before_garbage_goes() {
     assert!(equal.is_some());
     assert_eq!(inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap(), equal, "nothing was missed");
 
-    // It is back without anybody's having made it equal.
-    let node3 = inner.member("node3").unwrap().id;
-    inner.driver.change_faults(|switches| assert!(switches.kill(node3)));
-    assert_eq!(inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap(), None, "one is down");
+    let node3 = inner.driver.withdraw(inner.member("node3").unwrap().id).unwrap();
     store.set("pear", "green").unwrap();
-    inner.driver.change_faults(|switches| *switches = InjectedFaults::default());
+    inner.driver.insert(node3);
     assert_eq!(held(&store), [2, 2, 1]);
 
     let again = inner.collect_garbage(&inner.ring_lock.wait(), equal).unwrap();

@@ -1,8 +1,7 @@
 //! Runs commands of the prompt on the embedded store, for `KVSIM` with `--fast`.
 //!
-//! The responses are those of the simulation as far as they can be known, with times from the wall clock. Kill, restart and
-//! partition set [`InjectedFaults`](crate::embedded::inline::InjectedFaults). Commands that need simulated time are rejected
-//! with KV-E143, and those that need a terminal with KV-E147.
+//! The responses are those of the simulation as far as they can be known, with times from the wall clock. Faults and other
+//! commands that need the simulation are rejected with KV-E143, and those that need a terminal with KV-E147.
 //!
 //! # Caveats
 //! A command runs on the caller's thread, and may take long. Its writes happen between two batches of the clients, never within
@@ -14,12 +13,10 @@ mod tests;
 
 use crate::clock::time::MonotonicClock;
 use crate::cluster::{
-    AdminCommand, ChangeUnderWay, Fault, FaultReport, HealReport, HealScope, NodeReport, OpReport, OperationCounts,
-    Placement, ReadReport, RequestOptions, RestartReport, RingPlan, RingReport, StatsReport, StatusReport, StoredKeys,
-    WriteReport, network_event, stage_name,
+    AdminCommand, ChangeUnderWay, NodeReport, OpReport, OperationCounts, Placement, ReadReport, RequestOptions,
+    RingPlan, RingReport, StatsReport, StatusReport, StoredKeys, WriteReport, network_event, stage_name,
 };
 use crate::command::backend::{Backend, BackendReply, BackendRequest};
-use crate::command::parse::FaultCommand;
 use crate::command::{Command, CommandError, ParsedCommand, Response, execute};
 use crate::embedded::{KeyValueStore, TraceOptions, TracedRead};
 use crate::error::{Error, reword_for_plan};
@@ -27,7 +24,7 @@ use crate::ring::Member;
 use crate::serve::redis::watched_keys::WatchedKeys;
 use crate::sim::recording::RecordedEvent;
 use crate::storage::StorageError;
-use crate::types::{Key, Levels, NodeId, Partition, Time};
+use crate::types::{Key, Levels, NodeId, Time};
 
 /// The embedded store as a [`Backend`] for commands.
 pub struct StoreBackend {
@@ -55,8 +52,7 @@ impl StoreBackend {
     /// Returns the events that describe the present state of the store.
     pub fn state_events(&self) -> Vec<RecordedEvent> {
         let topology = self.store.topology();
-        let faults: Vec<_> = self.store.faults().partitions().iter().map(|partition| self.fault(partition)).collect();
-        let mut events = vec![RecordedEvent::ring(&topology), network_event(&faults)];
+        let mut events = vec![RecordedEvent::ring(&topology), network_event(&[])];
         for Member { id, label: node, .. } in topology.nodes() {
             events.push(RecordedEvent::Node { node: node.clone(), state: self.state(id), faults: Vec::new() });
             if let Some(stats) = self.store.replica(id).map(|replica| replica.store().stats()) {
@@ -90,17 +86,8 @@ impl StoreBackend {
             None => self.store.traced_remove(key, trace_options(options))?,
         };
         self.watched_keys.note_writes(value.and(Key::new(key).ok().as_ref()));
-        let (topology, faults, coordinator) = (self.store.topology(), self.store.faults(), traced.coordinator);
-        let unreachable = |label: &String| {
-            let reason = match topology.find(label)?.id {
-                node if faults.is_down(node) => "down".into(),
-                node if faults.are_parted(coordinator, node) => format!("partitioned from {}", self.label(coordinator)),
-                _ => return None,
-            };
-            Some((label.clone(), reason.into()))
-        };
         Ok(BackendReply::Operation(OpReport::Written(WriteReport {
-            unreachable: traced.quorum.replicas.iter().filter_map(unreachable).collect(),
+            unreachable: Vec::new(),
             key: key.to_vec(),
             replicas: traced.quorum.replicas,
             acks: traced.quorum.acks,
@@ -116,8 +103,8 @@ impl StoreBackend {
     fn admin(&self, command: AdminCommand) -> Result<Response, Error> {
         match command {
             AdminCommand::AddNode { label, weight, via } => self.add(label, weight, via.as_deref()),
-            AdminCommand::RemoveNodes { labels, force } => self.remove(&labels, force),
-            AdminCommand::Restart { label } => self.restart(label),
+            AdminCommand::RemoveNodes { labels, .. } => self.remove(&labels),
+            AdminCommand::Restart { label } => Err(Error::NodeUp { label }),
             AdminCommand::Repair => self.repair(),
             AdminCommand::ClearData => {
                 let keys = self.store.len() as u64;
@@ -126,23 +113,7 @@ impl StoreBackend {
         }
     }
 
-    fn restart(&self, node: String) -> Result<Response, Error> {
-        let caught_up = self.store.restart(&node)?;
-        let id = self.store.topology().find(&node).map(|member| member.id);
-        let (records, mut notes) = match caught_up {
-            Ok(moved) => {
-                let received = moved.pairs.iter().filter(|((_, to), _)| Some(*to) == id);
-                (received.map(|(_, pair)| pair.keys).sum(), Vec::new())
-            }
-            Err(error) => (0, vec![error.to_string()]),
-        };
-        if id.is_some_and(|id| self.store.faults().is_returning(id)) {
-            notes.push(format!("{node} answers no reads until it has what it missed: repair gives it that, or heal"));
-        }
-        Ok(Response::Restarted(RestartReport { node, records, notes }))
-    }
-
-    /// Returns the keys on the nodes that are up. It takes O(keys).
+    /// Returns the keys on all nodes. It takes O(keys).
     fn stored_keys(&self) -> StoredKeys {
         let mut stored = StoredKeys::default();
         for (key, holders) in self.store.key_holders() {
@@ -154,34 +125,23 @@ impl StoreBackend {
 
     /// Returns a node's state in one word. If several apply, it is the worst.
     fn state(&self, node: NodeId) -> &'static str {
-        let (faults, topology) = (self.store.faults(), self.store.topology());
+        let topology = self.store.topology();
         let failure = self.store.replica(node).and_then(|replica| replica.store().failure());
         let record = topology.record();
         let next = record.change.as_ref().map_or(&record.members, |(_, members)| members);
         let is_in = |members: &[Member]| members.iter().any(|member| member.id == node);
         match failure {
-            _ if faults.is_down(node) => "down",
             Some(StorageError::DiskFull { .. }) => "read-only",
             Some(_) => "stopped",
-            None if faults.is_returning(node) => "recovering",
             None if !is_in(&record.members) => "joining",
             None if !is_in(next) => "leaving",
             None => "up",
         }
     }
 
-    fn is_down(&self, node: NodeId) -> bool {
-        self.store.faults().is_down(node)
-    }
-
     /// Returns the name of a node that is a member, or is joining.
     fn label(&self, node: NodeId) -> String {
         self.store.topology().label(node).map_or_else(|| "a node that left".to_owned(), |label| label.to_string())
-    }
-
-    fn fault(&self, partition: &Partition) -> Fault {
-        let sides = partition.sides.iter().map(|side| side.iter().map(|node| self.label(*node)).collect());
-        Fault::Partition { sides: sides.collect(), is_one_way: partition.is_one_way }
     }
 }
 
@@ -234,9 +194,7 @@ impl Backend for StoreBackend {
             keys.sort_unstable();
             return Ok(keys);
         };
-        let keys = self.store.keys_for_server(label)?;
-        let is_down = self.store.topology().find(label).is_some_and(|member| self.is_down(member.id));
-        if is_down { Err(Error::NodeDown { label: label.to_owned() }) } else { Ok(keys) }
+        Ok(self.store.keys_for_server(label)?)
     }
 
     fn key_count(&mut self) -> Result<u64, Error> {
@@ -244,8 +202,7 @@ impl Backend for StoreBackend {
     }
 
     fn nodes_not_asked(&mut self) -> Vec<String> {
-        let down = self.store.topology().nodes().into_iter().filter(|member| self.is_down(member.id));
-        down.map(|member| member.label.to_string()).collect()
+        Vec::new()
     }
 
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
@@ -255,7 +212,7 @@ impl Backend for StoreBackend {
     fn stats_report(&mut self) -> Result<StatsReport, Error> {
         let topology = self.store.topology();
         let report = |Member { id, label, vnodes }| {
-            let replica = self.store.replica(id).filter(|_| !self.is_down(id));
+            let replica = self.store.replica(id);
             (id, NodeReport::of(label.to_string(), self.state(id), vnodes, replica.as_deref()))
         };
         let nodes = topology.nodes().into_iter().map(report);
@@ -297,34 +254,6 @@ impl Backend for StoreBackend {
     fn removal_plan(&mut self, labels: &[String]) -> Result<RingPlan, Error> {
         self.plan(|topology| self.removal(topology, labels)).map_err(reword_for_plan)
     }
-
-    fn kill_node(&mut self, node: String, _power_loss: bool) -> Result<Response, Error> {
-        self.store.kill(&node)?;
-        Ok(Response::Killed { node, now: self.store.now() })
-    }
-
-    fn inject_fault(&mut self, fault: FaultCommand) -> Result<Response, CommandError> {
-        Ok(match fault {
-            FaultCommand::Partition { sides, is_one_way } => {
-                let fault = self.fault(&self.store.partition(&sides, is_one_way)?);
-                let mut bystanders = self.store.servers();
-                bystanders.retain(|label| !sides.iter().any(|side| side.contains(label)));
-                let now = self.store.now();
-                Response::Faulted(FaultReport { fault, is_on: true, bystanders, waited: 0, notes: Vec::new(), now })
-            }
-            FaultCommand::Heal { scope } => {
-                // Partitions are the only faults here.
-                let heals_network = matches!(scope, HealScope::Network | HealScope::All);
-                let (ended, error) = if heals_network { self.store.heal() } else { (Vec::new(), None) };
-                let down = if scope == HealScope::All { self.nodes_not_asked() } else { Vec::new() };
-                let down = down.iter().map(|label| format!("{label} is down: restart {label} brings it back"));
-                let notes = error.map(|error| error.to_string()).into_iter().chain(down).collect();
-                let ended = ended.iter().map(|partition| self.fault(partition)).collect();
-                Response::Healed(HealReport { ended, lost: Vec::new(), notes })
-            }
-            other => unreachable!("check_available rejects it: {other:?}"),
-        })
-    }
 }
 
 fn trace_options(options: &RequestOptions) -> TraceOptions<'_> {
@@ -333,20 +262,17 @@ fn trace_options(options: &RequestOptions) -> TraceOptions<'_> {
 
 /// Rejects a command that the embedded store does not have, with a hint at what to do instead.
 fn check_available(name: &'static str, command: &Command) -> Result<(), CommandError> {
-    let needs_time = |command, instead| Err(CommandError::NeedsTime { command, instead });
     let needs_terminal =
         |instead| Err(CommandError::NotLive { command: name, of: "a cluster without delays", instead });
-    let plain_kill = "kill without it, or kvsim serve --realtime";
     let instead = match command {
         Command::History { .. } => return needs_terminal("the terminal has the lines that were typed"),
         Command::Timing { .. } => return needs_terminal("redis-cli measures it: --latency"),
-        Command::Kill { power_loss: true, .. } => return needs_time("kill --power-loss", plain_kill),
-        Command::Fault(FaultCommand::KillAt { .. }) => return needs_time("kill --at", plain_kill),
-        Command::Fault(FaultCommand::Partition { .. } | FaultCommand::Heal { .. }) => return Ok(()),
+        Command::Kill { .. } | Command::Restart { .. } | Command::Fault(_) => {
+            "faults need plain kvsim serve: start it without --fast"
+        }
         Command::Status { seen_by: Some(_) } | Command::Members { .. } | Command::Leader => {
             "nodes do not gossip or vote here: status and nodes say how they are, kvsim serve --realtime has it"
         }
-        Command::Fault(_) => "kvsim serve --realtime has it, here there are kill, restart and partition",
         Command::Advance { .. }
         | Command::Step { .. }
         | Command::Clock
@@ -365,5 +291,5 @@ fn check_available(name: &'static str, command: &Command) -> Result<(), CommandE
         Command::Exit => "QUIT closes the connection, Ctrl-C ends the server",
         _ => return Ok(()),
     };
-    needs_time(name, instead)
+    Err(CommandError::NeedsTime { command: name, instead })
 }

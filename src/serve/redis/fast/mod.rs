@@ -93,7 +93,7 @@ impl FastEngine {
 
     fn run_call(&mut self, mut call: RedisCall) -> Resp {
         let pager = |from, limit| self.store.page(from, limit);
-        // These counts include the nodes that are down.
+        // These counts include the nodes whose logs have failed.
         let is_only_database = |database| engine::is_only_database(database, &self.store.sizes().held, 0, 0);
         match call.store.take() {
             None => self.run_on_keys(JobKind::One(call)),

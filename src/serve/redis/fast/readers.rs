@@ -4,8 +4,7 @@
 //! to one thread: two threads on one cache and one file would contend for memory more than they help each other.
 //!
 //! # Caveats
-//! Threads beyond the number of nodes stay idle. If a first replica is down, several threads may ask the same other one, which
-//! is slower but correct.
+//! Threads beyond the number of nodes stay idle.
 
 use std::cmp::Reverse;
 

@@ -300,9 +300,9 @@ fn a_value_that_looks_like_http_is_a_value() {
 
 #[test]
 fn a_key_that_a_node_lacks_counts() {
-    let served = Served::start(10);
+    let served = Served::realtime();
     let mut client = served.client();
-    client.ask("KVSIM kill node3", "$13\r\nnode3 is down\r\n");
+    assert!(client.run("KVSIM kill node3").contains("node3 is down"));
     client.ask("SET a 1", "+OK\r\n");
     client.send("INFO keyspace\r\nQUIT\r\n");
     let text = String::from_utf8(client.rest()).unwrap();

@@ -42,10 +42,10 @@ fn what_no_client_sees_does_not_change_a_watched_key() {
             ("SET key 1|DEL key", "KVSIM repair"),
             ("SET key 1|DEL key", "DEL key|KVSIM del key|GETDEL key|SET key 1 XX"),
             ("SET key 1", "KVSIM repair|GET key|SET key 2 NX|PERSIST key|SET other 1"),
-            // A replica that missed the value has it from a read.
-            ("KVSIM kill node3|SET key 1|KVSIM restart node3", "GET key|GET key"),
         ] {
             assert!(commits(&served, before, meanwhile), "{before}, then {meanwhile}");
         }
     }
+    // A replica that missed the value has it from a read.
+    assert!(commits(&Served::realtime(), "KVSIM kill node3|SET key 1|KVSIM restart node3", "GET key|GET key"));
 }

@@ -1,7 +1,5 @@
 //! Ring changes and repair on the embedded store, with the reports that the simulation gives.
 
-use std::collections::BTreeSet;
-
 use super::StoreBackend;
 use crate::cluster::{MoveTracker, PairReport, RepairReport, RingChangeReport, RingPlan};
 use crate::command::Response;
@@ -9,32 +7,25 @@ use crate::error::{Error, outcome};
 use crate::node::admission;
 use crate::protocol::ring_change::{Change, TransferStats};
 use crate::topology::Topology;
-use crate::types::{Key, NodeId, TokenRange, check_label};
+use crate::types::{Key, NodeId, check_label};
 
 impl StoreBackend {
     pub fn add(&self, label: String, weight: f64, via: Option<&str>) -> Result<Response, Error> {
         let topology = self.store.topology();
-        if let Some(via) = via
-            && self.is_down(self.find(&topology, via)?)
-        {
-            return Err(Error::NodeDown { label: via.to_owned() });
-        }
+        via.map(|via| self.find(&topology, via)).transpose()?;
         let mut tracker = self.tracker(&topology, &self.addition(&topology, &label, weight)?);
         let moved = self.store.join(&label, weight, &mut |to, it| tracker.on_request(to, it, self.store.now()))?;
         let moved = moved.ok_or(Error::NodeExists { label })?;
-        Ok(Response::NodeAdded(self.report(&topology, &tracker, &moved, &[])))
+        Ok(Response::NodeAdded(self.report(&topology, &tracker, &moved)))
     }
 
-    pub fn remove(&self, labels: &[String], force: bool) -> Result<Response, Error> {
+    pub fn remove(&self, labels: &[String]) -> Result<Response, Error> {
         let topology = self.store.topology();
         let change = self.removal(&topology, labels)?;
         let mut tracker = self.tracker(&topology, &change);
-        let lost = match &change {
-            Change::ForceRemove(nodes) if force => self.keys_only_on(nodes),
-            _ => Vec::new(),
-        };
-        let moved = self.store.leave(labels, force, &mut |to, it| tracker.on_request(to, it, self.store.now()))?;
-        Ok(Response::NodeRemoved(self.report(&topology, &tracker, &moved, &lost)))
+        let label = labels.first().ok_or(Error::NoNodes)?;
+        let moved = self.store.leave(label, &mut |to, it| tracker.on_request(to, it, self.store.now()))?;
+        Ok(Response::NodeRemoved(self.report(&topology, &tracker, &moved)))
     }
 
     pub fn repair(&self) -> Result<Response, Error> {
@@ -53,7 +44,7 @@ impl StoreBackend {
             let Some(replica) = self.store.replica(node) else { return Ok(None) };
             Ok(replica.store().peek(key)?.and_then(|entry| entry.value))
         };
-        RingPlan::of(&topology, &change, &self.stored_keys(), &|node| !self.is_down(node), &value_of)
+        RingPlan::of(&topology, &change, &self.stored_keys(), &|_| true, &value_of)
     }
 
     /// Returns the change that adds a node.
@@ -65,13 +56,12 @@ impl StoreBackend {
         admission(topology, label, vnodes).map(Change::Add).map_err(rejected)
     }
 
-    /// Returns the change that removes nodes, by force if they are down.
+    /// Returns the change that removes a node. Only nodes that are down could leave together, and none is.
     pub fn removal(&self, topology: &Topology, labels: &[String]) -> Result<Change, Error> {
-        let nodes = labels.iter().map(|label| self.find(topology, label)).collect::<Result<BTreeSet<_>, _>>()?;
-        match nodes.iter().find(|node| !self.is_down(**node)) {
-            Some(up) if nodes.len() == 1 => Ok(Change::Remove(*up)),
-            Some(up) => Err(Error::LeavingNodeUp { label: self.label(*up) }),
-            None => Ok(Change::ForceRemove(nodes)),
+        let nodes = labels.iter().map(|label| self.find(topology, label)).collect::<Result<Vec<_>, _>>()?;
+        match nodes[..] {
+            [node] => Ok(Change::Remove(node)),
+            _ => Err(Error::Relayed { text: ONE_AT_A_TIME.to_owned() }),
         }
     }
 
@@ -81,29 +71,10 @@ impl StoreBackend {
     }
 
     /// Reports on a finished change. Nodes that have left are named by the `old` topology.
-    fn report(&self, old: &Topology, tracker: &MoveTracker, moved: &TransferStats, lost: &[Key]) -> RingChangeReport {
+    fn report(&self, old: &Topology, tracker: &MoveTracker, moved: &TransferStats) -> RingChangeReport {
         let label = |node| old.label(node).map_or_else(|| self.label(node), |label| label.to_string());
         let pairs = PairReport::all(moved, label);
-        tracker.report(&self.store.topology(), pairs, lost, &self.stored_keys(), self.clock.now())
-    }
-
-    /// Returns the keys whose newest version is only on these nodes, in order. It takes O(their keys).
-    fn keys_only_on(&self, nodes: &BTreeSet<NodeId>) -> Vec<Key> {
-        let topology = self.store.topology();
-        let staying = topology.nodes().into_iter().filter(|it| !nodes.contains(&it.id) && !self.is_down(it.id));
-        let staying: Vec<_> = staying.filter_map(|member| self.store.replica(member.id)).collect();
-        let survives = |key: &Key, version| {
-            staying.iter().any(|other| {
-                let store = other.store();
-                let found = store.version(store.epoch(), key).ok().and_then(|reply| reply.found);
-                found >= Some(version) || other.knows_deleted(key, version).is_some()
-            })
-        };
-        let leaving = nodes.iter().filter_map(|node| self.store.replica(*node));
-        let versions = leaving.flat_map(|replica| replica.store().versions(&[TokenRange::ALL], None, usize::MAX).0);
-        let lost =
-            versions.filter(|(key, version)| *version > topology.record().cleared_before && !survives(key, *version));
-        lost.map(|(key, _)| key).collect::<BTreeSet<_>>().into_iter().collect()
+        tracker.report(&self.store.topology(), pairs, &[], &self.stored_keys(), self.clock.now())
     }
 
     fn find(&self, topology: &Topology, label: &str) -> Result<NodeId, Error> {
@@ -112,3 +83,5 @@ impl StoreBackend {
         member.map(|member| member.id).ok_or_else(unknown)
     }
 }
+
+const ONE_AT_A_TIME: &str = "KV-E136 only nodes that are down can leave together; remove these one at a time";

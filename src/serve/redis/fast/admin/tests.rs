@@ -77,46 +77,18 @@ fn nodes_and_figures_are_shown() {
     assert!(stats.contains("40 keys, 120 copies; ") && stats.ends_with("next: repair"), "{stats}");
     assert_says(&store, "status", &["UN", "node5"]);
     assert_says(&store, "ring", &["node1"]);
-    store.kill("node2").unwrap();
-    assert_says(&store, "nodes", &["node2  down"]);
-    assert_says(&store, "show", &["node2 is down: its copies are not counted"]);
-    assert_says(&store, "status", &["DN"]);
-    assert_says(&store, "keys node2", &["KV-E136 node 'node2' is down"]);
 }
 
 #[test]
-fn switches_are_told_of() {
+fn faults_need_plain_serve() {
     let store = store();
-    assert_eq!(say(&store, "kill node2"), "node2 is down");
-    assert_says(&store, "kill node2", &["KV-E136 node 'node2' is down"]);
-    assert_says(&store, "put key1 new --via node2", &["KV-E136 node 'node2' is down"]);
-    store.set_many((0..40).map(|key| (format!("key{key}"), "new"))).unwrap();
-    let held = store.keys_for_server("node2").unwrap().len();
-    assert_eq!(
-        say(&store, "restart node2"),
-        format!("node2 is up and has received {held} versions that it had missed")
-    );
-    assert_says(&store, "restart node2", &["KV-E136 node 'node2' is already up"]);
-    assert_eq!(
-        say(&store, "partition node1 | node2,node3,node4,node5"),
-        "nothing gets between node1 and node2,node3,node4,node5\ntry put apple 1 --via node1; heal network ends it"
-    );
-    assert_says(&store, "put key1 newer --via node1", &["KV-E201", "partitioned from node1"]);
-    assert_eq!(say(&store, "heal"), "ended: partition node1 | node2,node3,node4,node5\nnext: repair");
-    assert_says(&store, "heal", &["nothing to heal: no such fault was on"]);
-    assert_says(&store, "heal disk", &["nothing to heal: no such fault was on"]);
-    assert_says(
-        &store,
-        "partition node1 -> node2",
-        &["nothing gets from node1 to node2; the way back is open", "node3, node4, node5 talk to all"],
-    );
-    assert_says(&store, "partition node1 | node1", &["KV-E401 node 'node1' is on both sides"]);
-    store.kill("node3").unwrap();
-    assert_says(
-        &store,
-        "heal all",
-        &["ended: partition node1 -> node2", "note: node3 is down: restart node3 brings it back"],
-    );
+    for line in
+        ["kill node2", "kill node2 --power-loss", "kill node2 --at copying", "restart node2", "heal", "pause node1"]
+    {
+        assert_says(&store, line, &["KV-E143 ", "faults need plain kvsim serve"]);
+    }
+    assert_says(&store, "partition node1 | node2", &["KV-E143 partition is not for", "faults need plain kvsim serve"]);
+    assert_says(&store, "get key1 --consistency all", &["old"]);
 }
 
 #[test]
@@ -138,34 +110,12 @@ fn ring_changes_are_accounted_for() {
     assert_says(&store, "addnode node7 --via node9", &["KV-E133"]);
     assert_says(&store, "plan removenode node6", &["leaving", "this is only a plan; removenode node6 does it"]);
     assert_says(&store, "removenode node6", &["Node removed: node6 (32 tokens)\nmoved ", "node6 -> node"]);
-    assert_says(&store, "removenode node1 node2 --force", &["KV-E136 node 'node1' is up"]);
-    store.kill("node1").unwrap();
-    assert_says(&store, "removenode node1", &["KV-E136", "removenode node1 --force"]);
-    assert_says(&store, "plan removenode node1", &["removenode node1 --force does it"]);
+    assert_says(&store, "removenode node1 node2 --force", &["KV-E136", "one at a time"]);
     assert_says(&store, "removenode node1 --force", &["Node removed: node1 (16 tokens)"]);
     assert_says(&store, "removenode node9", &["KV-E133"]);
     assert_eq!(store.servers(), ["node2", "node3", "node4", "node5"]);
     assert_eq!(store.len(), 40);
     assert_says(&store, "repair", &["nothing to repair: the replicas are equal\ncompared "]);
-    store.kill("node2").unwrap();
-    assert_says(&store, "repair", &["without node2: did not answer"]);
-}
-
-#[test]
-fn what_went_with_dead_nodes_is_told() {
-    let store = KeyValueStore::builder().copies(1).tokens(16).build().unwrap();
-    for node in ["node1", "node2", "node3"] {
-        store.add_server(node).unwrap();
-    }
-    store.set_many((0..30).map(|key| (format!("key{key}"), "old"))).unwrap();
-    let held = store.keys_for_server("node2").unwrap().len();
-    store.kill("node2").unwrap();
-    assert_says(
-        &store,
-        "removenode node2 --force",
-        &[&format!("lost with node2: the newest version of {held} keys (")],
-    );
-    assert_eq!(store.len(), 30 - held);
 }
 
 #[test]
@@ -198,6 +148,10 @@ fn every_command_is_performed_or_refused() {
         "exit",
         "explain",
         "goto",
+        "heal",
+        "kill",
+        "partition",
+        "restart",
         "inevitable",
         "latency",
         "leader",
@@ -227,21 +181,5 @@ fn every_command_is_performed_or_refused() {
         }
     }
     assert!(refused.is_empty(), "there is no such command: {refused:?}");
-    for (name, line) in [
-        ("kill --power-loss", "kill node2 --power-loss"),
-        ("kill --at", "kill node2 --at copying"),
-        ("status", "status --as node1"),
-    ] {
-        let store = store();
-        assert!(say(&store, line).starts_with(&format!("KV-E143 {name} is not for")), "{line}");
-        assert!(!store.faults().is_down(NodeId(2)), "{line}: nothing was changed");
-    }
-}
-
-#[test]
-fn a_write_names_the_replica_behind_a_partition() {
-    let store = store();
-    let [first, _, last] = &store.servers_for_key("apple").unwrap()[..] else { panic!("three replicas") };
-    let line = format!("partition {first} | {last}; put apple 1");
-    assert_says(&store, &line, &[&format!("{last} is partitioned from {first}")]);
+    assert_says(&store(), "status --as node1", &["KV-E143 status is not for"]);
 }

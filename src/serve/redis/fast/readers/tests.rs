@@ -41,14 +41,9 @@ fn each_key_is_answered_for_however_many_threads_read() {
         assert_eq!(entry.is_some(), nth % 2 == 0, "a tombstone is an entry: {key:?}");
     }
     assert_eq!(alone.len(), KEYS);
-    store.kill("node2").unwrap();
     for threads in [2, 3, 7] {
         assert_eq!(read(&store, threads, &keys), alone, "{threads} threads");
     }
-    store.kill("node4").unwrap();
-    let refused = read(&store, 3, &keys);
-    assert_eq!(refused, read(&store, 1, &keys));
-    assert!(refused.values().any(Result::is_err) && refused.values().any(Result::is_ok));
 }
 
 #[test]

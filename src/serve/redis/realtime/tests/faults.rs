@@ -221,3 +221,29 @@ const SEEDS: u64 = 12;
 const ROUNDS: u64 = 300;
 const CLIENTS: u64 = 8;
 const KEYS: u64 = 4;
+
+#[test]
+fn an_error_tells_how_many_keys_did_not_change() {
+    let mut world = World::new(1);
+    let keys: Vec<String> = (0..20).map(|key| format!("key{key}")).collect();
+    let set_all = |world: &mut World, value: &str| {
+        let request = world.call(1, &MSET, &keys.iter().flat_map(|key| [key.as_str(), value]).collect::<Vec<_>>());
+        world.reply(request)
+    };
+    // Only a coordinator that believes its replicas dead can say that nothing was sent.
+    let kill = |world: &mut World, line: &str| {
+        world.tell(line);
+        world.pass(Time(20 * Time::SECOND.0));
+    };
+    assert_eq!(set_all(&mut world, "0"), Resp::Simple("OK"));
+    kill(&mut world, "kill node1; kill node2");
+    let Resp::Error(error) = set_all(&mut world, "1") else { panic!("some keys have no quorum") };
+    assert!(error.starts_with("KV-E202 ") && !error.contains("nothing was changed"), "{error}");
+    world.tell("restart node1; restart node2");
+    world.pass(Time(5 * Time::SECOND.0));
+    let kept = keys.iter().filter(|key| world.get(key) == bulk("0")).count();
+    assert!(error.contains(&format!(" {kept} of 20 keys did not change; ")), "{kept}: {error}");
+    kill(&mut world, "kill node1; kill node2; kill node3; kill node4");
+    let Resp::Error(error) = set_all(&mut world, "2") else { panic!("no key has a quorum") };
+    assert!(error.starts_with("KV-E201 ") && error.contains(": nothing was changed; "), "{error}");
+}
