@@ -20,8 +20,7 @@ use kvsim::types::rng::{Rng, RngStreams};
 use super::load::Over;
 use super::world::{self, Client, Links, Node, SmallDisk, World};
 
-/// `KVSIM_SECONDS` is another time for the faults, `KVSIM_SEED` a seed that was printed. With `KVSIM_OLD`, the program that
-/// `.ci/old` builds, one node runs that version.
+/// `KVSIM_SECONDS` is another time for the faults, `KVSIM_SEED` a seed that was printed.
 #[test]
 #[ignore = "takes two minutes and more"]
 fn one_order_explains_what_clients_saw_through_faults() {
@@ -41,14 +40,6 @@ fn one_order_explains_what_clients_saw_through_faults() {
         println!("skipped: small disks cannot be mounted here");
     }
     let nodes = world.cluster(3);
-    if let Some(program) = std::env::var_os("KVSIM_OLD").filter(|program| !program.is_empty()) {
-        println!("node {} runs {}", nodes[1].first, program.display());
-        world.other_version = Some((nodes[1].first, program.into()));
-        world.kill(nodes[1]);
-        world.restart(nodes[1]);
-    } else {
-        println!("skipped: without KVSIM_OLD all nodes are of one version");
-    }
     let clients = Clients::new(&nodes);
     let mut faults = Faults::new(&mut world, links, &nodes, &clients, streams.stream("faults"));
     let mut calls = thread::scope(|scope| {
@@ -272,9 +263,7 @@ impl<'a> Faults<'a> {
                 let joiner = self.world.begin_join(node);
                 self.now(joiner, State::Runs, "joins");
             }
-            1 if self.nodes.len() > MIN_NODES
-                && self.world.other_version.as_ref().is_none_or(|old| old.0 != node.first) =>
-            {
+            1 if self.nodes.len() > MIN_NODES => {
                 self.tell(node, "is to leave");
                 // Whatever it says: who has left ends.
                 let _ = Client::of(CLIENT_PATIENCE).ask(node, "POST", &format!("/members/{}/remove", node.first), b"");

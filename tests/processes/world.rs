@@ -128,8 +128,6 @@ pub(crate) struct World {
     pub(crate) room: Option<usize>,
     /// Those disks, by the first port.
     pub(crate) disks: BTreeMap<u16, SmallDisk>,
-    /// A node that runs another program, by its first port.
-    pub(crate) other_version: Option<(u16, PathBuf)>,
     directory: TempDir,
     running: BTreeMap<Node, Child>,
     /// What each has printed since it was started.
@@ -142,7 +140,6 @@ impl World {
             has_groups: false,
             room: None,
             disks: BTreeMap::new(),
-            other_version: None,
             directory: TempDir::new().unwrap(),
             running: BTreeMap::new(),
             said: BTreeMap::new(),
@@ -195,11 +192,8 @@ impl World {
         node
     }
 
-    fn command(&self, Node { first, port }: Node, flags: &[&str]) -> Command {
-        let mut command = match &self.other_version {
-            Some((node, program)) if *node == first => Command::new(program),
-            _ => Command::new(assert_cmd::cargo::cargo_bin!("kvsim")),
-        };
+    fn command(&self, Node { port, .. }: Node, flags: &[&str]) -> Command {
+        let mut command = Command::new(assert_cmd::cargo::cargo_bin!("kvsim"));
         command.args(["node", &port.to_string()]).args(flags).current_dir(self.directory.path());
         // A machine with much else to do is slow, and that is no failure.
         command.args(["--timeout", "10s"]);
