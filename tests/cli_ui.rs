@@ -112,6 +112,7 @@ fn only_its_own_page_is_answered() {
             (&other.query, own.clone(), 403),
             (&ui.query, "Host: example.org".to_owned(), 421),
             (&ui.query, format!("{own}\r\nOrigin: http://example.org"), 403),
+            (&ui.query, format!("{own}\r\nSec-Fetch-Site: same-site"), 403),
             (&ui.query, format!("{own}\r\nOrigin: http://{}", other.host), 403),
         ] {
             assert_eq!(

@@ -28,7 +28,7 @@ use tower_service::Service;
 
 use super::counters::HostileKind;
 use super::error::HttpError;
-use super::{HttpLimits, HttpServer, head, identity, request, routes};
+use super::{HttpLimits, HttpServer, ISOLATION_HEADERS, head, identity, request, routes};
 
 /// Serves a client, which must be another node if `is_for_peers`. Once `stopping` is true, no further request is begun.
 pub async fn serve(server: HttpServer, stream: TcpStream, is_for_peers: bool, mut stopping: watch::Receiver<bool>) {
@@ -105,6 +105,9 @@ async fn respond(
         Err(error) => (None, error.into_response()),
     };
     response.headers_mut().extend(identity.iter().cloned());
+    for (name, value) in ISOLATION_HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
     let route = uri.as_ref().and_then(|uri| routes::pattern(uri.path(), &response));
     server.counters.count_response(route, response.status().as_u16(), response.extensions().get().copied());
     // The start of the next request is certain only if there was no body, or a handler has read all of it.

@@ -26,7 +26,7 @@ named_enum! {
         Truncated = "truncated",
         /// It is for another host, as when a web page points its own name at this machine (DNS rebinding).
         ForeignHost = "foreign_host",
-        /// A page of another site sent it, and it would change something.
+        /// A page of another origin sent it.
         ForeignOrigin = "foreign_origin",
     }
 }

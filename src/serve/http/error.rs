@@ -5,8 +5,8 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 
-use super::JSON;
 use super::counters::HostileKind;
+use super::{ISOLATION_HEADERS, JSON};
 use crate::command::render::json;
 use crate::error::Error;
 
@@ -64,7 +64,7 @@ impl HttpError {
     }
 
     pub fn foreign_origin() -> HttpError {
-        HttpError::hostile(HostileKind::ForeignOrigin, "a page of another site may not change anything here")
+        HttpError::hostile(HostileKind::ForeignOrigin, "a page of another origin may not read or change anything here")
     }
 
     pub fn with_kind(self, kind: HostileKind) -> HttpError {
@@ -75,7 +75,8 @@ impl HttpError {
     pub fn encode(&self) -> Vec<u8> {
         let (status, body) = (self.status, self.body());
         let fields = format!("content-type: {JSON}\r\ncontent-length: {}\r\nconnection: close", body.len());
-        [format!("HTTP/1.1 {status}\r\n{fields}\r\n\r\n").into_bytes(), body].concat()
+        let isolation = ISOLATION_HEADERS.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
+        [format!("HTTP/1.1 {status}\r\n{isolation}{fields}\r\n\r\n").into_bytes(), body].concat()
     }
 
     fn body(&self) -> Vec<u8> {
@@ -106,4 +107,4 @@ impl IntoResponse for HttpError {
     }
 }
 
-const ORIGIN_REMEDY: &str = "send the request from a program, or from a page of this machine";
+const ORIGIN_REMEDY: &str = "send the request from a program, or type its address into the browser";

@@ -25,8 +25,9 @@
 //! limits hold to the byte, and a request that could be read in two ways is rejected. A connection that breaks a rule is closed
 //! after the response.
 //!
-//! A web page can make a browser send requests here, but it cannot choose `Host` and `Origin`. `Host` must name this machine,
-//! and so must `Origin` on a request that can change something. No response allows other sites to read it.
+//! A web page can make a browser send requests here, but it cannot choose `Host`, `Origin` and `Sec-Fetch-Site`. `Host` must
+//! name this machine, and the other two this server; only a link to `/` may come from elsewhere. For browsers that send
+//! neither, every response forbids other origins to embed it.
 //!
 //! # Caveats
 //!
@@ -181,6 +182,14 @@ const MAX_TURNED_AWAY: usize = 64;
 
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);
+
+/// The headers of every response. Without them, a page could tell from a script tag or a frame whether a key exists.
+const ISOLATION_HEADERS: [(&str, &str); 4] = [
+    ("cross-origin-resource-policy", "same-origin"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
 
 const JSON: &str = "application/json";
 

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
-use axum::http::header::{IF_NONE_MATCH, ORIGIN};
+use axum::http::header::{HOST, IF_NONE_MATCH, ORIGIN};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use http_body_util::BodyExt as _;
 
@@ -18,20 +18,27 @@ use crate::error::Error;
 use crate::serve::service::CallOptions;
 use crate::types::{Key, Time};
 
-/// Rejects a request for a proxy or for another host, and a change that a page of another site asks for.
+/// Rejects a request for a proxy or for another host, and any that a page of another origin makes.
 pub fn guard(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
     if *method == Method::CONNECT {
         return Err(HttpError::malformed("this is no proxy"));
     }
     uri.authority().map_or(Ok(()), |authority| head::check_host(authority.as_str()))?;
-    let is_safe = *method == Method::GET || *method == Method::HEAD;
-    let is_own = headers.get_all(ORIGIN).iter().all(|origin| origin.to_str().is_ok_and(is_local_origin));
-    if is_safe || is_own { Ok(()) } else { Err(HttpError::foreign_origin()) }
+    // A link may lead to the page itself. It changes nothing, and the page that links to it cannot look into it.
+    let is_link = *method == Method::GET
+        && uri.path() == "/"
+        && headers.get("sec-fetch-dest").is_some_and(|destination| destination == "document");
+    if is_link || is_own_origin(headers) { Ok(()) } else { Err(HttpError::foreign_origin()) }
 }
 
-fn is_local_origin(origin: &str) -> bool {
-    let host = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
-    host.is_some_and(head::is_local)
+/// Returns true for a request of a program, of the address bar, or of a page that this server has sent. Another port
+/// of this machine is another origin.
+fn is_own_origin(headers: &HeaderMap) -> bool {
+    let is_own =
+        |origin: &[u8]| headers.get(HOST).is_some_and(|host| origin.strip_prefix(b"http://") == Some(host.as_bytes()));
+    let names_own = headers.get_all(ORIGIN).iter().all(|origin| is_own(origin.as_bytes()));
+    // A browser sends no `Origin` for a script, an image or a frame.
+    names_own && headers.get_all("sec-fetch-site").iter().all(|site| site == "same-origin" || site == "none")
 }
 
 /// Decodes `%XX` escapes. Unlike the crate, it rejects a `%` that begins none.

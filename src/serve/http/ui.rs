@@ -7,8 +7,8 @@
 //! | `POST /command`, `/speed`, `/stop` | 204 |
 //! | `POST /complete` | JSON |
 //!
-//! Every request needs `?token=` with a secret, since other users of the machine can connect too. `Host` must name this
-//! machine, and an `Origin` must be the page's own.
+//! Every request needs `?token=` with a secret, since other users of the machine can connect too. Pages of other origins
+//! are refused as by [every server](super).
 
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
@@ -24,7 +24,7 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
-use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGIN, REFERRER_POLICY, X_FRAME_OPTIONS};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, REFERRER_POLICY};
 use axum::middleware::{self, Next};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
@@ -175,10 +175,6 @@ impl UiState {
 }
 
 async fn authorize(ui: State<Arc<UiState>>, request: Request, next: Next) -> Result<Response, HttpError> {
-    let host = request.headers().get(HOST).map(|host| host.as_bytes());
-    if request.headers().get_all(ORIGIN).iter().any(|origin| origin.as_bytes().strip_prefix(b"http://") != host) {
-        return Err(HttpError::foreign_origin());
-    }
     // Without an early end, so that the time does not tell how much of a guess is right.
     let query = request.uri().query().unwrap_or_default();
     let difference = query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
@@ -191,8 +187,7 @@ async fn authorize(ui: State<Arc<UiState>>, request: Request, next: Next) -> Res
 
 /// Answers with the page.
 pub(super) fn page(html: Bytes) -> Response {
-    ([(CACHE_CONTROL, "no-store"), (REFERRER_POLICY, "same-origin"), (X_FRAME_OPTIONS, "DENY")], Html(html))
-        .into_response()
+    ([(CACHE_CONTROL, "no-store"), (REFERRER_POLICY, "same-origin")], Html(html)).into_response()
 }
 
 /// Answers with server-sent events.

@@ -144,12 +144,17 @@ impl RespLoop {
     }
 }
 
-/// Returns true for an HTTP request line or `Host` header, neither of which is a Redis command.
+/// Returns true for an HTTP request line or `Host` header, or the TLS handshake of HTTPS. None is a Redis command.
 fn is_http(args: &[Bytes]) -> bool {
     let first = &args[0];
     let has_method = HTTP_METHODS.iter().any(|method| first == method.as_bytes());
     let is_request_line = has_method && args.len() == 3 && args[2].starts_with(b"HTTP/");
-    is_request_line || first.eq_ignore_ascii_case(b"host:") || (first.eq_ignore_ascii_case(b"post") && args.len() > 1)
+    // A page chooses parts of a handshake, such as the session ticket, and could put commands there.
+    let is_tls = first.starts_with(b"\x16\x03");
+    is_request_line
+        || is_tls
+        || first.eq_ignore_ascii_case(b"host:")
+        || (first.eq_ignore_ascii_case(b"post") && args.len() > 1)
 }
 
 /// Redis has a `GET` too, but never with three words.

@@ -239,13 +239,48 @@ fn foreign_origins() -> Vec<Attack> {
         "localhost",
         "file://",
         "http://localhost/",
+        "http://localhost:3000",
+        "https://localhost",
+        "http://127.0.0.1",
         "http://localhost\r\nOrigin: http://evil.example",
     ];
     let mut all: Vec<Vec<u8>> = origins.map(|origin| put(&format!("Origin: {origin}\r\n"), "")).into();
     for line in ["DELETE /kv/k", "POST /kv/k", "OPTIONS /kv/k", "POST /members/node1/remove", "POST /peer/join"] {
         all.push(request(line, "Origin: http://evil.example\r\n", ""));
     }
+    for path in ["/kv/k", "/keys", "/status", "/updates", "/metrics", "/healthz", "/"] {
+        for fields in ["Origin: http://localhost:3000", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site"] {
+            all.push(request(&format!("GET {path}"), &format!("{fields}\r\nSec-Fetch-Dest: iframe\r\n"), ""));
+        }
+    }
+    all.push(request("GET /kv/k", LINK, ""));
     stays(403, all)
+}
+
+const LINK: &str = "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: document\r\n";
+
+#[test]
+fn own_page_address_bar_and_links_are_served() {
+    let server = Server::start(HttpLimits::default());
+    let mut client = server.connect();
+    assert_eq!(client.ask("GET", "/", LINK, "").status, 200);
+    assert_eq!(
+        client.ask("PUT", "/kv/k", "Origin: http://localhost\r\nSec-Fetch-Site: same-origin\r\n", "v").status,
+        200
+    );
+    assert_eq!(client.ask("GET", "/kv/k", "Sec-Fetch-Site: none\r\n", "").status, 200);
+}
+
+/// An older browser does not say where a script tag is. A key that is there must fail to load like one that is not.
+#[test]
+fn no_response_can_be_embedded() {
+    let server = Server::start(HttpLimits::default());
+    server.fake.hold("k", b"var x = 1".to_vec());
+    for target in ["/kv/k", "/kv/none", "/", "/nowhere", "/a b"] {
+        let reply = server.ask("GET", target, "");
+        let fields = ["cross-origin-resource-policy", "x-content-type-options", "x-frame-options"];
+        assert_eq!(fields.map(|name| reply.field(name)), ["same-origin", "nosniff", "DENY"], "{target}");
+    }
 }
 
 #[test]

@@ -77,6 +77,7 @@ fn malformed() -> Vec<(Vec<u8>, &'static str)> {
         b"post / x\r\nSET a evil\r\n",
         b"Host: localhost\r\nSET a evil\r\n",
         b"HOST: localhost\r\nSET a evil\r\n",
+        b"\x16\x03\x01\x02\x00\x01\r\nSET a evil\r\n",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ] {
         cases.push((http.to_vec(), ""));
