@@ -25,6 +25,7 @@ mod cli_simulate;
 mod cli_ui;
 mod cluster_behaviour;
 mod conformance;
+mod descriptors;
 mod example_visits;
 #[cfg(feature = "cli")]
 pub mod fuzzing;

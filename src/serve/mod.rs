@@ -9,6 +9,7 @@
 
 pub mod client;
 pub mod http;
+mod limits;
 pub mod node;
 mod prometheus;
 pub mod redis;

@@ -7,6 +7,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::task::{Context, Poll, ready};
@@ -30,8 +31,15 @@ use super::counters::HostileKind;
 use super::error::HttpError;
 use super::{HttpLimits, HttpServer, ISOLATION_HEADERS, head, identity, request, routes};
 
-/// Serves a client, which must be another node if `is_for_peers`. Once `stopping` is true, no further request is begun.
-pub async fn serve(server: HttpServer, stream: TcpStream, is_for_peers: bool, mut stopping: watch::Receiver<bool>) {
+/// Serves a client. Once `stopping` is true, no further request is begun.
+///
+/// With `is_peer`, the client must be another node, and its first request sets the flag.
+pub async fn serve(
+    server: HttpServer,
+    stream: TcpStream,
+    is_peer: Option<Arc<AtomicBool>>,
+    mut stopping: watch::Receiver<bool>,
+) {
     // If this fails, small responses are only delayed.
     _ = stream.set_nodelay(true);
     let mut stream = BufferedStream { stream, unread: BytesMut::new() };
@@ -45,7 +53,7 @@ pub async fn serve(server: HttpServer, stream: TcpStream, is_for_peers: bool, mu
             _ = stopping.wait_for(|is_stopping| *is_stopping) => return,
         };
         let head_length = match head {
-            Ok(Some(_)) if is_for_peers && !stream.unread.starts_with(b"POST /peer/") => {
+            Ok(Some(_)) if is_peer.is_some() && !stream.unread.starts_with(b"POST /peer/") => {
                 server.counters.lock().refused += 1;
                 return turn_away(stream.stream, server.limits).await;
             }
@@ -53,6 +61,7 @@ pub async fn serve(server: HttpServer, stream: TcpStream, is_for_peers: bool, mu
             Ok(None) => return,
             Err(error) => break error,
         };
+        is_peer.iter().for_each(|is_peer| is_peer.store(true, Relaxed));
         let framing = BodyFraming { remaining: AtomicU64::new(head_length as u64), ..BodyFraming::default() };
         let result = exchange(&server, &mut stream, &framing).await;
         match result {

@@ -46,18 +46,21 @@ mod request;
 mod routes;
 pub mod ui;
 
+use std::collections::VecDeque;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderName, HeaderValue};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 
 use self::counters::HttpCounters;
+use super::limits::descriptors_for_connections;
 use super::service::{PeerService, Service};
 use crate::types::DEFAULT_MAX_VALUE;
 use crate::wire::MAX_CONTENT_BYTES;
@@ -69,8 +72,12 @@ pub use identity::Identity;
 pub struct HttpLimits {
     /// The largest value, in bytes.
     pub max_value: usize,
-    /// The most connections at once. More get 503, but a node allows [`PEER_CONNECTIONS`] more from other nodes.
+    /// The most connections at once. More get 503.
     pub connections: usize,
+    /// The extra connections that only other nodes may use at a node, so that clients cannot cut the nodes off from each other.
+    pub peer_connections: usize,
+    /// The most connections that are being sent a 503 at once. More are closed without a response.
+    pub turned_away: usize,
     /// The time from the first byte of a head to its last.
     pub head: Duration,
     /// The time from the end of a head to the last byte of its body.
@@ -88,12 +95,34 @@ impl Default for HttpLimits {
         HttpLimits {
             max_value: DEFAULT_MAX_VALUE,
             connections: 256,
+            peer_connections: 64,
+            turned_away: 64,
             head: Duration::from_secs(5),
             body: Duration::from_secs(10),
             idle: Duration::from_secs(30),
             answer: Duration::from_secs(10),
             finish: Duration::from_secs(5),
         }
+    }
+}
+
+impl HttpLimits {
+    /// Returns the most file descriptors that the connections take. A request that goes on to the leader takes two.
+    pub(super) fn descriptors(&self) -> usize {
+        2 * (self.connections + self.peer_connections) + self.turned_away
+    }
+
+    /// Lowers the numbers of connections, all by the same factor, so that they take at most `descriptors`.
+    pub(super) fn within(self, descriptors: usize) -> HttpLimits {
+        let share = |count: usize| (count * descriptors / self.descriptors()).min(count).max(1);
+        let [connections, peer_connections, turned_away] =
+            [self.connections, self.peer_connections, self.turned_away].map(share);
+        HttpLimits { connections, peer_connections, turned_away, ..self }
+    }
+
+    /// Lowers the numbers of connections to what the system allows, in a process without other clients.
+    pub(super) fn within_system(self) -> HttpLimits {
+        self.within(descriptors_for_connections(self.descriptors()))
     }
 }
 
@@ -128,7 +157,7 @@ impl HttpServer {
     ///
     /// None so far: a connection's failure ends only that connection, and a failed `accept` is retried.
     pub async fn serve(&self, listener: TcpListener, stop: impl Future<Output = ()> + Send) -> io::Result<()> {
-        let max_connections = self.limits.connections + self.identity.map_or(0, |_| PEER_CONNECTIONS);
+        let mut reserve = PeerReserve::default();
         let mut stop = pin!(stop);
         let (stopping, watching) = watch::channel(false);
         let (mut clients, mut turned_away) = (JoinSet::new(), JoinSet::new());
@@ -138,17 +167,22 @@ impl HttpServer {
                 biased;
                 () = &mut stop => break,
                 Some(_) = clients.join_next() => continue,
+                Some(_) = reserve.tasks.join_next() => continue,
                 Some(_) = turned_away.join_next() => continue,
                 accepted = listener.accept() => accepted,
             };
             match accepted {
-                Ok((stream, _)) if clients.len() < max_connections => {
-                    let is_for_peers = clients.len() >= self.limits.connections;
-                    clients.spawn(connection::serve(self.clone(), stream, is_for_peers, watching.clone()));
+                Ok((stream, _)) if clients.len() < self.limits.connections => {
+                    clients.spawn(connection::serve(self.clone(), stream, None, watching.clone()));
                 }
                 Ok((stream, _)) => {
+                    if self.identity.is_some() && reserve.make_room(self.limits.peer_connections).await {
+                        reserve
+                            .spawn(|is_peer| connection::serve(self.clone(), stream, Some(is_peer), watching.clone()));
+                        continue;
+                    }
                     self.counters.lock().refused += 1;
-                    if turned_away.len() < MAX_TURNED_AWAY {
+                    if turned_away.len() < self.limits.turned_away {
                         turned_away.spawn(connection::turn_away(stream, self.limits));
                     }
                 }
@@ -158,10 +192,43 @@ impl HttpServer {
         }
         drop(listener);
         _ = stopping.send(true);
-        let all_ended = async { while clients.join_next().await.is_some() {} };
+        let all_ended =
+            async { while clients.join_next().await.is_some() || reserve.tasks.join_next().await.is_some() {} };
         // Dropping the set cuts off the requests that are still running.
         _ = tokio::time::timeout(self.limits.finish, all_ended).await;
         Ok(())
+    }
+}
+
+/// The connections beyond those of clients. Only its first request shows that one is from a node, so the others give way
+/// to newer connections: idle clients cannot keep the nodes out.
+#[derive(Default)]
+struct PeerReserve {
+    tasks: JoinSet<()>,
+    /// The tasks, oldest first, each with a flag that is set once a node has spoken on its connection.
+    by_age: VecDeque<(AbortHandle, Arc<AtomicBool>)>,
+}
+
+impl PeerReserve {
+    /// Makes room for a connection. Returns false if nodes have all `limit` places.
+    async fn make_room(&mut self, limit: usize) -> bool {
+        // A node sends its request at once, so the newest connections get a chance to be read first.
+        tokio::task::yield_now().await;
+        self.by_age.retain(|(task, _)| !task.is_finished());
+        if self.by_age.len() < limit {
+            return true;
+        }
+        let unproven = self.by_age.iter().find(|(_, is_peer)| !is_peer.load(Ordering::Relaxed));
+        let Some((oldest, _)) = unproven else { return false };
+        oldest.abort();
+        // Its descriptor is free only when the task has ended.
+        self.tasks.join_next().await;
+        true
+    }
+
+    fn spawn<F: Future<Output = ()> + Send + 'static>(&mut self, serve: impl FnOnce(Arc<AtomicBool>) -> F) {
+        let is_peer = Arc::<AtomicBool>::default();
+        self.by_age.push_back((self.tasks.spawn(serve(Arc::clone(&is_peer))), is_peer));
     }
 }
 
@@ -173,12 +240,6 @@ pub const MAX_HEADERS: usize = 64;
 
 /// The longest body of a request between nodes, in bytes: a batch of frames of 8 MiB, and one more of the longest.
 pub const MAX_PEER_BODY: usize = (8 << 20) + MAX_CONTENT_BYTES;
-
-/// The extra connections that only other nodes may use, so that clients cannot cut the nodes off from each other.
-pub const PEER_CONNECTIONS: usize = 64;
-
-/// The most connections that are being sent a 503 at once. More are closed without a response.
-const MAX_TURNED_AWAY: usize = 64;
 
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(20);

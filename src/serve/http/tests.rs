@@ -400,7 +400,7 @@ fn too_many_connections_are_turned_away() {
         let mut tries = tries.map(|mut node| (node.ask("POST", "/peer/frames", frames, "").status, node));
         tries.find(|(status, _)| *status == 204).expect("clients do not keep nodes out")
     };
-    let nodes: Vec<(u16, Client)> = (0..PEER_CONNECTIONS).map(|_| node()).collect();
+    let nodes: Vec<(u16, Client)> = (0..HttpLimits::default().peer_connections).map(|_| node()).collect();
     let told = server.connect().reply(false).unwrap();
     assert_eq!(told.code().as_deref(), Some("KV-E203"), "without a word when there are too many of all");
     drop(nodes);
@@ -415,6 +415,19 @@ fn too_many_connections_are_turned_away() {
         let freed = std::iter::repeat_with(|| server.connect().ask("GET", "/healthz", "", "").status);
         assert!(freed.take(10_000).any(|status| status == 200));
     }
+}
+
+#[test]
+fn idle_clients_do_not_keep_nodes_out() {
+    let idle = Duration::from_secs(3_600);
+    let server = Server::start(HttpLimits { connections: 2, peer_connections: 2, idle, ..HttpLimits::default() });
+    let post = |node: &mut Client| node.ask("POST", "/peer/frames", "Kvsim-Cluster: 0000000000000abc\r\n", "").status;
+    let mut clients: Vec<Client> = (0..10).map(|_| server.connect()).collect();
+    let mut node = server.connect();
+    assert_eq!(post(&mut node), 204);
+    clients.extend((0..10).map(|_| server.connect()));
+    assert_eq!(post(&mut server.connect()), 204);
+    assert_eq!(post(&mut node), 204, "a node keeps its place");
 }
 
 #[test]

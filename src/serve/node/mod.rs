@@ -152,6 +152,7 @@ fn serve(
     if let Some(address) = settings.flags.join.clone().filter(|join| join.ends_with(&format!(":{port}"))) {
         return Err(NodeError::NoContact { address, why: "that is this node itself".to_owned() });
     }
+    let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }.within_system();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?.to_string();
     let (dir, number) = joining::find_identity(settings, &address, rejoins)?;
@@ -174,7 +175,6 @@ fn serve(
     };
     let served = runtime.block_on(async {
         listener.set_nonblocking(true)?;
-        let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() };
         HttpServer::for_node(handle.clone(), limits).serve(tokio::net::TcpListener::from_std(listener)?, ended).await
     });
     handle.stop();

@@ -50,6 +50,7 @@ use self::fast::FastEngine;
 use self::realtime::RealtimeEngine;
 use super::Termination;
 use super::http::{HttpLimits, HttpServer};
+use super::limits::descriptors_for_connections;
 use crate::clock::time::MonotonicClock;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::render::counted;
@@ -133,6 +134,7 @@ pub enum ServeError {
 /// If an address is taken, the data directory cannot be opened or synced, or the event loop fails.
 pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), ServeError> {
     let ServeSettings { flags, config, .. } = settings;
+    let (max_clients, limits) = connection_limits(settings);
     let listener = RespListener::bind(flags.redis)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let bind =
@@ -150,7 +152,7 @@ pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), 
         (Box::new(RealtimeEngine::new(cluster, MonotonicClock::start(), config.max_value)), nodes)
     };
     let termination = runtime.block_on(async { Termination::catch() })?;
-    let (handle, limits) = (listener.handle.clone(), HttpLimits { max_value: config.max_value, ..Default::default() });
+    let handle = listener.handle.clone();
     thread::spawn(move || {
         match http {
             Some(http) => _ = runtime.block_on(HttpServer::new(handle.clone(), limits).serve(http, termination.wait())),
@@ -162,14 +164,20 @@ pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), 
     let place = settings.data_dir.as_ref().map_or_else(|| "memory".to_owned(), |path| path.display().to_string());
     let size = describe_size(nodes, engine.stats().copies);
     print(&format!("{size}, in {place}; redis://{}{}", listener.address, http_url.unwrap_or_default()));
-    let for_http = if flags.http.is_some() { HTTP_DESCRIPTORS } else { 0 };
-    let wanted = flags.max_clients as usize;
-    let max_clients = raise_fd_limit(wanted + for_http).saturating_sub(for_http).max(1);
-    if max_clients < wanted {
+    if max_clients < flags.max_clients as usize {
         print(&format!("note: the system has file descriptors for {max_clients} clients (see ulimit -n)"));
     }
     print(&last_line(listener.serve(engine, max_clients, config.max_value)?));
     Ok(())
+}
+
+/// Returns the most Redis clients, and the limits of HTTP. If file descriptors are short, both get the same share of theirs.
+fn connection_limits(ServeSettings { flags, config, .. }: &ServeSettings) -> (usize, HttpLimits) {
+    let http = HttpLimits { max_value: config.max_value, peer_connections: 0, ..HttpLimits::default() };
+    let (for_redis, for_http) = (flags.max_clients as usize, flags.http.map_or(0, |_| http.descriptors()));
+    let available = descriptors_for_connections(for_redis + for_http);
+    let max_clients = (for_redis * available / (for_redis + for_http)).max(1);
+    (max_clients, http.within(available.saturating_sub(max_clients)))
 }
 
 /// Describes the numbers of nodes and replicas. There are no more replicas than nodes.
@@ -214,31 +222,8 @@ fn open_store(settings: &ServeSettings) -> Result<KeyValueStore, Error> {
     Ok(store)
 }
 
-/// Raises the limit of open files, often 1,024, so that `clients` connections fit. Returns the number that do.
-fn raise_fd_limit(clients: usize) -> usize {
-    #[cfg(unix)]
-    {
-        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
-        // For the logs, the segments being read, the loop itself, and one client that is turned away.
-        const RESERVED: u64 = 256;
-        let wanted = clients as u64 + RESERVED;
-        // `None` means unlimited.
-        let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-        if let Some(soft) = current.filter(|soft| *soft < wanted) {
-            let raised = maximum.map_or(wanted, |hard| wanted.min(hard));
-            let limit =
-                setrlimit(Resource::Nofile, Rlimit { current: Some(raised), maximum }).map_or(soft, |()| raised);
-            return (limit.saturating_sub(RESERVED) as usize).clamp(1, clients);
-        }
-    }
-    clients
-}
-
 /// The limit of `--max-clients`. Most systems give a process no more file descriptors.
 const MAX_CLIENTS: i64 = 10_000;
-/// The file descriptors of HTTP clients: those that are served, and those that are turned away.
-const HTTP_DESCRIPTORS: usize = 320;
 /// The size of a simulated node's log segments. Garbage stays until its segment is merged, and in memory that costs memory.
 const SEGMENT_BYTES: u32 = 8 << 20;
 /// A page of keys costs as much as the shard that it is from, so shards are small.

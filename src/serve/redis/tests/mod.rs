@@ -16,10 +16,11 @@ use super::engine::RedisEngine;
 use super::event_loop::{LoopHandle, RespListener};
 use super::fast::FastEngine;
 use super::realtime::RealtimeEngine;
-use super::{describe_size, last_line, raise_fd_limit};
+use super::{describe_size, last_line};
 use crate::clock::time::MonotonicClock;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::embedded::KeyValueStore;
+use crate::serve::limits::descriptors_for_connections;
 use crate::storage::directory::LockedDir;
 
 /// A cluster behind an endpoint, in this process. It ends with the test.
@@ -163,7 +164,10 @@ fn a_pipeline_is_answered_in_order_however_it_is_cut() {
 #[test]
 fn one_client_more_than_the_most_is_refused_without_harm() {
     // Both ends of a connection are in this process.
-    assert!(raise_fd_limit(2 * MANY + 10) >= 2 * MANY + 10, "the system has no file descriptors for this test");
+    assert!(
+        descriptors_for_connections(2 * MANY + 10) >= 2 * MANY + 10,
+        "the system has no file descriptors for this test"
+    );
     let served = Served::start(MANY);
     let mut clients: Vec<Client> = (0..MANY).map(|_| served.client()).collect();
     for client in &mut clients {

@@ -1,0 +1,33 @@
+//! Limits on what clients may take of the process: file descriptors.
+
+/// Raises the limit of open files, often 256 or 1,024. Returns how many of the `wanted` descriptors connections may use.
+///
+/// They get at most half of all. The rest is for the logs and for connections to other nodes: a log that cannot open its
+/// next segment stops.
+pub fn descriptors_for_connections(wanted: usize) -> usize {
+    let needed = wanted + wanted.max(SPARE_DESCRIPTORS);
+    let limit = raise_file_limit(needed as u64).and_then(|limit| usize::try_from(limit).ok());
+    limit.map_or(wanted, |limit| wanted.min(limit / 2))
+}
+
+/// Raises the limit of open files towards `needed`. Returns the limit, or `None` if there is none.
+#[cfg(unix)]
+fn raise_file_limit(needed: u64) -> Option<u64> {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+    /// macOS may refuse more than this, even if its hard limit is unlimited.
+    const OPEN_MAX: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let (current, allowed) = (current?, needed.min(maximum.unwrap_or(needed)));
+    let is_set = |limit: &u64| setrlimit(Resource::Nofile, Rlimit { current: Some(*limit), maximum }).is_ok();
+    Some([allowed, allowed.min(OPEN_MAX)].into_iter().filter(|limit| *limit > current).find(is_set).unwrap_or(current))
+}
+
+/// Sockets and files do not share a limit here.
+#[cfg(not(unix))]
+fn raise_file_limit(_needed: u64) -> Option<u64> {
+    None
+}
+
+/// The descriptors that are asked for besides those of connections: enough for 64 logs with all their files open.
+const SPARE_DESCRIPTORS: usize = 4_096;
