@@ -1,4 +1,27 @@
-//! Limits on what clients may take of the process: file descriptors.
+//! Limits on what clients may take of the process: file descriptors and memory.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Limits a queue or a set of buffers by bytes, since a few of its items can be as large as many others.
+#[derive(Clone, Debug)]
+pub struct ByteBudget {
+    free: Arc<Semaphore>,
+    limit: usize,
+}
+
+impl ByteBudget {
+    /// Returns a budget of `limit` bytes, which must be less than 512 MiB.
+    pub fn new(limit: usize) -> ByteBudget {
+        ByteBudget { free: Arc::new(Semaphore::new(limit)), limit }
+    }
+
+    /// Reserves `bytes` until the permit is dropped. An item above the limit gets a permit only if it is alone.
+    pub fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.free).try_acquire_many_owned(bytes.min(self.limit) as u32).ok()
+    }
+}
 
 /// Raises the limit of open files, often 256 or 1,024. Returns how many of the `wanted` descriptors connections may use.
 ///
@@ -31,3 +54,5 @@ fn raise_file_limit(_needed: u64) -> Option<u64> {
 
 /// The descriptors that are asked for besides those of connections: enough for 64 logs with all their files open.
 const SPARE_DESCRIPTORS: usize = 4_096;
+/// The most bytes that the requests and replies of all clients of one port may hold.
+pub const MAX_CLIENT_MEMORY: usize = 256 << 20;

@@ -7,9 +7,9 @@
 use std::convert::Infallible;
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -23,13 +23,13 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Sleep, sleep, timeout};
 use tower_service::Service;
 
 use super::counters::HostileKind;
 use super::error::HttpError;
-use super::{HttpLimits, HttpServer, ISOLATION_HEADERS, head, identity, request, routes};
+use super::{HttpLimits, HttpServer, ISOLATION_HEADERS, MAX_PEER_BODY, head, identity, request, routes};
 
 /// Serves a client. Once `stopping` is true, no further request is begun.
 ///
@@ -110,7 +110,7 @@ async fn respond(
     let identity = if guarded.is_ok() { server.identity_headers.as_slice() } else { &[] };
     let checked = guarded.and_then(|()| server.identity.map_or(Ok(()), |own| identity::check(own, request.headers())));
     let (uri, mut response) = match checked {
-        Ok(()) => (Some(request.uri().clone()), server.router.clone().call(request).await?),
+        Ok(()) => (Some(request.uri().clone()), call_within_memory(server, framing, request).await?),
         Err(error) => (None, error.into_response()),
     };
     response.headers_mut().extend(identity.iter().cloned());
@@ -127,6 +127,33 @@ async fn respond(
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         // Otherwise hyper would promise an HTTP/1.0 client to keep the connection.
         *response.version_mut() = version;
+    }
+    Ok(response)
+}
+
+/// Runs the handler of a request, if its body fits into the memory that is left. The response to a read must fit too.
+async fn call_within_memory(
+    server: &HttpServer,
+    framing: &BodyFraming,
+    request: Request<Incoming>,
+) -> Result<Response, Infallible> {
+    let (memory, max_body) = if request.uri().path().starts_with("/peer/") && server.identity.is_some() {
+        (&server.peer_memory, MAX_PEER_BODY)
+    } else {
+        (&server.client_memory, server.limits.max_value)
+    };
+    let reserve = |bytes: usize| memory.reserve(if bytes > SMALL_BODY { bytes } else { 0 });
+    let refusal =
+        || HttpError::busy("the bodies of other requests fill the server's memory; try again").into_response();
+    // A chunked body may become as long as the handler allows.
+    let announced = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
+    let Some(_body) = reserve(announced.map_or(max_body, |length| length.min(max_body))) else { return Ok(refusal()) };
+    let is_read = request.method() == Method::GET;
+    let response = server.router.clone().call(request).await?;
+    if is_read {
+        let length = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
+        let Some(permit) = reserve(length) else { return Ok(refusal()) };
+        _ = framing.response_memory.set(permit);
     }
     Ok(response)
 }
@@ -198,6 +225,8 @@ struct BodyFraming {
     is_parsed: AtomicBool,
     /// Another request may follow.
     keeps_alive: AtomicBool,
+    /// Holds the memory of the response until it is sent.
+    response_memory: OnceLock<OwnedSemaphorePermit>,
 }
 
 /// The part of a connection that belongs to one request and its response.
@@ -246,6 +275,9 @@ impl hyper::rt::Write for RequestStream<'_> {
         Poll::Ready(Ok(()))
     }
 }
+
+/// Bodies of up to so many bytes are always allowed: the number of connections limits their sum.
+const SMALL_BODY: usize = 16 << 10;
 
 /// The room for one read, in bytes.
 const READ_BYTES: usize = 16 << 10;

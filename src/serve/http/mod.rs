@@ -25,6 +25,8 @@
 //! limits hold to the byte, and a request that could be read in two ways is rejected. A connection that breaks a rule is closed
 //! after the response.
 //!
+//! Large bodies of requests and responses share [`HttpLimits::memory`]. One that does not fit gets 503, and changes nothing.
+//!
 //! A web page can make a browser send requests here, but it cannot choose `Host`, `Origin` and `Sec-Fetch-Site`. `Host` must
 //! name this machine, and the other two this server; only a link to `/` may come from elsewhere. For browsers that send
 //! neither, every response forbids other origins to embed it.
@@ -60,7 +62,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
 use self::counters::HttpCounters;
-use super::limits::descriptors_for_connections;
+use super::limits::{ByteBudget, MAX_CLIENT_MEMORY, descriptors_for_connections};
 use super::service::{PeerService, Service};
 use crate::types::DEFAULT_MAX_VALUE;
 use crate::wire::MAX_CONTENT_BYTES;
@@ -72,6 +74,8 @@ pub use identity::Identity;
 pub struct HttpLimits {
     /// The largest value, in bytes.
     pub max_value: usize,
+    /// The most bytes in the bodies of all requests and responses. Other nodes have as many again.
+    pub memory: usize,
     /// The most connections at once. More get 503.
     pub connections: usize,
     /// The extra connections that only other nodes may use at a node, so that clients cannot cut the nodes off from each other.
@@ -94,6 +98,7 @@ impl Default for HttpLimits {
     fn default() -> HttpLimits {
         HttpLimits {
             max_value: DEFAULT_MAX_VALUE,
+            memory: MAX_CLIENT_MEMORY,
             connections: 256,
             peer_connections: 64,
             turned_away: 64,
@@ -127,7 +132,7 @@ impl HttpLimits {
 }
 
 /// The HTTP server of a node or of a cluster.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct HttpServer {
     router: Router,
     /// The node's identity; `None` for a whole cluster.
@@ -136,9 +141,25 @@ pub struct HttpServer {
     identity_headers: Vec<(HeaderName, HeaderValue)>,
     limits: HttpLimits,
     counters: Arc<HttpCounters>,
+    client_memory: ByteBudget,
+    /// Apart from that of clients, so that they cannot cut the nodes off from each other.
+    peer_memory: ByteBudget,
 }
 
 impl HttpServer {
+    fn with_router(router: Router, limits: HttpLimits, counters: Arc<HttpCounters>) -> HttpServer {
+        let (client_memory, peer_memory) = (ByteBudget::new(limits.memory), ByteBudget::new(limits.memory));
+        HttpServer {
+            router,
+            identity: None,
+            identity_headers: Vec::new(),
+            limits,
+            counters,
+            client_memory,
+            peer_memory,
+        }
+    }
+
     /// Returns a server for a cluster in this process.
     pub fn new<S: Service>(service: S, limits: HttpLimits) -> HttpServer {
         routes::server(routes::for_clients(), service, limits)

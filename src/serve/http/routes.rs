@@ -42,7 +42,7 @@ pub fn server<S: Service>(routes: Router<Arc<AppState<S>>>, service: S, limits: 
     let counters = Arc::<HttpCounters>::default();
     let state = Arc::new(AppState { service, limits, counters: Arc::clone(&counters) });
     let router = routes.method_not_allowed_fallback(wrong_method).fallback(not_found).with_state(state);
-    HttpServer { router, limits, counters, ..HttpServer::default() }
+    HttpServer::with_router(router, limits, counters)
 }
 
 /// Returns the routes for other nodes.

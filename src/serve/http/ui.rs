@@ -113,7 +113,7 @@ impl UiServer {
             .route("/stop", post(async |ui: State<Arc<UiState>>| ui.stop()))
             .layer(middleware::from_fn_with_state(Arc::clone(&shared), authorize))
             .with_state(Arc::clone(&shared));
-        let server = HttpServer { router, limits: HttpLimits::default().within_system(), ..HttpServer::default() };
+        let server = HttpServer::with_router(router, HttpLimits::default().within_system(), Arc::default());
         runtime.spawn(async move { server.serve(listener, future::pending()).await });
         let ui = Arc::clone(&shared);
         runtime.spawn(async move {

@@ -17,7 +17,7 @@ use super::changes::PendingChanges;
 use super::data_dir::NodeDir;
 use super::handle::NodeHandle;
 use super::operations::{KeyRequest, PendingOperations};
-use super::peers::{BATCH_BYTES, ByteBudget, Peers};
+use super::peers::{BATCH_BYTES, MAX_QUEUED_BYTES, Peers};
 use crate::clock::time::{MonotonicClock, ProcessClock};
 use crate::error::Error;
 use crate::error::outcome::NodeFacts;
@@ -25,6 +25,7 @@ use crate::node::{Node, NodeEvent, NodeOutput, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, RequestId};
 use crate::serve::http::Identity;
+use crate::serve::limits::ByteBudget;
 use crate::sync::Arc;
 use crate::topology::{Stage, Topology};
 use crate::types::{NodeId, Time};
@@ -107,7 +108,7 @@ impl NodeLoop {
             left_at: None,
         };
         event_loop.update_membership();
-        Ok((event_loop, NodeHandle { identity, inputs: sender, budget: ByteBudget::new() }))
+        Ok((event_loop, NodeHandle { identity, inputs: sender, budget: ByteBudget::new(MAX_QUEUED_BYTES) }))
     }
 
     /// Returns the number of the cluster in hexadecimal.

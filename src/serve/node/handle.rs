@@ -8,11 +8,11 @@ use tokio::sync::oneshot;
 use super::changes::{RpcReply, no_leader};
 use super::event_loop::{NodeInput, NodeLoop};
 use super::operations::{KeyOutcome, KeyRequest};
-use super::peers::ByteBudget;
 use super::rpc::{Rpc, RpcError, RpcRequest, sorted};
 use crate::error::Error;
 use crate::node::ClientOp;
 use crate::serve::http::Identity;
+use crate::serve::limits::ByteBudget;
 use crate::serve::service::{
     AdminChange, CallOptions, FoundValue, KeyListing, PeerService, QuorumInfo, Service, StatusView, WriteResult,
 };

@@ -8,32 +8,17 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::peer_connection::{ACCEPTED, PeerConnection};
 use crate::serve::http::Identity;
+use crate::serve::limits::ByteBudget;
 use crate::types::NodeId;
 use crate::wire::{FrameError, PeerAddr};
-
-/// Limits a queue by bytes, since a few of its items can be as large as many others.
-#[derive(Clone)]
-pub struct ByteBudget(Arc<Semaphore>);
-
-impl ByteBudget {
-    pub fn new() -> ByteBudget {
-        ByteBudget(Arc::new(Semaphore::new(MAX_QUEUED_BYTES)))
-    }
-
-    /// Reserves `bytes` until the permit is dropped. An item above the limit gets a permit only in an empty queue.
-    pub fn reserve(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.0).try_acquire_many_owned(bytes.min(MAX_QUEUED_BYTES) as u32).ok()
-    }
-}
 
 /// The other nodes whose addresses are known.
 pub struct Peers {
@@ -64,7 +49,7 @@ impl Peers {
             let connection =
                 PeerConnection::new(&address, Identity { cluster: self.cluster, node: Some(node) }, TIMEOUT);
             let thread = thread::spawn(move || deliver(&waiting, connection, &peer, print));
-            let (budget, has_reported_unsent) = (ByteBudget::new(), Cell::new(false));
+            let (budget, has_reported_unsent) = (ByteBudget::new(MAX_QUEUED_BYTES), Cell::new(false));
             self.links.insert(node, PeerLink { address, queue, budget, has_reported_unsent, thread });
         }
     }
@@ -115,7 +100,7 @@ fn deliver(queue: &Receiver<QueuedFrames>, mut connection: PeerConnection, peer:
 }
 
 /// The limit of the keys, values and frames in one queue.
-const MAX_QUEUED_BYTES: usize = 64 << 20;
+pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 const MAX_QUEUED_BATCHES: usize = 4_096;
 /// The size from which a batch takes no more frames.
 pub const BATCH_BYTES: usize = 1 << 20;
@@ -139,7 +124,7 @@ mod tests {
 
     #[test]
     fn so_many_bytes_wait_and_no_more() {
-        let budget = ByteBudget::new();
+        let budget = ByteBudget::new(MAX_QUEUED_BYTES);
         let first = budget.reserve(MAX_QUEUED_BYTES - 10).unwrap();
         let second = budget.reserve(10).unwrap();
         assert!(budget.reserve(1).is_none());

@@ -45,6 +45,7 @@ impl JobBatch {
     /// Runs all commands, and returns their writes in order.
     pub fn run(&mut self) -> &[QueuedWrite] {
         for Job { kind, .. } in &self.jobs {
+            self.keys.job_bytes = 0;
             let early_reply = self.handle_watches(kind).unwrap_or_else(|error| Some(Resp::Error(error)));
             for call in kind.calls().take_while(|_| early_reply.is_none()) {
                 let Handler::Keys { run, .. } = call.command.handler else { unreachable!("others are not batched") };

@@ -2,7 +2,12 @@
 //!
 //! A client that does not read its replies is not read from once [`MAX_UNSENT`] bytes or [`MAX_PENDING`] requests wait. The
 //! length of a value is unknown until the engine has read it, so the reads in flight are limited by the length of the client's
-//! recent replies: to about [`MAX_UNSENT`] bytes, within [`MIN_READS`] and [`MAX_READS`]. A single reply may have any length.
+//! recent replies: to about [`MAX_UNSENT`] bytes, within [`MIN_READS`] and [`MAX_READS`].
+//!
+//! # Memory
+//! A request, a transaction and a reply each have a limit in bytes. The buffers of all clients and the jobs in the engine
+//! together have [`MAX_CLIENT_MEMORY`]. From half of that on, each client runs one request at a time. Beyond all of it, the
+//! clients that hold the most are disconnected, as by `maxmemory-clients` in Redis.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -12,7 +17,8 @@ use mio::net::TcpStream;
 
 use super::engine::{RedisCall, ReplyTo};
 use super::session::{ReplyMode, RespSession};
-use crate::wire::resp::{Protocol, RequestParser, Resp};
+use crate::serve::limits::MAX_CLIENT_MEMORY;
+use crate::wire::resp::{MAX_REPLY_BYTES, Protocol, RequestParser, Resp};
 
 /// All connections, by slot.
 #[derive(Default)]
@@ -21,6 +27,10 @@ pub struct Connections {
     free: Vec<usize>,
     /// The slots that the event loop has to attend to in this turn, each once.
     pub marked: Vec<usize>,
+    /// The sum of [`Connection::counted`].
+    buffered: usize,
+    /// The memory of the jobs in the engine, in bytes. A job may outlive its connection.
+    running: usize,
 }
 
 impl Connections {
@@ -40,7 +50,10 @@ impl Connections {
     }
 
     pub fn remove(&mut self, slot: usize) -> Option<Connection> {
-        self.slots[slot].take().inspect(|_| self.free.push(slot))
+        let connection = self.slots[slot].take()?;
+        self.free.push(slot);
+        self.buffered -= connection.counted;
+        Some(connection)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (usize, &Connection)> {
@@ -73,6 +86,44 @@ impl Connections {
         self.at(slot).is_dead = true;
         self.mark(slot);
     }
+
+    /// Counts the memory of a job that goes to the engine.
+    pub fn begin_job(&mut self, reply_to: ReplyTo) {
+        self.running += reply_to.bytes;
+        self.at(reply_to.slot).replies.running += reply_to.bytes;
+    }
+
+    /// Frees the memory of a job. Returns its connection, if that still takes replies.
+    pub fn end_job(&mut self, reply_to: ReplyTo) -> Option<&mut Connection> {
+        self.running -= reply_to.bytes;
+        let connection = self.find(reply_to).filter(|connection| !connection.is_dead)?;
+        connection.replies.running -= reply_to.bytes;
+        Some(connection)
+    }
+
+    /// Counts a connection's buffers again, and evicts clients while all hold too much. Returns the number evicted.
+    pub fn enforce_memory(&mut self, slot: usize) -> u64 {
+        self.recount(slot);
+        let mut evicted = 0;
+        while self.buffered + self.running > MAX_CLIENT_MEMORY
+            && let Some((largest, connection)) = self.iter().max_by_key(|(_, connection)| connection.counted)
+            && connection.counted > NEVER_EVICTED
+        {
+            self.at(largest).evict();
+            self.kill(largest);
+            self.recount(largest);
+            evicted += 1;
+        }
+        self.at(slot).replies.is_memory_short = self.buffered + self.running > MAX_CLIENT_MEMORY / 2;
+        evicted
+    }
+
+    fn recount(&mut self, slot: usize) {
+        let connection = self.at(slot);
+        let now = connection.buffered();
+        let before = std::mem::replace(&mut connection.counted, now);
+        self.buffered = self.buffered - before + now;
+    }
 }
 
 /// The connection to one client.
@@ -90,6 +141,8 @@ pub struct Connection {
     pub is_dead: bool,
     /// The connection is in [`Connections::marked`].
     pub is_marked: bool,
+    /// The bytes in its buffers when they were last counted.
+    counted: usize,
 }
 
 /// The state of the receiving side of a connection. Readiness events are edge-triggered, so they have to be remembered.
@@ -110,7 +163,18 @@ impl Connection {
         let (parser, input) = Default::default();
         let replies = ReplyQueue { recent_length: FIRST_LENGTH, ..ReplyQueue::default() };
         let (blocked_on, deferred) = (None, None);
-        Connection { stream, session, parser, replies, input, blocked_on, deferred, is_dead: false, is_marked: false }
+        Connection {
+            stream,
+            session,
+            parser,
+            replies,
+            input,
+            blocked_on,
+            deferred,
+            is_dead: false,
+            is_marked: false,
+            counted: 0,
+        }
     }
 
     /// Reads at most one `buffer` from the socket, unless requests are still waiting. Returns the number of bytes.
@@ -151,10 +215,27 @@ impl Connection {
                 }
             }
         }
-        if self.replies.output.capacity() > MAX_RETAINED {
+        if std::mem::take(&mut self.replies.peak) > MAX_RETAINED {
             self.replies.output = BytesMut::new();
         }
         sent
+    }
+
+    /// Returns about the memory that closing the connection would free, in bytes.
+    fn buffered(&self) -> usize {
+        let deferred = self.deferred.as_ref().map_or(0, |(_, call)| call.size());
+        let replies = self.replies.peak + self.replies.ready + self.replies.pending() * size_of::<ReplySlot>();
+        self.parser.buffered() + self.session.size() + deferred + replies
+    }
+
+    /// Frees all buffers at once, since other clients may fill theirs before the turn ends.
+    fn evict(&mut self) {
+        if self.replies.unsent() == 0 {
+            // The connection ends even if the client does not take this.
+            _ = self.stream.write(EVICTED);
+        }
+        (self.parser, self.replies, self.deferred) = Default::default();
+        self.session = RespSession { id: self.session.id, ..RespSession::default() };
     }
 
     /// Reserves the place for the reply to a new request, and returns the request's number.
@@ -178,6 +259,8 @@ impl Connection {
     pub fn reply(&mut self, request: u64, reply: Resp) {
         self.blocked_on.take_if(|blocking| *blocking == request);
         if let Some(slot) = self.replies.pending.get_mut(request.saturating_sub(self.replies.first) as usize) {
+            let reply = if reply.size() > MAX_REPLY_BYTES { Resp::Error(REPLY_TOO_LARGE.to_owned()) } else { reply };
+            self.replies.ready += reply.size();
             slot.reply = Some(reply);
             self.replies.encode_ready();
         }
@@ -210,6 +293,14 @@ impl Connection {
 pub struct ReplyQueue {
     /// The encoded replies.
     output: BytesMut,
+    /// The greatest length of `output` since it was empty. Sending a part of it frees nothing.
+    peak: usize,
+    /// The size of the replies in `pending`, in bytes.
+    ready: usize,
+    /// The memory of the client's jobs in the engine, in bytes.
+    running: usize,
+    /// All clients together hold much, so this one runs one request at a time.
+    is_memory_short: bool,
     /// The requests whose replies are not encoded yet.
     pending: VecDeque<ReplySlot>,
     /// The number of the first pending request.
@@ -257,7 +348,9 @@ impl ReplyQueue {
 
     fn has_room(&self) -> bool {
         let max_reads = (MAX_UNSENT / self.recent_length.max(1)).clamp(MIN_READS, MAX_READS);
-        self.unsent() < MAX_UNSENT && self.pending() < MAX_PENDING && self.reads < max_reads
+        let max_pending = if self.is_memory_short { 1 } else { MAX_PENDING };
+        let has_bytes = self.unsent() + self.ready < MAX_UNSENT && self.running < MAX_RUNNING;
+        has_bytes && self.pending() < max_pending && self.reads < max_reads
     }
 
     /// Encodes the replies that are next in order. It stops when the output is full, so values are copied only when needed.
@@ -269,6 +362,8 @@ impl ReplyQueue {
             if *is_wanted {
                 reply.encode(*protocol, &mut self.output);
             }
+            self.ready -= reply.size();
+            self.peak = self.peak.max(self.output.len());
             if *is_read {
                 self.reads -= 1;
                 self.recent_length = (self.output.len() - before).max(self.recent_length - self.recent_length / 4);
@@ -281,13 +376,20 @@ impl ReplyQueue {
 
 /// The most bytes of unsent replies. Beyond them nothing is encoded for the client or read from it.
 const MAX_UNSENT: usize = 4 << 20;
+/// The most bytes of a client's requests in the engine. Beyond them nothing is read from it.
+const MAX_RUNNING: usize = 4 << 20;
+/// A client that holds no more bytes than this is never evicted, so an operator can always ask what is going on.
+const NEVER_EVICTED: usize = 16 << 10;
 /// The most requests of one client that wait for their replies.
 const MAX_PENDING: usize = 10_000;
 /// The number of reads that a client may always have in flight.
 const MIN_READS: usize = 4;
-/// The most reads that a client has in flight. If each returns 1 MiB, they take 256 MiB.
-const MAX_READS: usize = 256;
+/// The most reads that a client has in flight. If each returns 1 MiB, they take half of the memory for clients.
+const MAX_READS: usize = 128;
 /// The length that is assumed for a client's first reply to a read, in bytes.
 const FIRST_LENGTH: usize = 1 << 20;
-/// The most capacity that an empty output buffer keeps, in bytes.
-const MAX_RETAINED: usize = 256 << 10;
+/// An output buffer that has held more bytes than this is freed when it is empty.
+const MAX_RETAINED: usize = 64 << 10;
+const EVICTED: &[u8] =
+    b"-OOM clients hold more than 256 MiB and this one held the most, so it is disconnected; send less at once\r\n";
+const REPLY_TOO_LARGE: &str = "ERR the command has run, but its reply has more than 64 MiB; ask for less at once";

@@ -49,7 +49,7 @@ impl RespLoop {
             return;
         }
         connection.session.last_active = self.server.now;
-        let reply_to = ReplyTo { slot, client: connection.session.id, request: connection.begin_request() };
+        let reply_to = ReplyTo { slot, client: connection.session.id, request: connection.begin_request(), bytes: 0 };
         match commands::look_up(&args, connection.session.last_command) {
             Ok(command) => self.dispatch(reply_to, RedisCall::new(command, args)),
             Err(error) => {
@@ -113,7 +113,7 @@ impl RespLoop {
         if call.reads() {
             connection.replies.expect_value();
         }
-        self.jobs.push(Job { reply_to, kind: JobKind::One(call) });
+        self.begin_job(reply_to, JobKind::One(call));
         self.note_half_closed(reply_to.slot);
     }
 
@@ -140,6 +140,12 @@ impl RespLoop {
             // A later `EXEC` needs the watches.
             self.connections.at(slot).blocked_on = Some(request);
         }
+        self.begin_job(reply_to, kind);
+    }
+
+    fn begin_job(&mut self, reply_to: ReplyTo, kind: JobKind) {
+        let reply_to = ReplyTo { bytes: kind.size(), ..reply_to };
+        self.connections.begin_job(reply_to);
         self.jobs.push(Job { reply_to, kind });
     }
 }

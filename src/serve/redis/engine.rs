@@ -47,6 +47,8 @@ pub struct ReplyTo {
     pub client: u64,
     /// The number of the request on its connection, from 0.
     pub request: u64,
+    /// The memory that the request holds until it is answered, in bytes.
+    pub bytes: usize,
 }
 
 /// A request that the engine has to run.
@@ -85,6 +87,12 @@ impl JobKind {
         let old = if let JobKind::Transaction { watched, .. } = self { &watched[..] } else { &[] };
         let new = if let JobKind::Watch { keys, .. } = self { &keys[..] } else { &[] };
         old.iter().map(|watch| &watch.key).chain(new).cloned()
+    }
+
+    /// Returns about the memory that the job holds, in bytes.
+    pub fn size(&self) -> usize {
+        let keys = self.watched_keys().map(|key| key.bytes().len() + ARG_OVERHEAD);
+        self.calls().map(RedisCall::size).chain(keys).sum()
     }
 
     /// Returns true if one of the commands works on the whole store.
@@ -131,10 +139,20 @@ impl RedisCall {
         self.command.key_indexes(self.args.len()).filter_map(|index| Key::new(&self.args[index]).ok())
     }
 
+    /// Returns about the memory that the call holds, in bytes.
+    pub fn size(&self) -> usize {
+        args_size(&self.args)
+    }
+
     /// Returns true if the command needs the values of its keys.
     pub fn reads(&self) -> bool {
         matches!(self.command.handler, Handler::Keys { reads, .. } if reads(&self.args))
     }
+}
+
+/// Returns about the memory that these arguments hold, in bytes.
+pub fn args_size(args: &[Bytes]) -> usize {
+    args.iter().map(|arg| arg.len() + ARG_OVERHEAD).sum()
 }
 
 /// An HTTP request for the engine, with the channel for its result. The receiver may be gone by then.
@@ -193,3 +211,5 @@ pub fn count_keys(first: ListedKeys, stored: &KeyCounts, copies: u8, nodes: usiz
 
 /// The most keys that `INFO` counts one by one. That takes no longer than other commands.
 pub const MAX_COUNTED: usize = 1_000;
+/// The approximate memory of an argument besides its content, in bytes.
+const ARG_OVERHEAD: usize = 64;

@@ -136,6 +136,8 @@ pub struct RespCounters {
     pub connections: u64,
     /// Connections rejected because of `--max-clients`.
     pub rejected: u64,
+    /// Clients that were disconnected because all together held too much memory.
+    pub evicted: u64,
     pub commands: u64,
     /// Requests answered with an error.
     pub errors: u64,
@@ -219,7 +221,7 @@ impl RespLoop {
         let Connection { input, blocked_on, session, .. } = self.connections.at(slot);
         if let Some(request) = blocked_on.filter(|_| input.is_closed) {
             let deadline = self.server.now.plus(HALF_CLOSED_GRACE);
-            self.half_closed.push_back((deadline, ReplyTo { slot, client: session.id, request }));
+            self.half_closed.push_back((deadline, ReplyTo { slot, client: session.id, request, bytes: 0 }));
         }
     }
 
@@ -237,20 +239,23 @@ impl RespLoop {
         self.server.counters.turns += u64::from(count > 0);
         let (mut requests, mut served) = (0, 0);
         while requests < ENOUGH_REQUESTS && served < count {
-            requests += self.dispatch_requests(self.connections.marked[served]);
+            let slot = self.connections.marked[served];
+            requests += self.dispatch_requests(slot);
+            self.server.counters.evicted += self.connections.enforce_memory(slot);
             served += 1;
         }
-        // `CLIENT KILL` may have marked more.
+        // `CLIENT KILL` and evictions may have marked more.
         self.connections.marked[..count].rotate_left(served);
     }
 
     fn run_engine(&mut self) {
         self.engine.work(take(&mut self.jobs), take(&mut self.http_calls), &mut |reply_to, reply| {
-            let Some(connection) = self.connections.find(reply_to) else { return };
+            let Some(connection) = self.connections.end_job(reply_to) else { return };
             self.server.counters.errors += u64::from(matches!(reply, Resp::Error(_)));
             connection.session.on_reply(reply_to.request, &reply);
             connection.reply(reply_to.request, reply);
             self.connections.mark(reply_to.slot);
+            self.server.counters.evicted += self.connections.enforce_memory(reply_to.slot);
         });
     }
 
@@ -262,6 +267,8 @@ impl RespLoop {
             let connection = self.connections.at(slot);
             self.server.counters.sent_bytes += connection.send() as u64;
             self.server.counters.held_back += u64::from(connection.replies.has_filled_up());
+            self.server.counters.evicted += self.connections.enforce_memory(slot);
+            let connection = self.connections.at(slot);
             if connection.is_finished() {
                 self.close(slot);
                 return false;
@@ -269,6 +276,8 @@ impl RespLoop {
             connection.is_marked = has_dispatched || connection.has_work();
             connection.is_marked
         });
+        // Evictions may have marked more.
+        marked.append(&mut self.connections.marked);
         self.connections.marked = marked;
     }
 

@@ -36,7 +36,7 @@ impl LoopHandle {
 
     /// Executes one statement of the prompt.
     async fn execute(&self, line: &str) -> Result<Json, Error> {
-        let Some(statement) = prompt::statements(line.as_bytes()).into_iter().next() else { return Ok(Json::Null) };
+        let Some(statement) = prompt::statements(line.as_bytes()).next() else { return Ok(Json::Null) };
         let statement = statement.map_err(relayed)?;
         let name = statement.spec.name;
         let response = self.call(|reply| HttpCall::Execute { statement, reply }, unknown_outcome).await?;

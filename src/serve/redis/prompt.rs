@@ -4,14 +4,15 @@
 
 use crate::command::render::text::{self, TextStyle};
 use crate::command::{CommandError, ParsedCommand, Response, parse, split};
-use crate::wire::resp::Resp;
+use crate::wire::resp::{MAX_REPLY_BYTES, Resp};
 
-/// Parses the statements of a line. A line that cannot be split into words yields only that error.
-pub fn statements(line: &[u8]) -> Vec<Result<ParsedCommand, CommandError>> {
-    match split::statements(line) {
-        Ok(statements) => statements.map(|statement| reject_file_access(parse(statement?)?)).collect(),
-        Err(error) => vec![Err(error.into())],
-    }
+/// Parses the statements of a line, each when it is taken. A line that cannot be split into words yields only that error.
+pub fn statements(line: &[u8]) -> impl Iterator<Item = Result<ParsedCommand, CommandError>> {
+    let (statements, error) = match split::statements(line) {
+        Ok(statements) => (Some(statements), None),
+        Err(error) => (None, Some(Err(error.into()))),
+    };
+    statements.into_iter().flatten().map(|statement| reject_file_access(parse(statement?)?)).chain(error)
 }
 
 fn reject_file_access(parsed: ParsedCommand) -> Result<ParsedCommand, CommandError> {
@@ -25,15 +26,27 @@ fn reject_file_access(parsed: ParsedCommand) -> Result<ParsedCommand, CommandErr
     Err(CommandError::OpensFile { command: parsed.spec.name, instead })
 }
 
-/// Renders the results of a line as text. An error becomes an error reply only if it is the only result.
-pub fn reply(results: &[Result<Response, CommandError>]) -> Resp {
-    if let [Err(error)] = results {
-        return Resp::Error(text::error_line(error, None));
+/// The results of a line as text. An error becomes an error reply only if it is the only result.
+#[derive(Default)]
+pub struct LineOutput {
+    text: Vec<u8>,
+    results: usize,
+    is_last_error: bool,
+}
+
+impl LineOutput {
+    /// Renders the result of the next statement, unless the text is too long for a reply already.
+    pub fn push(&mut self, result: &Result<Response, CommandError>) {
+        (self.results, self.is_last_error) = (self.results + 1, result.is_err());
+        match result {
+            _ if self.text.len() > MAX_REPLY_BYTES => {}
+            Ok(response) => self.text.extend(text::render(response, TextStyle::default())),
+            Err(error) => self.text.extend((text::error_line(error, None) + "\n").into_bytes()),
+        }
     }
-    let rendered = results.iter().flat_map(|result| match result {
-        Ok(response) => text::render(response, TextStyle::default()),
-        Err(error) => (text::error_line(error, None) + "\n").into_bytes(),
-    });
-    let bytes: Vec<u8> = rendered.collect();
-    Resp::Text(String::from_utf8_lossy(bytes.strip_suffix(b"\n").unwrap_or(&bytes)).into_owned())
+
+    pub fn into_reply(self) -> Resp {
+        let text = String::from_utf8_lossy(self.text.strip_suffix(b"\n").unwrap_or(&self.text)).into_owned();
+        if self.results == 1 && self.is_last_error { Resp::Error(text) } else { Resp::Text(text) }
+    }
 }

@@ -29,6 +29,8 @@ pub struct RespSession {
     /// The transaction that `MULTI` has opened.
     pub transaction: Option<Transaction>,
     pub watched: Rc<RefCell<Vec<KeyWatch>>>,
+    /// The approximate memory of `watched` in bytes, unless that is empty.
+    pub watched_bytes: usize,
     /// No further request is read, and the connection closes after the last reply.
     pub is_closing: bool,
 }
@@ -56,6 +58,13 @@ pub struct Transaction {
 }
 
 impl RespSession {
+    /// Returns about the memory that the client's commands have left here, in bytes.
+    pub fn size(&self) -> usize {
+        let queued = self.transaction.as_ref().filter(|open| !open.steps.is_empty()).map_or(0, |open| open.bytes);
+        let watched = if self.watched.borrow().is_empty() { 0 } else { self.watched_bytes };
+        self.name.len() + queued + watched
+    }
+
     /// Moves on to the next command.
     pub fn begin_command(&mut self) {
         self.reply_mode = match self.reply_mode {
@@ -95,10 +104,10 @@ impl RespSession {
 impl Transaction {
     /// Queues a command, and returns the reply to it.
     pub fn queue(&mut self, call: RedisCall) -> Resp {
-        self.bytes += call.args.iter().map(|arg| arg.len() + ARG_OVERHEAD).sum::<usize>();
+        self.bytes += call.size();
         if self.bytes > MAX_REQUEST_BYTES {
             self.has_failed = true;
-            self.steps.clear();
+            self.steps = Vec::new();
             return Resp::Error("ERR the transaction is too large".to_owned());
         }
         // Without a copy, the arguments would keep the whole receive buffer alive.
@@ -107,6 +116,3 @@ impl Transaction {
         Resp::Simple("QUEUED")
     }
 }
-
-/// The approximate memory of a queued argument besides its content, in bytes.
-const ARG_OVERHEAD: usize = 64;

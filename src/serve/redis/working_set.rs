@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use crate::error::Error;
 use crate::types::{ByToken, Entry, Key, LimitError, Time, Value, Version};
+use crate::wire::resp::MAX_REQUEST_BYTES;
 
 /// The entries that a batch has fetched, and the writes that its commands have made. Errors are texts of error replies.
 #[derive(Debug, Default)]
@@ -22,6 +23,8 @@ pub struct WorkingSet {
     pub writes: Vec<QueuedWrite>,
     /// The index in the batch of the command that runs.
     pub running: usize,
+    /// The bytes of the values that the running job has put.
+    pub job_bytes: usize,
 }
 
 /// A value that is neither deleted nor expired.
@@ -85,9 +88,14 @@ impl WorkingSet {
         self.entries.get(key).map_or(Ok(None), |entry| entry.as_ref().map(Option::as_ref).map_err(String::clone))
     }
 
-    /// Writes a value, or deletes the key if `expires` has passed. Fails if the value is too long.
+    /// Writes a value, or deletes the key if `expires` has passed. Fails if the value is too long, or the job has put too much.
     pub fn put(&mut self, key: Key, value: Value, expires: Option<Time>) -> Result<(), String> {
         self.check_length(value.len())?;
+        // Each APPEND of a byte makes a whole new value, so a small transaction could fill any memory.
+        if self.job_bytes + value.len() > MAX_REQUEST_BYTES {
+            return Err("ERR the transaction writes more than 64 MiB; split it".to_owned());
+        }
+        self.job_bytes += value.len();
         if expires.is_some_and(|at| at <= self.now) {
             self.delete(key)
         } else {

@@ -16,5 +16,5 @@ mod request;
 mod tests;
 
 pub use inline::quoted;
-pub use reply::{DIGITS, Protocol, Resp, decimal};
+pub use reply::{DIGITS, MAX_REPLY_BYTES, Protocol, Resp, decimal};
 pub use request::{MAX_LINE_BYTES, MAX_REQUEST_BYTES, MAX_WORDS, RequestParser, RespError};

@@ -4,6 +4,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::types::Value;
 
+/// The maximum [size](Resp::size) of a reply in bytes.
+pub const MAX_REPLY_BYTES: usize = 64 << 20;
+
 /// The protocol version that a client speaks. It decides how a [`Resp`] is encoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Protocol {
@@ -43,6 +46,20 @@ impl Resp {
     /// Creates a bulk string.
     pub fn bulk(bytes: impl Into<Bytes>) -> Resp {
         Resp::Bulk(bytes.into())
+    }
+
+    /// Returns about the length of the encoded reply, in bytes. Values are shared until then, so a small reply can be long.
+    pub fn size(&self) -> usize {
+        let content = match self {
+            Resp::Simple(text) => text.len(),
+            Resp::Error(text) | Resp::Text(text) => text.len(),
+            Resp::Bulk(bytes) => bytes.len(),
+            Resp::Value(value) => value.len(),
+            Resp::Integer(_) | Resp::Nil | Resp::NilArray => 0,
+            Resp::Array(items) => items.iter().map(Resp::size).fold(0, usize::saturating_add),
+            Resp::Map(pairs) => pairs.iter().map(|(name, value)| name.size() + value.size()).sum(),
+        };
+        content.saturating_add(FRAMING_BYTES)
     }
 
     /// Appends the reply's bytes to `into`.
@@ -100,6 +117,9 @@ pub fn decimal(number: i64, into: &mut [u8; DIGITS]) -> &[u8] {
     }
     &into[start..]
 }
+
+/// About the bytes around the content of a reply: its type, its length and line ends.
+const FRAMING_BYTES: usize = 12;
 
 /// The most bytes of a number: a sign and 19 digits.
 pub const DIGITS: usize = 20;

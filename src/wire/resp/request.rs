@@ -63,6 +63,12 @@ impl RequestParser {
         &mut self.received
     }
 
+    /// Returns the memory that incomplete and unparsed requests hold, in bytes.
+    pub fn buffered(&self) -> usize {
+        let parsed = if self.missing > 0 { self.bytes - self.next_length.unwrap_or(0) } else { 0 };
+        self.received.len() + parsed + self.words.len() * size_of::<Bytes>()
+    }
+
     /// Returns the words of the next request, at least one, or `None` if it is not complete yet.
     ///
     /// # Errors
@@ -87,6 +93,10 @@ impl RequestParser {
             let Some(word) = self.bulk_string()? else { return Ok(None) };
             self.words.push(word);
             self.missing -= 1;
+        }
+        if self.bytes > MAX_LINE_BYTES {
+            // Otherwise the connection would keep the memory of its largest request.
+            self.received = BytesMut::from(&self.received[..]);
         }
         Ok(Some(std::mem::take(&mut self.words)))
     }

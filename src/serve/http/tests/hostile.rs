@@ -366,6 +366,31 @@ fn a_client_that_does_not_read_is_cut_off() {
     assert_eq!(server.ask("GET", "/kv/large", "").body.len(), 64 << 20, "one who reads gets all");
 }
 
+#[test]
+fn bodies_share_a_limit_in_bytes() {
+    let forever = Duration::from_secs(3_600);
+    let server = Server::start(HttpLimits { memory: 150_000, body: forever, answer: forever, ..HttpLimits::default() });
+    let value = vec![1; 100_000];
+    server.fake.hold("medium", value.clone());
+    let refused_while = |first: Vec<u8>| {
+        let mut holder = server.connect();
+        holder.send(first);
+        // The server speaks once it has reserved the memory.
+        assert!(holder.hears(forever));
+        for (method, body) in [("PUT", &value[..]), ("GET", &[])] {
+            let reply = server.ask(method, "/kv/medium", body);
+            assert_eq!((reply.status, reply.code().as_deref()), (503, Some("KV-E203")), "{method}");
+        }
+        assert_eq!(server.ask("PUT", "/kv/small", "v").status, 200);
+        assert_ne!(server.ask("POST", "/peer/join", &value).status, 503, "nodes have memory of their own");
+        drop(holder);
+        assert!((0..100_000).any(|_| server.ask("GET", "/kv/medium", "").status == 200), "the memory is free again");
+    };
+    refused_while(put("Content-Length: 100000\r\nExpect: 100-continue\r\n", ""));
+    server.fake.hold("large", vec![1; 64 << 20]);
+    refused_while(request("GET /kv/large", "", ""));
+}
+
 /// A second request that is hidden in the first one's body is never one of its own.
 #[test]
 fn nothing_is_smuggled() {

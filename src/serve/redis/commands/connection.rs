@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::server::REDIS_VERSION;
 use super::{OK, RespResult, SYNTAX, integer, is, map, parse_keys, shown, wrong_arity};
 use crate::serve::redis::connection::Connection;
-use crate::serve::redis::engine::JobKind;
+use crate::serve::redis::engine::{JobKind, args_size};
 use crate::serve::redis::event_loop::{RespLoop, ServerInfo};
 use crate::serve::redis::session::{ReplyMode, RespSession, Transaction};
 use crate::serve::redis::working_set::WorkingSet;
@@ -131,6 +131,10 @@ pub fn watch(args: &[Bytes], session: &mut RespSession) -> Result<JobKind, Strin
     if session.watched.borrow().len() + args.len() > MAX_WORDS {
         return Err("ERR too many keys are watched".to_owned());
     }
+    if session.watched.borrow().is_empty() {
+        session.watched_bytes = 0;
+    }
+    session.watched_bytes += args_size(args);
     Ok(JobKind::Watch { keys: parse_keys(&args[1..])?, into: session.watched.clone() })
 }
 

@@ -39,6 +39,7 @@ fn sections(server: &ServerInfo) -> [(&'static str, Vec<String>); 9] {
         line("total_net_input_bytes", &counters.received_bytes),
         line("total_net_output_bytes", &counters.sent_bytes),
         line("rejected_connections", &counters.rejected),
+        line("evicted_clients", &counters.evicted),
         line("total_error_replies", &counters.errors),
         line("malformed_requests", &counters.malformed),
         line("http_requests_closed", &counters.http),

@@ -221,7 +221,11 @@ impl RedisEngine for FastEngine {
 }
 
 fn run_line(mut backend: StoreBackend, line: &[u8]) -> Resp {
-    prompt::reply(&prompt::statements(line).into_iter().map(|statement| backend.run(statement?)).collect::<Vec<_>>())
+    let mut output = prompt::LineOutput::default();
+    for statement in prompt::statements(line) {
+        output.push(&statement.and_then(|statement| backend.run(statement)));
+    }
+    output.into_reply()
 }
 
 /// The most threads that read. More would find work only with unusually many nodes.

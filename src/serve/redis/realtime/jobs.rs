@@ -79,12 +79,12 @@ async fn run_call(context: &TaskContext, mut call: RedisCall, in_transaction: bo
             clear(context).await.unwrap_or_else(|error| Resp::Error(error.to_string()))
         }
         Some(StoreCall::Prompt(line)) => {
-            let mut results = Vec::new();
+            let mut output = prompt::LineOutput::default();
             for statement in prompt::statements(&line) {
                 let Some(result) = run_statement(context, statement, in_transaction).await else { break };
-                results.push(result);
+                output.push(&result);
             }
-            prompt::reply(&results)
+            output.into_reply()
         }
         Some(StoreCall::Invalid(error)) => Resp::Error(error),
     }

@@ -2,6 +2,7 @@
 
 mod databases;
 mod hostile;
+mod memory;
 mod outages;
 mod watch;
 

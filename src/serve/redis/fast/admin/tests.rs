@@ -18,7 +18,7 @@ fn store() -> KeyValueStore {
 /// What a line of the prompt comes to, as text; an error as its text.
 fn say(store: &KeyValueStore, line: &str) -> String {
     let perform = |parsed| StoreBackend::new(store.clone(), WatchedKeys::default()).run(parsed);
-    let said = prompt::statements(line.as_bytes()).into_iter().map(|statement| match statement.and_then(perform) {
+    let said = prompt::statements(line.as_bytes()).map(|statement| match statement.and_then(perform) {
         Ok(answer) => String::from_utf8(text::render(&answer, TextStyle::default())).unwrap(),
         Err(error) => error.to_string(),
     });

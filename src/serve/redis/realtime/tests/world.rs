@@ -77,7 +77,7 @@ impl World {
     pub(super) fn ask(&mut self, client: u64, work: JobKind) -> u64 {
         let request = self.next_request;
         self.next_request += 1;
-        self.jobs.push(Job { reply_to: ReplyTo { slot: 0, client, request }, kind: work });
+        self.jobs.push(Job { reply_to: ReplyTo { client, request, ..ReplyTo::default() }, kind: work });
         request
     }
 
