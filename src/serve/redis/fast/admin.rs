@@ -11,6 +11,8 @@ mod ring;
 #[cfg(test)]
 mod tests;
 
+use std::sync::{Arc, Mutex};
+
 use crate::clock::time::MonotonicClock;
 use crate::cluster::{
     AdminCommand, ChangeUnderWay, NodeReport, OpReport, OperationCounts, Placement, ReadReport, RequestOptions,
@@ -27,16 +29,19 @@ use crate::storage::StorageError;
 use crate::types::{Key, Levels, NodeId, Time};
 
 /// The embedded store as a [`Backend`] for commands.
+#[derive(Clone)]
 pub struct StoreBackend {
     store: KeyValueStore,
     watched_keys: WatchedKeys,
+    /// Held by the admin command that runs. Its report compares the ring before and after, so no other may come between.
+    admin: Arc<Mutex<()>>,
     /// Runs from the start of the present request.
     clock: MonotonicClock,
 }
 
 impl StoreBackend {
     pub fn new(store: KeyValueStore, watched_keys: WatchedKeys) -> StoreBackend {
-        StoreBackend { store, watched_keys, clock: MonotonicClock::start() }
+        StoreBackend { store, watched_keys, admin: Arc::default(), clock: MonotonicClock::start() }
     }
 
     /// Executes a statement.
@@ -101,6 +106,8 @@ impl StoreBackend {
     }
 
     fn admin(&self, command: AdminCommand) -> Result<Response, Error> {
+        let busy = |_| Error::ChangeInProgress { percent: self.store.ring_change().unwrap_or(0) };
+        let _alone = self.admin.try_lock().map_err(busy)?;
         match command {
             AdminCommand::AddNode { label, weight, via } => self.add(label, weight, via.as_deref()),
             AdminCommand::RemoveNodes { labels, .. } => self.remove(&labels),

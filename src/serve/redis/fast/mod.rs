@@ -37,6 +37,8 @@ pub struct FastEngine {
     store: KeyValueStore,
     batch: JobBatch,
     watched_keys: WatchedKeys,
+    /// Each line gets a clone.
+    backend: StoreBackend,
     readers: ReaderPool,
     /// The number of `KVSIM` lines that run on threads.
     running_lines: usize,
@@ -53,8 +55,8 @@ impl FastEngine {
         let watched_keys = WatchedKeys::default();
         let batch = JobBatch::new(max_value, watched_keys.clone());
         let readers = ReaderPool::new(thread::available_parallelism().map_or(1, NonZero::get).min(MAX_READERS));
-        let wake = Arc::new(wake);
-        FastEngine { store, batch, watched_keys, readers, running_lines: 0, line_replies: channel(), wake }
+        let (backend, wake) = (StoreBackend::new(store.clone(), watched_keys.clone()), Arc::new(wake));
+        FastEngine { store, batch, watched_keys, backend, readers, running_lines: 0, line_replies: channel(), wake }
     }
 
     fn run_batch(&mut self, jobs: Vec<Job>, reply: &mut dyn FnMut(ReplyTo, Resp)) {
@@ -105,14 +107,14 @@ impl FastEngine {
             Some(StoreCall::FlushAll | StoreCall::FlushDatabase) => {
                 self.store.try_clear_data().map_or_else(|error| Resp::Error(error.to_string()), |()| OK)
             }
-            Some(StoreCall::Prompt(line)) => run_line(self.backend(), &line),
+            Some(StoreCall::Prompt(line)) => run_line(self.backend.clone(), &line),
             Some(StoreCall::Invalid(error)) => Resp::Error(error),
         }
     }
 
     /// Starts a thread for a `KVSIM` line. Returns false if there are too many.
     fn spawn_line(&mut self, reply_to: ReplyTo, line: Bytes) -> bool {
-        let (backend, replies, wake) = (self.backend(), self.line_replies.0.clone(), Arc::clone(&self.wake));
+        let (backend, replies, wake) = (self.backend.clone(), self.line_replies.0.clone(), Arc::clone(&self.wake));
         let run = move || {
             // This fails only if the server has ended.
             _ = replies.send((reply_to, run_line(backend, &line)));
@@ -122,10 +124,6 @@ impl FastEngine {
         let is_started = self.running_lines < MAX_LINES && thread.spawn(run).is_ok();
         self.running_lines += usize::from(is_started);
         is_started
-    }
-
-    fn backend(&self) -> StoreBackend {
-        StoreBackend::new(self.store.clone(), self.watched_keys.clone())
     }
 
     /// Answers HTTP calls. Their reads and writes are batched like those of commands.
@@ -143,10 +141,10 @@ impl FastEngine {
                     write_replies.push(reply);
                 }
                 HttpCall::List { after, limit, reply } => _ = reply.send(self.store.list(after.as_ref(), limit)),
-                HttpCall::Snapshot { reply } => _ = reply.send(self.backend().state_events()),
+                HttpCall::Snapshot { reply } => _ = reply.send(self.backend.state_events()),
                 HttpCall::Execute { statement, reply } => {
                     // If there is no thread for it, `reply` is dropped, as when the server ends.
-                    let mut backend = self.backend();
+                    let mut backend = self.backend.clone();
                     _ = thread::Builder::new().spawn(move || _ = reply.send(backend.run(statement)));
                 }
             }

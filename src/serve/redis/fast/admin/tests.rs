@@ -119,6 +119,16 @@ fn ring_changes_are_accounted_for() {
 }
 
 #[test]
+fn admin_commands_do_not_overlap() {
+    let first = StoreBackend::new(store(), WatchedKeys::default());
+    let add = || first.clone().run(prompt::statements(b"addnode node6").next().unwrap().unwrap());
+    let running = first.admin.lock().unwrap();
+    assert_eq!(add().unwrap_err().code(), Some("KV-E301"));
+    drop(running);
+    assert!(add().is_ok());
+}
+
+#[test]
 fn what_is_for_terminals_is_refused() {
     for line in ["timing on", "timing off", "history"] {
         let refusal = format!("KV-E147 {} is not for a cluster without delays; ", line.split(' ').next().unwrap());
