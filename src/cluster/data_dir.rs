@@ -100,7 +100,9 @@ impl ClusterDir {
 
     /// Gives a node's machine a new boot id, durably, because the node may restart in another session.
     pub(super) fn count_power_loss(&mut self, label: &str) -> Result<(), StorageError> {
-        *self.power_losses.entry(label.to_owned()).or_default() += 1;
+        let count = self.power_losses.entry(label.to_owned()).or_default();
+        // The count was read from a file, so it may be any number.
+        *count = count.wrapping_add(1);
         let lines = self.power_losses.iter().map(|(label, count)| format!("{label} {count}\n"));
         self.directory.write_note(Note::Boots, &lines.collect::<String>())
     }

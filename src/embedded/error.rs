@@ -172,6 +172,10 @@ fn storage_text(error: &StorageError) -> Option<String> {
             "'{}' is not a file of a store; move it elsewhere, or choose another directory",
             file.escape_debug()
         ),
+        StorageError::NotPlain { file } => format!(
+            "'{}' is a link or a special file, and may lead out of the directory; replace it with a copy of its content, or choose another directory",
+            file.escape_debug()
+        ),
         StorageError::NoFormat { directory } => format!(
             "{directory} holds servers but no FORMAT file; restore FORMAT from a backup, or choose another directory"
         ),

@@ -29,21 +29,23 @@
 //! whose logs are all gone is not mistaken for an empty cluster. After a crash it may say `none` although there are
 //! nodes; the next start corrects that with [`Directory::set_has_nodes`]. Format 1 had no such line.
 //!
-//! The lock is the operating system's advisory lock, so it ends with the process. On Windows a locked file cannot be
-//! read, so E110 cannot name the process there.
+//! # Directories of strangers
+//! Opening a directory changes no file outside it. [`RealDisk`] follows no symbolic link and takes no name that leads
+//! out. A directory with a link or a special file among its own files is refused before anything in it is changed.
 
+mod locking;
 pub mod rewrite;
 
-use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind, Write};
+use std::fs;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::disk::{Disk, RealDisk};
+use self::locking::DirLock;
+use super::disk::{Disk, RealDisk, if_found};
 use super::log::files::LogFiles;
 use super::{StorageError, lock};
-use crate::sync::process::OwnerProcess;
 use crate::sync::{Arc, Mutex};
 use crate::types::{NodeId, check_label, named_enum};
 
@@ -88,7 +90,7 @@ pub struct LockedDir {
     /// The directory's files.
     pub disk: Arc<dyn Disk>,
     path: PathBuf,
-    lock: Option<Arc<LockFile>>,
+    lock: Option<Arc<DirLock>>,
 }
 
 impl LockedDir {
@@ -106,7 +108,8 @@ impl LockedDir {
             // Checked before locking too, so that not even a LOCK file is left in a foreign directory.
             DirListing::read(&*disk, path)?;
         }
-        let lock = Some(Arc::new(LockFile::acquire(&disk, path)?));
+        let lock = Some(Arc::new(DirLock::acquire(&disk, path)?));
+        check_files(&disk, path)?;
         rewrite::recover(&*disk).map_err(|error| StorageError::creating(&shown(path), &error))?;
         Ok(LockedDir { disk, path: path.to_owned(), lock })
     }
@@ -125,7 +128,7 @@ pub struct Directory {
     /// FORMAT's `nodes` line; `None` if it has none, or after a failed update.
     has_nodes: Mutex<Option<bool>>,
     /// `None` on a disk that no other process can reach.
-    lock: Option<Arc<LockFile>>,
+    lock: Option<Arc<DirLock>>,
 }
 
 impl Directory {
@@ -259,43 +262,6 @@ pub fn node_uid(cluster_uid: u64, label: &str, node: NodeId) -> u64 {
     xxh3_64_with_seed(&[label.as_bytes(), &node.0.to_le_bytes()].concat(), cluster_uid)
 }
 
-/// The LOCK file, locked.
-#[derive(Debug)]
-struct LockFile {
-    file: File,
-    owner: OwnerProcess,
-}
-
-impl LockFile {
-    /// Takes the lock and writes this process's id into the file, for the error message of the next process.
-    fn acquire(disk: &RealDisk, path: &Path) -> Result<LockFile, StorageError> {
-        let failed = |error| StorageError::creating(&shown(&path.join(LOCK)), &error);
-        let file = disk.open_or_create(LOCK).map_err(failed)?;
-        let mut lock = match file.try_lock() {
-            Ok(()) => LockFile { file, owner: OwnerProcess::current() },
-            Err(TryLockError::WouldBlock) => {
-                let pid = io::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
-                return Err(StorageError::InUse { directory: shown(path), pid });
-            }
-            Err(TryLockError::Error(error)) => return Err(failed(error)),
-        };
-        let pid = format!("{}\n", std::process::id());
-        lock.file.set_len(0).and_then(|()| lock.file.write_all(pid.as_bytes())).map_err(failed)?;
-        Ok(lock)
-    }
-}
-
-impl Drop for LockFile {
-    /// Unlocks explicitly, because a child process shares the open file, and the lock, until it calls `exec`. A forked
-    /// child must not unlock for its parent.
-    fn drop(&mut self) {
-        if self.owner.is_current() {
-            // If this fails, closing the file releases the lock.
-            let _ = self.file.unlock();
-        }
-    }
-}
-
 impl Manifest {
     /// Returns the text of FORMAT. It ends with a checksum against bit rot and editing. Without `has_nodes` it is format 1.
     fn to_text(self, has_nodes: Option<bool>) -> String {
@@ -358,6 +324,31 @@ impl DirListing {
         }
         Err(foreign(&listing.labels[0]))
     }
+}
+
+/// Fails with E103 if the directory holds a link or a special file, or if `_UNDO/` holds what no rewrite put there.
+///
+/// Hard links are looked for only here: a backup that links to the files of a running node must not stop it.
+fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {
+    let unreadable = |name: &str, error| StorageError::reading(&shown(&path.join(name)), 0, &error);
+    let mut names = disk.list("").map_err(|error| listing_error(path, &error))?;
+    let dirs = names.iter().filter_map(|name| name.strip_suffix('/'));
+    let dirs: Vec<_> = dirs.filter(|dir| *dir == rewrite::OLD || check_label(dir).is_ok()).map(str::to_owned).collect();
+    for dir in dirs {
+        for name in disk.list(&dir).map_err(|error| unreadable(&dir, error))? {
+            if dir == rewrite::OLD && rewrite::original_name(&name).is_none() {
+                return Err(StorageError::Foreign { file: shown(&path.join(dir).join(name)) });
+            }
+            names.push(format!("{dir}/{name}"));
+        }
+    }
+    for name in names.iter().filter(|name| !name.ends_with('/')) {
+        // A name that is not UTF-8 is not found again. It is refused later, as a foreign file.
+        if if_found(disk.is_plain(name)).map_err(|error| unreadable(name, error))? == Some(false) {
+            return Err(StorageError::NotPlain { file: shown(&path.join(name)) });
+        }
+    }
+    Ok(())
 }
 
 /// Returns `true` for the name of a [`Note`] or of its temporary file.

@@ -34,6 +34,11 @@ pub enum StorageError {
         "KV-E103 '{}' is not a file of a kvsim log; move it elsewhere, or choose another --data-dir", .file.escape_debug()
     )]
     Foreign { file: String },
+    /// A link, a FIFO or a device is in the data directory. Writing to it could change a file elsewhere. Nothing was changed.
+    #[error(
+        "KV-E103 '{}' is a link or a special file, and may lead out of the data directory; replace it with a copy of its content, or choose another --data-dir", .file.escape_debug()
+    )]
+    NotPlain { file: String },
     /// Logs were found without the FORMAT file that says which cluster they belong to. Nothing was changed.
     #[error(
         "KV-E103 {directory} holds node directories but no FORMAT file; restore FORMAT from a backup, or choose another --data-dir"
@@ -100,7 +105,7 @@ impl StorageError {
         match self {
             Self::Damaged { .. } | Self::DamagedFormat { .. } => "KV-E101",
             Self::MissingSegment { .. } | Self::AllLogsGone { .. } | Self::SegmentReplaced { .. } => "KV-E102",
-            Self::Foreign { .. } | Self::NoFormat { .. } => "KV-E103",
+            Self::Foreign { .. } | Self::NotPlain { .. } | Self::NoFormat { .. } => "KV-E103",
             Self::Newer { .. } => "KV-E104",
             Self::OtherNode { .. } => "KV-E105",
             Self::OtherClock { .. } => "KV-E106",

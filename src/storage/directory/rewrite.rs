@@ -15,14 +15,14 @@
 use std::io;
 
 use super::{FORMAT, LOCK, TEMPORARY, is_note};
-use crate::storage::disk::Disk;
+use crate::storage::disk::{Disk, if_found};
 use crate::storage::log::files::FileName;
 use crate::types::check_label;
 
 /// Lists the files that hold the cluster: FORMAT, notes and logs.
 pub fn files(disk: &dyn Disk) -> io::Result<Vec<String>> {
     let mut files = disk.list("")?;
-    files.retain(|name| name.trim_end_matches(TEMPORARY) == FORMAT || is_note(name));
+    files.retain(|name| is_cluster_file(name));
     for node in node_dirs(disk)? {
         let logs = disk.list(&node)?.into_iter().filter(|name| FileName::parse(name).is_some());
         files.extend(logs.map(|name| format!("{node}/{name}")));
@@ -60,6 +60,10 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir("")?;
     let is_done = disk.contains(DONE)?;
     if disk.contains(BEGUN)? {
+        if !has_old_format(disk)? {
+            // The present files may be the only ones.
+            return Err(io::Error::other(format!("{BEGUN} is there, but the old files in {OLD} are not")));
+        }
         files(disk)?.iter().try_for_each(|name| disk.remove(name))?;
         sync_dirs(disk)?;
         disk.remove(BEGUN)?;
@@ -69,7 +73,7 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
         // The moves into `_UNDO/` must be durable before the moves back.
         disk.sync_dir(OLD)?;
         for old in disk.list(OLD)? {
-            let name = old.replace(SEPARATOR, "/");
+            let name = original_name(&old).ok_or(io::ErrorKind::InvalidFilename)?;
             create_parent(disk, &name)?;
             disk.rename(&format!("{OLD}/{old}"), &name)?;
         }
@@ -86,8 +90,31 @@ pub fn create_parent(disk: &dyn Disk, name: &str) -> io::Result<()> {
 }
 
 pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
-    // Without a LOCK the directory is somebody else's, whatever its folders are called.
-    Ok(disk.contains(LOCK)? && (disk.contains(&format!("{OLD}/"))? || disk.contains(DONE)?))
+    if !disk.contains(&format!("{OLD}/"))? && !disk.contains(DONE)? {
+        return Ok(false);
+    }
+    // Without one of these the directory is somebody else's, whatever its folders are called. LOCK alone would not do:
+    // it may have been deleted after the crash.
+    Ok(disk.contains(LOCK)? || disk.contains(FORMAT)? || has_old_format(disk)?)
+}
+
+/// Returns the name that the file `old` in `_UNDO/` had before, or `None` if [`begin`] cannot have moved it there.
+pub(super) fn original_name(old: &str) -> Option<String> {
+    match old.split_once(SEPARATOR) {
+        Some((node, file)) => {
+            (check_label(node).is_ok() && FileName::parse(file).is_some()).then(|| format!("{node}/{file}"))
+        }
+        None => is_cluster_file(old).then(|| old.to_owned()),
+    }
+}
+
+fn has_old_format(disk: &dyn Disk) -> io::Result<bool> {
+    Ok(if_found(disk.list(OLD))?.is_some_and(|names| names.iter().any(|name| name == FORMAT)))
+}
+
+/// Returns `true` for FORMAT, a note, or the temporary file of either.
+fn is_cluster_file(name: &str) -> bool {
+    name.trim_end_matches(TEMPORARY) == FORMAT || is_note(name)
 }
 
 fn node_dirs(disk: &dyn Disk) -> io::Result<Vec<String>> {

@@ -396,3 +396,88 @@ fn the_files_of_a_rewrite_are_foreign_without_its_marker() {
     disk.plant(rewrite::BEGUN, b"");
     assert!(DirListing::read(&disk, Path::new("")).is_ok());
 }
+
+#[test]
+fn undo_restores_only_names_of_its_own() {
+    for name in ["..+victim", "..+00000000000000000001.wal", "+victim", "node1+..+..+victim", "victim"] {
+        let outside = tempfile::tempdir().unwrap();
+        let path = outside.path().join("data");
+        drop(founded(&path));
+        fs::create_dir(path.join("_UNDO")).unwrap();
+        fs::write(path.join("_UNDO").join(name), "theirs").unwrap();
+        fs::write(outside.path().join("victim"), "mine").unwrap();
+        assert_eq!(Directory::open(&path, &FRESH).unwrap_err().code(), "KV-E103", "{name}");
+        assert_eq!(fs::read_to_string(outside.path().join("victim")).unwrap(), "mine");
+        assert_eq!(names(outside.path()).len(), 2, "{name}");
+    }
+}
+
+#[test]
+fn undo_is_rolled_back_without_the_lock_file() {
+    let root = tempfile::tempdir().unwrap();
+    rewrite::begin(&*founded(root.path()).disk).unwrap();
+    fs::remove_file(root.path().join(rewrite::BEGUN)).unwrap();
+    fs::remove_file(root.path().join(LOCK)).unwrap();
+    assert!(!Directory::open(root.path(), &FRESH).unwrap().0.is_new);
+}
+
+#[test]
+fn undo_without_old_files_removes_nothing() {
+    let root = tempfile::tempdir().unwrap();
+    drop(founded(root.path()));
+    fs::create_dir(root.path().join(rewrite::OLD)).unwrap();
+    fs::write(root.path().join(rewrite::BEGUN), "").unwrap();
+    assert!(Directory::open(root.path(), &FRESH).is_err());
+    assert!(root.path().join(FORMAT).exists());
+}
+
+/// Puts something at the second path that is no plain file. A link leads to the first path.
+#[cfg(unix)]
+const TRAPS: [fn(&Path, &Path); 4] = [
+    |victim, name| std::os::unix::fs::symlink(victim, name).unwrap(),
+    |victim, name| std::os::unix::fs::symlink(victim.with_extension("new"), name).unwrap(),
+    |victim, name| fs::hard_link(victim, name).unwrap(),
+    |_, name| assert!(std::process::Command::new("mkfifo").arg(name).status().unwrap().success()),
+];
+
+#[cfg(unix)]
+#[test]
+fn links_and_fifos_are_never_opened() {
+    let log = "node1/00000000000000000001.wal";
+    for name in [LOCK, FORMAT, FORMAT_TMP, "PEERS", "_BOOTS.tmp", log, "node1/FORGETFUL", "_UNDO/PEERS"] {
+        for trap in TRAPS {
+            let outside = tempfile::tempdir().unwrap();
+            let (path, victim) = (outside.path().join("data"), outside.path().join("victim"));
+            drop(founded(&path));
+            fs::write(&victim, "mine").unwrap();
+            fs::create_dir_all(path.join(name).parent().unwrap()).unwrap();
+            let _ = fs::remove_file(path.join(name));
+            trap(&victim, &path.join(name));
+            match Directory::open(&path, &FRESH) {
+                Ok(_) => assert_eq!(name, LOCK, "only LOCK is replaced"),
+                Err(error) => {
+                    assert!(name != LOCK && matches!(error, StorageError::NotPlain { .. }), "{name}: {error}")
+                }
+            }
+            assert_eq!(fs::read_to_string(&victim).unwrap(), "mine", "{name}");
+            assert_eq!(names(outside.path()).len(), 2, "{name}");
+        }
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn lock_outlasts_its_file() {
+    let outside = tempfile::tempdir().unwrap();
+    let (path, victim) = (outside.path().join("data"), outside.path().join("victim"));
+    fs::write(&victim, "mine").unwrap();
+    let directory = founded(&path);
+    let others: [fn(&Path, &Path); 2] = [|_, name| fs::write(name, "1").unwrap(), |_, _| ()];
+    for replace in TRAPS.into_iter().chain(others) {
+        fs::remove_file(path.join(LOCK)).unwrap();
+        replace(&victim, &path.join(LOCK));
+        assert_eq!(Directory::open(&path, &FRESH).unwrap_err().code(), "KV-E110");
+    }
+    drop(directory);
+    Directory::open(&path, &FRESH).unwrap();
+}

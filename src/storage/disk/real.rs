@@ -1,5 +1,7 @@
 //! Files of the operating system.
 //!
+//! A directory may come from a stranger. So no name leads out of it, and no symbolic link in it is followed.
+//!
 //! Appends are positioned writes at an offset that the handle tracks, because Windows cannot truncate a file that was
 //! opened in append mode. So only one handle of a file may append.
 
@@ -66,4 +68,14 @@ impl DiskFile for RealFile {
         *end = size;
         Ok(())
     }
+}
+
+/// Fails for a name that could lead out of the directory.
+fn check_name(name: &str) -> io::Result<()> {
+    // On Windows a backslash separates parts too, and a colon names a drive.
+    let is_rooted = cfg!(windows) && name.contains(['\\', ':']);
+    if is_rooted || name.split('/').any(|part| matches!(part, "" | "." | "..")) {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the name leads out of the data directory"));
+    }
+    Ok(())
 }

@@ -355,3 +355,31 @@ fn a_torn_power_loss_leaves_some_of_the_rest() {
     let all = [(4, true), (5, false), (5, true), (6, false), (6, true), (7, false), (7, true)];
     assert!(outcomes.into_iter().eq(all), "cut short, torn, and garbage");
 }
+
+#[cfg(unix)]
+#[test]
+fn real_disk_never_leaves_its_directory() {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+    let outside = tempfile::tempdir().unwrap();
+    let (root, victim) = (outside.path().join("data"), outside.path().join("victim"));
+    fs::create_dir(&root).unwrap();
+    fs::write(&victim, "mine").unwrap();
+    symlink("..", root.join("up")).unwrap();
+    symlink("../victim", root.join("link")).unwrap();
+    let disk = RealDisk::new(&root).unwrap();
+    disk.create("own").unwrap();
+    assert!(disk.open("link").is_err());
+    for name in ["../victim", "up/victim", victim.to_str().unwrap()] {
+        assert!(disk.open(name).is_err(), "{name}");
+        assert!(disk.create(&format!("{name}.new")).is_err(), "{name}");
+        assert!(disk.create_dir(&format!("{name}.new")).is_err(), "{name}");
+        assert!(disk.rename("own", name).is_err() && disk.rename(name, "own").is_err(), "{name}");
+        assert!(disk.remove(name).is_err(), "{name}");
+    }
+    for dir in ["..", "up", "up/data"] {
+        assert!(disk.list(dir).is_err() && disk.remove_dir_all(dir).is_err(), "{dir}");
+    }
+    assert_eq!(fs::read_to_string(&victim).unwrap(), "mine");
+    assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 2);
+}

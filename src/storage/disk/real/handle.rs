@@ -2,14 +2,14 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, mkdirat, openat, renameat, statat, unlinkat};
 use rustix::io::{Errno, retry_on_intr};
 use rustix::path::Arg;
 
-use super::RealFile;
+use super::{RealFile, check_name};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::sync::Arc;
 
@@ -27,19 +27,46 @@ impl RealDisk {
         Ok(RealDisk { root: retry_on_intr(|| openat(CWD, root.as_ref(), flags, Mode::empty()))? })
     }
 
-    /// Opens a file for reading and writing, and creates it if it is missing.
-    pub(in crate::storage) fn open_or_create(&self, name: &str) -> io::Result<File> {
+    /// Opens the lock file for reading and writing, and creates it if it is missing.
+    pub(in crate::storage) fn open_lock_file(&self, name: &str) -> io::Result<File> {
         self.file(name, OFlags::RDWR | OFlags::CREATE)
     }
 
+    /// Opens the directory itself, so that it can be locked.
+    pub(in crate::storage) fn open_root(&self) -> io::Result<Option<File>> {
+        self.directory("").map(Some)
+    }
+
+    /// Returns `true` if `name` is a regular file that has no other name.
+    pub(in crate::storage) fn is_plain(&self, name: &str) -> io::Result<bool> {
+        let found = self.in_parent(name, |parent, name| Ok(statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?))?;
+        Ok(FileType::from_raw_mode(found.st_mode) == FileType::RegularFile && found.st_nlink <= 1)
+    }
+
     fn file(&self, name: &str, flags: OFlags) -> io::Result<File> {
-        let (flags, mode) = (flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o666));
-        Ok(retry_on_intr(|| openat(&self.root, name, flags, mode))?.into())
+        // Opening a FIFO or a device could block, or take over a terminal. Regular files ignore both flags.
+        let flags = flags | OFlags::NONBLOCK | OFlags::NOCTTY;
+        let file = self.in_parent(name, |parent, name| open_entry(parent, name, flags))?;
+        if file.metadata()?.is_file() { Ok(file) } else { Err(io::Error::other("it is not a regular file")) }
     }
 
     /// Opens a directory, `""` for the root.
     fn directory(&self, dir: &str) -> io::Result<File> {
-        self.file(if dir.is_empty() { "." } else { dir }, OFlags::DIRECTORY | OFlags::NOFOLLOW)
+        if dir.is_empty() {
+            return open_entry(&self.root, ".", OFlags::DIRECTORY);
+        }
+        self.in_parent(dir, |parent, name| open_entry(parent, name, OFlags::DIRECTORY))
+    }
+
+    /// Calls `work` with the directory that `name` lies in, and the last part of `name`.
+    ///
+    /// The parts are opened one by one, because `O_NOFOLLOW` guards only the last part of a path.
+    fn in_parent<T>(&self, name: &str, work: impl FnOnce(BorrowedFd<'_>, &str) -> io::Result<T>) -> io::Result<T> {
+        check_name(name)?;
+        match name.rsplit_once('/') {
+            Some((dir, last)) => work(self.directory(dir)?.as_fd(), last),
+            None => work(self.root.as_fd(), name),
+        }
     }
 }
 
@@ -70,21 +97,22 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        match mkdirat(&self.root, dir, Mode::from_raw_mode(0o777)) {
-            Err(Errno::EXIST) if is_dir(&self.root, dir)? => Ok(()),
+        self.in_parent(dir, |parent, name| match mkdirat(parent, name, Mode::from_raw_mode(0o777)) {
+            Err(Errno::EXIST) if is_dir(parent, name)? => Ok(()),
             outcome => Ok(outcome?),
-        }
+        })
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        Ok(renameat(&self.root, from, &self.root, to)?)
+        self.in_parent(from, |old, from| self.in_parent(to, |new, to| Ok(renameat(old, from, new, to)?)))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        Ok(unlinkat(&self.root, name, AtFlags::empty())?)
+        self.in_parent(name, |parent, name| Ok(unlinkat(parent, name, AtFlags::empty())?))
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
+        check_name(dir)?;
         let Some(names) = if_found(self.list(dir))? else { return Ok(()) };
         for name in names {
             match name.strip_suffix('/') {
@@ -92,12 +120,18 @@ impl Disk for RealDisk {
                 None => self.remove(&format!("{dir}/{name}"))?,
             }
         }
-        Ok(unlinkat(&self.root, dir, AtFlags::REMOVEDIR)?)
+        self.in_parent(dir, |parent, name| Ok(unlinkat(parent, name, AtFlags::REMOVEDIR)?))
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         self.directory(dir)?.sync_all()
     }
+}
+
+/// Opens the entry `name` of `directory`. Fails if it is a symbolic link.
+fn open_entry(directory: impl AsFd, name: &str, flags: OFlags) -> io::Result<File> {
+    let (flags, mode) = (flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::from_raw_mode(0o666));
+    Ok(retry_on_intr(|| openat(&directory, name, flags, mode))?.into())
 }
 
 /// Returns `true` if `name` in `directory` is a directory, and not a link to one.

@@ -2,10 +2,10 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::windows::fs::FileExt as _;
+use std::os::windows::fs::{FileExt as _, OpenOptionsExt};
 use std::path::{self, Path, PathBuf};
 
-use super::RealFile;
+use super::{RealFile, check_name};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::sync::Arc;
 
@@ -22,28 +22,53 @@ impl PathDisk {
         Ok(PathDisk { root: path::absolute(root)? })
     }
 
-    fn path(&self, name: &str) -> PathBuf {
-        name.split('/').filter(|part| !part.is_empty()).fold(self.root.clone(), |path, part| path.join(part))
+    /// Returns the path of `name`. Fails if a part of it is a symbolic link or a junction.
+    fn path(&self, name: &str) -> io::Result<PathBuf> {
+        check_name(name)?;
+        let mut path = self.root.clone();
+        for part in name.split('/') {
+            path.push(part);
+            if path.is_symlink() {
+                return Err(io::Error::other("it is a link"));
+            }
+        }
+        Ok(path)
     }
 
-    /// Opens a file for reading and writing, and creates it if it is missing.
-    pub(in crate::storage) fn open_or_create(&self, name: &str) -> io::Result<File> {
-        OpenOptions::new().read(true).write(true).create(true).truncate(false).open(self.path(name))
+    /// Opens the lock file for reading and writing, and creates it if it is missing. While it is open, nobody can
+    /// delete or rename it.
+    pub(in crate::storage) fn open_lock_file(&self, name: &str) -> io::Result<File> {
+        /// `FILE_SHARE_READ | FILE_SHARE_WRITE`, without `FILE_SHARE_DELETE`.
+        const SHARING: u32 = 0x1 | 0x2;
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).truncate(false).share_mode(SHARING).open(self.path(name)?)
+    }
+
+    /// Returns `None`: Windows cannot lock a directory.
+    pub(in crate::storage) fn open_root(&self) -> io::Result<Option<File>> {
+        Ok(None)
+    }
+
+    /// Returns `true` if `name` is a regular file. The standard library cannot count its hard links on Windows.
+    pub(in crate::storage) fn is_plain(&self, name: &str) -> io::Result<bool> {
+        check_name(name)?;
+        Ok(self.root.join(name).symlink_metadata()?.is_file())
     }
 }
 
 impl Disk for PathDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        RealFile::shared(OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name))?)
+        RealFile::shared(OpenOptions::new().read(true).write(true).create_new(true).open(self.path(name)?)?)
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        RealFile::shared(OpenOptions::new().read(true).write(true).open(self.path(name))?)
+        RealFile::shared(OpenOptions::new().read(true).write(true).open(self.path(name)?)?)
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(self.path(dir))? {
+        let path = if dir.is_empty() { self.root.clone() } else { self.path(dir)? };
+        for entry in fs::read_dir(path)? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             names.push(if entry.file_type()?.is_dir() { name + "/" } else { name });
@@ -53,22 +78,22 @@ impl Disk for PathDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        match fs::create_dir(self.path(dir)) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && self.path(dir).is_dir() => Ok(()),
+        match fs::create_dir(self.path(dir)?) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && self.path(dir)?.is_dir() => Ok(()),
             outcome => outcome,
         }
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.path(from), self.path(to))
+        fs::rename(self.path(from)?, self.path(to)?)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        fs::remove_file(self.path(name))
+        fs::remove_file(self.path(name)?)
     }
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
-        if_found(fs::remove_dir_all(self.path(dir))).map(drop)
+        if_found(fs::remove_dir_all(self.path(dir)?)).map(drop)
     }
 
     /// Does nothing: the standard library cannot flush a directory on Windows.

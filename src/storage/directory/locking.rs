@@ -1,0 +1,74 @@
+//! The lock that keeps a second process out of a data directory.
+//!
+//! It is the operating system's advisory lock, so it ends with the process. It must hold even if somebody deletes LOCK,
+//! as people do with lock files that look stale. So on Unix the directory itself is locked too, and Windows refuses to
+//! delete the file. The lock on the file is the one that other machines see on a network file system.
+//!
+//! On Windows a locked file cannot be read, so E110 cannot name the process there.
+
+use std::fs::{File, TryLockError};
+use std::io::Write;
+use std::path::Path;
+
+use super::{LOCK, read_text, shown};
+use crate::storage::StorageError;
+use crate::storage::disk::{Disk, RealDisk, if_found};
+use crate::sync::process::OwnerProcess;
+
+/// The lock of a data directory. It is held as long as this lives.
+#[derive(Debug)]
+pub(super) struct DirLock {
+    locked: Vec<File>,
+    owner: OwnerProcess,
+}
+
+impl DirLock {
+    /// Takes the lock and writes this process's id into LOCK, for the error message of the next process.
+    pub(super) fn acquire(disk: &RealDisk, path: &Path) -> Result<DirLock, StorageError> {
+        let failed = |error| StorageError::creating(&shown(&path.join(LOCK)), &error);
+        let in_use = || {
+            let pid = read_text(disk, LOCK, MAX_PID_BYTES).ok().and_then(|text| text.trim().parse().ok());
+            StorageError::InUse { directory: shown(path), pid }
+        };
+        let mut lock = DirLock { locked: Vec::new(), owner: OwnerProcess::current() };
+        if let Some(root) = disk.open_root().map_err(failed)? {
+            match root.try_lock() {
+                Ok(()) => lock.locked.push(root),
+                Err(TryLockError::WouldBlock) => return Err(in_use()),
+                // Some network file systems lock only files.
+                Err(TryLockError::Error(_)) => {}
+            }
+        }
+        // Through a link, the id would overwrite another file. LOCK holds nothing of value, so it is replaced.
+        if if_found(disk.is_plain(LOCK)).map_err(failed)? == Some(false) {
+            disk.remove(LOCK).map_err(failed)?;
+        }
+        let mut file = disk.open_lock_file(LOCK).map_err(failed)?;
+        match file.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Err(in_use()),
+            Err(TryLockError::Error(error)) => return Err(failed(error)),
+        }
+        let pid = format!("{}\n", std::process::id());
+        let written = file.set_len(0).and_then(|()| file.write_all(pid.as_bytes()));
+        lock.locked.push(file);
+        written.map_err(failed)?;
+        Ok(lock)
+    }
+}
+
+impl Drop for DirLock {
+    /// Unlocks explicitly, because a child process shares the open files, and their locks, until it calls `exec`. A
+    /// forked child must not unlock for its parent.
+    fn drop(&mut self) {
+        if self.owner.is_current() {
+            for file in self.locked.iter().rev() {
+                // If this fails, closing the file releases the lock.
+                let _ = file.unlock();
+            }
+        }
+    }
+}
+
+/// The read limit for LOCK.
+const MAX_PID_BYTES: u64 = 32;
