@@ -345,3 +345,60 @@ fn going_back_without_room_loses_nothing() {
     assert_eq!(text(&output.stderr).matches("KV-E142").count(), 2, "{output:?}");
     assert_eq!(text(&run("count").expect("the program").stdout), "241 keys\n");
 }
+
+#[test]
+fn node_of_another_cluster_is_refused() {
+    let (mine, other) = (temporary(), temporary());
+    on_directory(mine.path(), "put a 1", &[]);
+    // The same seed, and a newer ring that would clear the keys and remove node3.
+    on_directory(other.path(), "removenode node3; clear --data --yes", &[]);
+    fs::rename(mine.path().join("d/node2"), mine.path().join("node2")).expect("a move");
+    fs::rename(other.path().join("d/node2"), mine.path().join("d/node2")).expect("a move");
+    for flags in [&[][..], &["--recover", "prefix"]] {
+        let (code, _, said) = on_directory(mine.path(), "count", flags);
+        assert!(code == Some(1) && said.starts_with("KV-E105 node2/"), "{said}");
+    }
+    fs::remove_dir_all(mine.path().join("d/node2")).expect("a directory");
+    fs::rename(mine.path().join("node2"), mine.path().join("d/node2")).expect("a move");
+    assert_eq!(on_directory(mine.path(), "get a -q --consistency three", &[]).1, "1\n");
+}
+
+#[test]
+fn random_id_changes_no_answer() {
+    let commands =
+        "put a 1; kill node2 --power-loss; restart node2; addnode x; status; status --as x; put b 2; back; clock";
+    let (code, out, said) = on_directory(temporary().path(), commands, &[]);
+    assert_eq!(code, Some(0), "{said}");
+    assert_eq!(out, text(&crate::cli::run(commands, &[]).stdout));
+}
+
+#[test]
+fn recovery_moves_a_leftover_aside() {
+    let folder = temporary();
+    on_directory(folder.path(), "put a 1", &[]);
+    let log = log_of(folder.path(), "node3");
+    let bytes = fs::read(&log).expect("a log");
+    on_directory(folder.path(), "removenode node3", &[]);
+    fs::create_dir(folder.path().join("d/node3")).expect("removenode deletes the directory");
+    fs::write(&log, &bytes).expect("a backup");
+    let (code, _, said) = on_directory(folder.path(), "put b 2; back; check", &[]);
+    assert_eq!(code, Some(0), "{said}");
+    assert!(said.contains("note: the directory node3 belongs to no member, and was moved to d"), "{said}");
+    assert_eq!(fs::read(log_of(folder.path(), "_ASIDE.node3.1")).expect("the log"), bytes);
+    assert!(!folder.path().join("d/_ASIDE.node3.2").exists(), "back makes no second copy");
+    let (code, _, said) = on_directory(folder.path(), "addnode node3; check", &[]);
+    assert!(code == Some(0) && !said.contains("note:"), "{said}");
+}
+
+#[test]
+fn files_of_the_system_are_ignored() {
+    let folder = temporary();
+    fs::create_dir_all(folder.path().join("d/lost+found")).expect("the root of a volume");
+    assert_eq!(on_directory(folder.path(), "put a 1", &[]).0, Some(0));
+    for name in [".DS_Store", "._FORMAT", "desktop.ini", "node1/.DS_Store", "node3/Thumbs.db"] {
+        fs::write(folder.path().join("d").join(name), "x").expect("a file");
+    }
+    let (code, out, said) = on_directory(folder.path(), "get a -q; put b 2; back; removenode node3; check", &[]);
+    assert!(code == Some(0) && out.starts_with("1\n"), "{out}{said}");
+    assert!(folder.path().join("d/node1/.DS_Store").exists() && !folder.path().join("d/node3").exists());
+}

@@ -255,3 +255,22 @@ fn all_that_is_left_of_the_only_server_is_never_removed() {
         assert_eq!(fs::read(&aside).unwrap(), bytes);
     }
 }
+
+#[test]
+fn opening_moves_a_leftover_aside() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, log) = (directory.path(), "00000000000000000001.wal");
+    let open = || KeyValueStore::builder().directory(path).build().unwrap();
+    let store = open();
+    store.add_server("a").unwrap();
+    store.add_server("b").unwrap();
+    let backup = std::fs::read(path.join("b").join(log)).unwrap();
+    store.remove_server("b").unwrap();
+    drop(store);
+    std::fs::create_dir(path.join("b")).unwrap();
+    std::fs::write(path.join("b").join(log), &backup).unwrap();
+    let store = open();
+    assert_eq!(store.servers(), ["a"]);
+    assert!(store.recovery_notes().iter().any(|note| note.contains("_ASIDE.b.1")), "{:?}", store.recovery_notes());
+    assert!(std::fs::read(path.join("_ASIDE.b.1").join(log)).unwrap().starts_with(&backup));
+}

@@ -5,7 +5,7 @@
 //!
 //! Recovery reads only the logs. Each holds the last topology that its node adopted, and the newest of these wins.
 //! Every node is brought to that topology, and a change that it names is resumed. A node directory that it does not
-//! name is left over from a removal or a failed join, and is deleted.
+//! name is left over from a removal or a failed join, and is moved aside.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,6 +53,12 @@ struct ClusterScan {
 }
 
 impl ClusterConfig {
+    /// Returns the host id that `status` shows. It leaves out the random id of a real directory, because the same seed
+    /// must print the same bytes.
+    pub(super) fn host_id(&self, label: &str) -> u64 {
+        node_uid(uid_of_seed(self.seed), label, NodeId(0))
+    }
+
     pub(super) fn store_options(&self) -> StoreOptions {
         let log =
             LogOptions { sync: self.sync, segment_bytes: self.segment_bytes, recover_prefix: self.recover_prefix };
@@ -63,13 +69,15 @@ impl ClusterConfig {
 impl ClusterDir {
     /// Opens `backing`, and returns the names of its node directories. Its `copies` and `vnodes` override `config`.
     pub(super) fn open(config: &mut ClusterConfig, backing: Backing) -> Result<(ClusterDir, Vec<String>), Error> {
-        // The id depends on the seed alone, so that two runs with one seed write the same bytes.
-        let cluster_uid = RngStreams::new(config.seed).number("cluster");
+        let cluster_uid = match backing {
+            Backing::Directory { new_uid, .. } => new_uid,
+            Backing::Memory | Backing::Disk(_) => uid_of_seed(config.seed),
+        };
         let fresh = Manifest { clock: ClockKind::Virtual, copies: config.copies, vnodes: config.vnodes, cluster_uid };
         let (directory, labels) = match backing {
             Backing::Memory => Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh)?,
             Backing::Disk(disk) => Directory::on_disk(disk, &fresh)?,
-            Backing::Directory { locked, copies, vnodes } => {
+            Backing::Directory { locked, copies, vnodes, .. } => {
                 let (directory, labels) = Directory::open_locked(locked, &fresh)?;
                 directory.check_flags(copies, vnodes)?;
                 (directory, labels)
@@ -113,10 +121,10 @@ impl ClusterDir {
         node_uid(self.directory.format.cluster_uid, label, NodeId(0))
     }
 
-    /// Deletes a node's directory. Its files must be closed.
+    /// Deletes a node's directory, or moves it aside during recovery. Its files must be closed.
     pub(super) fn remove(&mut self, label: &str) -> Result<(), StorageError> {
         self.disks.remove(label);
-        Log::remove(&*self.disk(), label)
+        self.directory.remove_node(label)
     }
 
     /// Returns the number of bytes of a node's file that would survive a power loss.
@@ -334,6 +342,11 @@ impl Cluster {
     pub(super) fn replace_log_if_missing(&self, label: &str) -> Result<Option<String>, Error> {
         if Log::exists(&*self.dir.disk(), label)? { Ok(None) } else { self.replace_log(label).map(Some) }
     }
+}
+
+/// Returns the id of a cluster that has no real directory.
+fn uid_of_seed(seed: u64) -> u64 {
+    RngStreams::new(seed).number("cluster")
 }
 
 fn missing_log(label: &str) -> StorageError {

@@ -49,7 +49,7 @@ impl Cluster {
     /// Returns each member as `nodetool status` shows it, sorted by label.
     pub fn status(&self) -> Vec<StatusReport> {
         let ring = self.ring();
-        self.nodes().into_iter().map(|node| StatusReport::of(self.dir.uid(&node.id), node, &ring)).collect()
+        self.nodes().into_iter().map(|node| StatusReport::of(self.config.host_id(&node.id), node, &ring)).collect()
     }
 }
 

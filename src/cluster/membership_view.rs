@@ -138,7 +138,7 @@ impl Cluster {
             load_bytes: self.store(observer).filter(|_| member.id == observer).map(|store| store.stats().log_bytes),
             tokens: member.vnodes,
             owns: shares.get(&member.id).copied().unwrap_or_default(),
-            host_id: self.dir.uid(&member.label),
+            host_id: self.config.host_id(&member.label),
             is_recovering: agent.membership().self_report(member.id).condition.recovering,
             faults: Vec::new(),
         });

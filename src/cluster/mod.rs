@@ -175,6 +175,9 @@ pub enum Backing {
         copies: Option<u8>,
         /// `--vnodes`, if the user gave it. It must match the directory (E140).
         vnodes: Option<u16>,
+        /// The id that the cluster gets if the directory is new. It must be random, so that the logs of another
+        /// cluster with the same seed are refused (E105). No event and no answer depends on it.
+        new_uid: u64,
     },
 }
 
@@ -306,6 +309,7 @@ impl Cluster {
             refusals: 0,
         };
         if report.is_new { cluster.create() } else { cluster.recover(&labels, &mut report) }?;
+        report.notes.extend(cluster.dir.directory.finish_recovery());
         Ok((cluster, report))
     }
 

@@ -180,7 +180,9 @@ fn storage_text(error: &StorageError) -> Option<String> {
             "{directory} holds servers but no FORMAT file; restore FORMAT from a backup, or choose another directory"
         ),
         StorageError::OtherNode { file, .. } => {
-            format!("{file} is of another server's log; put it back where it was")
+            format!(
+                "{file} is the log of another server or of another store; move it out of the directory, and put back the file that belongs there"
+            )
         }
         StorageError::OtherClock { directory, .. } => {
             format!("{directory} holds a simulated cluster; choose another directory")

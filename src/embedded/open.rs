@@ -2,7 +2,7 @@
 //!
 //! The logs alone say what a directory holds. Each server's log has the last topology that the server adopted. The newest
 //! of these is in force: every server is brought to it, and a change that is under way in it is resumed. A server's folder
-//! that this topology does not name is left over from a removal or from an unpublished join, and is deleted. Then each
+//! that this topology does not name is left over from a removal or from an unpublished join, and is moved aside. Then each
 //! server hands over what it no longer owns, and gets back what it has lost.
 
 use std::path::Path;
@@ -80,6 +80,7 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
         finished => finished?,
     };
     inner.notes.extend(note);
+    inner.notes.extend(inner.directory.iter().flat_map(Directory::finish_recovery));
     Ok(inner)
 }
 
@@ -200,7 +201,7 @@ impl StoreRecovery {
         inner.notes.extend(recovered.note(label));
         self.topologies.extend(last.and_then(|encoded| self.cache.decode(&encoded)));
         match self.find(label) {
-            // It may have been a member, whose only data was set aside. It must not be deleted as an orphan.
+            // It may have been a member, whose only data was set aside. It must not be taken for an orphan.
             None if has_lost_data => Err(missing_log(label)),
             found => Ok(found),
         }

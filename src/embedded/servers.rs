@@ -411,10 +411,13 @@ impl StoreInner {
         self.remove_directory(label);
     }
 
-    /// Removes a server's files. If that fails they hold nothing of value, and the next opening removes them.
+    /// Removes a server's files, or moves them aside during recovery. If that fails, the next opening moves them aside.
     pub fn remove_directory(&self, label: &str) {
         if self.update_manifest() {
-            let _ = Log::remove(&*self.disk, label);
+            let _ = match &self.directory {
+                Some(directory) => directory.remove_node(label),
+                None => Log::remove(&*self.disk, label),
+            };
         }
     }
 

@@ -7,6 +7,7 @@ use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
 use super::{Printer, SessionOptions, ShellError};
+use crate::clock::boot_id;
 use crate::cluster::{Backing, Cluster, ClusterConfig, OpenReport};
 use crate::command::escape;
 use crate::command::render::counted;
@@ -21,8 +22,12 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
     let target = options.save.as_ref().map(|path| SaveTarget::of_flag(path, directory)).transpose()?;
     let locked = directory.map(LockedDir::lock).transpose().map_err(Error::from)?;
     let config = ClusterConfig { nodes: nodes.unwrap_or(DEFAULT_NODES), ..options.config.clone() };
-    let backing =
-        locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies: *copies, vnodes: *vnodes });
+    let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
+        locked,
+        copies: *copies,
+        vnodes: *vnodes,
+        new_uid: boot_id::random(),
+    });
     let (simulated, opened) = SimSession::open(config, backing)?;
     let (cluster, ids) = (&simulated.cluster, node_ids(&simulated.cluster));
     if let (Some(asked), Some(path)) = (nodes.filter(|asked| *asked != ids.len()), directory) {

@@ -32,6 +32,8 @@ pub struct UndoLog {
     config: ClusterConfig,
     /// The data directory, and its state before the cluster was opened.
     directory: Option<(LockedDir, io::Result<Snapshot>)>,
+    /// The id that the cluster got if its directory was new.
+    new_uid: u64,
     /// The error of a rewrite that was neither committed nor rolled back. The next start may discard later writes.
     failure: Option<String>,
     pub entries: Vec<UndoEntry>,
@@ -82,9 +84,11 @@ type Undone = Result<Vec<String>, CommandError>;
 impl UndoLog {
     /// Starts the log of a cluster that is about to be opened on `backing`.
     pub fn new(config: ClusterConfig, backing: &Backing) -> UndoLog {
-        let locked = if let Backing::Directory { locked, .. } = backing { Some(locked) } else { None };
-        let directory = locked.map(|locked| (locked.clone(), Snapshot::take(&*locked.disk)));
-        UndoLog { config, directory, ..UndoLog::default() }
+        let Backing::Directory { locked, new_uid, .. } = backing else {
+            return UndoLog { config, ..UndoLog::default() };
+        };
+        let directory = Some((locked.clone(), Snapshot::take(&*locked.disk)));
+        UndoLog { config, directory, new_uid: *new_uid, ..UndoLog::default() }
     }
 
     /// Executes a command, and logs it if it changes anything.
@@ -200,7 +204,7 @@ impl UndoLog {
         })?;
         let restored = rewrite::begin(&*locked.disk).and_then(|()| snapshot.restore(&*locked.disk));
         restored.map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))?;
-        Ok(Backing::Directory { locked: locked.clone(), copies: None, vnodes: None })
+        Ok(Backing::Directory { locked: locked.clone(), copies: None, vnodes: None, new_uid: self.new_uid })
     }
 
     /// Opens a cluster, and executes the first `count` entries on it.

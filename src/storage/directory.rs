@@ -8,9 +8,11 @@
 //! | `PEERS`, `PEERS.tmp` | for `kvsim node`: the last known addresses of the other nodes |
 //! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
 //! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
+//! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery has moved aside |
 //! | `<label>/` | the log of that node |
 //!
-//! A directory with any other file is refused, because it may be somebody else's.
+//! A directory with any other file is refused, because it may be somebody else's. Files of the operating system, such as
+//! `.DS_Store`, are ignored.
 //!
 //! # Creation
 //! FORMAT.tmp is written and synced. Then the first nodes are created, until each log durably holds the first topology.
@@ -20,7 +22,7 @@
 //! | found | meaning | action |
 //! |---|---|---|
 //! | FORMAT | a complete directory | it is opened; a FORMAT.tmp beside it is removed |
-//! | a valid FORMAT.tmp | an interrupted creation | it and the nodes are removed |
+//! | a valid FORMAT.tmp | an interrupted creation | it is removed, and the nodes are moved aside |
 //! | a torn FORMAT.tmp, no node | a creation that was interrupted earlier | it is removed |
 //! | nodes, but neither of the above | foreign or damaged | it is refused (E103) |
 //! | nothing | a new directory | |
@@ -33,6 +35,7 @@
 //! Opening a directory changes no file outside it. [`RealDisk`] follows no symbolic link and takes no name that leads
 //! out. A directory with a link or a special file among its own files is refused before anything in it is changed.
 
+mod aside;
 mod locking;
 pub mod rewrite;
 
@@ -127,6 +130,8 @@ pub struct Directory {
     path: PathBuf,
     /// FORMAT's `nodes` line; `None` if it has none, or after a failed update.
     has_nodes: Mutex<Option<bool>>,
+    /// Notes on the directories that were moved aside; `None` once the recovery has finished.
+    recovery_notes: Mutex<Option<Vec<String>>>,
     /// `None` on a disk that no other process can reach.
     lock: Option<Arc<DirLock>>,
 }
@@ -153,20 +158,32 @@ impl Directory {
         let LockedDir { disk, path, lock } = locked;
         let DirListing { has_format, has_temporary, mut labels } = DirListing::read(&*disk, &path)?;
         let (format, has_nodes) = if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, Some(false)) };
-        let directory = Directory { disk, format, is_new: !has_format, path, has_nodes: Mutex::new(has_nodes), lock };
+        let recovery_notes = Mutex::new(Some(Vec::new()));
+        let directory = Directory {
+            disk,
+            format,
+            is_new: !has_format,
+            path,
+            has_nodes: Mutex::new(has_nodes),
+            recovery_notes,
+            lock,
+        };
+        if !has_format {
+            // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would look foreign.
+            labels.drain(..).try_for_each(|label| directory.remove_node(&label))?;
+        }
         directory.update(FORMAT, |disk| {
             if has_temporary && has_format {
                 disk.remove(FORMAT_TMP)?;
             } else if has_temporary {
-                // The nodes of an interrupted creation must be gone before FORMAT.tmp, or they would look foreign.
-                labels.drain(..).try_for_each(|label| disk.remove_dir_all(&label))?;
+                // The last start may have been killed before it synced their renaming.
                 disk.sync_dir("")?;
             }
             if !has_format {
                 write_temporary(disk, FORMAT, &format.to_text(has_nodes))?;
             }
             // Also for an existing FORMAT: its creator may have been killed before it synced the rename. A power loss
-            // would then bring FORMAT.tmp back, and the next start would remove the nodes.
+            // would then bring FORMAT.tmp back, and the next start would move the nodes aside.
             disk.sync_dir("")
         })?;
         if format.clock != fresh.clock {
@@ -306,6 +323,7 @@ impl DirListing {
         for name in &names {
             match (name.as_str(), name.strip_suffix('/')) {
                 _ if name == LOCK || is_note(name) || is_rewriting && name.starts_with(rewrite::OLD) => {}
+                _ if name.starts_with(aside::PREFIX) => {}
                 (FORMAT, _) => listing.has_format = true,
                 (FORMAT_TMP, _) => listing.has_temporary = true,
                 (_, Some(label)) if check_label(label).is_ok() => listing.labels.push(label.to_owned()),

@@ -47,9 +47,9 @@ pub enum StorageError {
     /// A newer kvsim wrote the file. Nothing was changed.
     #[error("KV-E104 {file} has format {found}, this kvsim knows up to {known}; use a newer kvsim")]
     Newer { file: String, found: u32, known: u32 },
-    /// The file belongs to another node. Nothing was changed.
+    /// The file belongs to another node, or to a node of another cluster. Nothing was changed.
     #[error(
-        "KV-E105 {file} is of another node's log (uid {found:016x}, here {expected:016x}); put it back where it was"
+        "KV-E105 {file} is the log of another node or of another cluster (uid {found:016x}, here {expected:016x}); move it out of the data directory, and put back the file that belongs there"
     )]
     OtherNode { file: String, found: u64, expected: u64 },
     /// The directory was created with the other kind of clock. Nothing was changed.

@@ -473,7 +473,8 @@ fn voters(cluster: &Cluster) -> Vec<String> {
 fn a_directory_is_recovered_with_its_own_settings() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
-    let backing = |copies, vnodes| Backing::Directory { locked: LockedDir::lock(&path).unwrap(), copies, vnodes };
+    let backing =
+        |copies, vnodes| Backing::Directory { locked: LockedDir::lock(&path).unwrap(), copies, vnodes, new_uid: 7 };
     let config = ClusterConfig { copies: 2, vnodes: 8, ..small(1) };
     let mut cluster = cluster_on(3, config, backing(Some(2), Some(8)));
     fill(&mut cluster, 20);

@@ -249,6 +249,7 @@ fn a_power_loss_outlives_the_session() {
         locked: LockedDir::lock(&directory.path().join("data")).unwrap(),
         copies: None,
         vnodes: None,
+        new_uid: 7,
     };
     let config = ClusterConfig { sync: SyncPolicy::Interval, ..small(4) };
     let mut cluster = cluster_on(3, config.clone(), backing());

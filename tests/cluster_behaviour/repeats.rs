@@ -58,6 +58,7 @@ fn looking_changes_nothing() {
 fn it_does_not_matter_where_the_files_are() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("data");
-    let backing = Backing::Directory { locked: LockedDir::lock(&path).unwrap(), copies: None, vnodes: None };
+    let backing =
+        Backing::Directory { locked: LockedDir::lock(&path).unwrap(), copies: None, vnodes: None, new_uid: 7 };
     assert_eq!(story(4, backing, false), story(4, Backing::Memory, false));
 }

@@ -101,12 +101,6 @@ impl NodeDir {
         LogOptions { sync: config.sync, recover_prefix: config.recover_prefix, ..LogOptions::default() }
     }
 
-    /// Removes the log that a failed join has left.
-    pub fn remove_log(&self) -> Result<(), StorageError> {
-        let removed = self.directory.disk.remove_dir_all(&self.label).and_then(|()| self.directory.disk.sync_dir(""));
-        removed.map_err(|error| StorageError::creating(&self.label, &error))
-    }
-
     pub fn load_addresses(&self) -> Result<AddressBook, StorageError> {
         Ok(AddressBook::from_text(&self.directory.read_note(Note::Peers)?))
     }

@@ -45,7 +45,7 @@ pub fn find_identity(
         }
         let joined = join(settings, &contacts, Some(&dir), address)?;
         if dir.has_log {
-            dir.remove_log()?;
+            dir.directory.remove_node(&dir.label)?;
         }
         (dir, joined)
     };

@@ -156,7 +156,7 @@ fn serve(
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?.to_string();
     let (dir, number) = joining::find_identity(settings, &address, rejoins)?;
-    dir.recovery_note.iter().for_each(|note| (settings.print)(note));
+    dir.recovery_note.iter().chain(&dir.directory.finish_recovery()).for_each(|note| (settings.print)(note));
     let (event_loop, handle) = NodeLoop::open(dir, number, &address)?;
     state.is_serving.store(true, Ordering::SeqCst);
     (settings.print)(&format!("listening on http://{address}"));

@@ -50,6 +50,7 @@ use self::fast::FastEngine;
 use self::realtime::RealtimeEngine;
 use super::Termination;
 use super::http::{HttpLimits, HttpServer};
+use crate::clock::boot_id;
 use super::limits::descriptors_for_connections;
 use crate::clock::time::MonotonicClock;
 use crate::cluster::{Backing, Cluster, ClusterConfig};
@@ -195,7 +196,12 @@ fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result
     let config = ClusterConfig { segment_bytes: SEGMENT_BYTES, table_shards: TABLE_SHARDS, ..settings.config.clone() };
     let locked = settings.data_dir.as_deref().map(LockedDir::lock).transpose()?;
     let ServeSettings { copies, vnodes, .. } = *settings;
-    let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies, vnodes });
+    let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
+        locked,
+        copies,
+        vnodes,
+        new_uid: boot_id::random(),
+    });
     let (cluster, opened) = Cluster::open(config, backing)?;
     opened.notes.iter().for_each(|note| print(note));
     Ok(cluster)

@@ -19,8 +19,12 @@ impl World {
     fn in_directory(path: Option<&Path>) -> World {
         let config = ClusterConfig { nodes: 4, vnodes: 16, ..ClusterConfig::default() };
         let locked = path.map(|path| LockedDir::lock(path).unwrap());
-        let backing =
-            locked.map_or(Backing::Memory, |locked| Backing::Directory { locked, copies: None, vnodes: None });
+        let backing = locked.map_or(Backing::Memory, |locked| Backing::Directory {
+            locked,
+            copies: None,
+            vnodes: None,
+            new_uid: 7,
+        });
         let undo = UndoLog::new(config.clone(), &backing);
         let (cluster, _) = Cluster::open(config, backing).unwrap();
         let hashes = vec![cluster.event_hash()];

@@ -138,7 +138,7 @@ fn what_does_not_belong_there_is_refused() {
         ("notes.txt", false, true),
         ("notes.txt", false, false),
         ("node1", false, true),
-        ("lost+found", true, true),
+        ("lost+found", false, true),
         (".hidden", true, true),
         ("src", true, false),
     ] {
@@ -305,6 +305,8 @@ fn only_a_whole_format_says_that_nodes_are_the_remains_of_a_start() {
                 assert!(is_ours && directory.is_new && labels.is_empty(), "{temporary:?}");
                 assert_eq!(directory.format.copies, 2, "the new start says how");
                 assert!(!root.path().join("node1").exists());
+                assert_eq!(fs::read(root.path().join("_ASIDE.node1.1/00000000000000000001.wal")).unwrap(), b"mine");
+                assert!(directory.finish_recovery()[0].contains("_ASIDE.node1.1"));
             }
             Err(error) => {
                 assert!(!is_ours, "{temporary:?}");
@@ -480,4 +482,19 @@ fn lock_outlasts_its_file() {
     }
     drop(directory);
     Directory::open(&path, &FRESH).unwrap();
+}
+
+#[test]
+fn crash_while_moving_aside_keeps_the_log() {
+    let start = MemoryDisk::new();
+    start.plant(FORMAT, FRESH.to_text(Some(true)).as_bytes());
+    start.plant("_ASIDE.node1.1/log", b"older");
+    start.plant("node1/log", b"newer");
+    let recover = |disk: Arc<FaultyDisk>| Directory::on_disk(disk, &FRESH)?.0.remove_node("node1");
+    for (context, image) in crash_states(&start, recover, recover, 2) {
+        recover(Arc::new(FaultyDisk::new(Arc::new(image.clone())))).unwrap();
+        let files = image.after_power_loss().dump();
+        assert!(files.keys().eq([FORMAT, "_ASIDE.node1.1/log", "_ASIDE.node1.2/log"]), "{context}");
+        assert_eq!(files["_ASIDE.node1.2/log"], b"newer", "{context}");
+    }
 }

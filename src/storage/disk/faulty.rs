@@ -195,7 +195,7 @@ impl Disk for FaultyDisk {
             self.inner.rename(from, to)?;
             let files = &mut lock(&self.state).files;
             let moved = files.remove(from);
-            files.remove(to);
+            files.retain(|name, _| name != to && !is_inside(name, from));
             files.extend(moved.map(|synced| (to.to_owned(), synced)));
             Ok(())
         })

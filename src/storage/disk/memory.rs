@@ -129,7 +129,10 @@ impl Disk for MemoryDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let check = |entries: &DirEntries| entries.file(from).and(entries.check_dir(parent(to)));
+        let check = |entries: &DirEntries| match entries.check_dir(from) {
+            Ok(()) => entries.check_free(to),
+            Err(_) => entries.file(from).and(entries.check_dir(parent(to))),
+        };
         self.change(to, DirChange::RenameFrom(from.to_owned()), check)
     }
 
@@ -193,7 +196,11 @@ impl DirEntries {
     fn apply(&mut self, name: &str, change: &DirChange) {
         let inode = match change {
             DirChange::Create(inode) => Some(inode.clone()),
-            DirChange::RenameFrom(from) => self.0.remove(from),
+            DirChange::RenameFrom(from) => {
+                let inside: Vec<_> = self.0.extract_if(.., |other, _| is_inside(other, from)).collect();
+                self.0.extend(inside.into_iter().map(|(old, inode)| (format!("{name}{}", &old[from.len()..]), inode)));
+                self.0.remove(from)
+            }
             DirChange::Remove => return self.0.retain(|other, _| other != name && !is_inside(other, name)),
         };
         self.0.extend(inode.map(|inode| (name.to_owned(), inode)));

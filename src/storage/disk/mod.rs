@@ -30,6 +30,8 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// Creates a directory; succeeds if it exists.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
     /// Renames a file, replacing what had the name. Durable only after `sync_dir`. Open handles stay valid.
+    ///
+    /// A directory can be renamed too, to a name that is free. It must be synced, and its files must be closed.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file. Durable only after `sync_dir`.
     fn remove(&self, name: &str) -> io::Result<()>;

@@ -2,6 +2,8 @@
 //!
 //! A directory may come from a stranger. So no name leads out of it, and no symbolic link in it is followed.
 //!
+//! Files that the operating system puts into directories, such as `.DS_Store`, are not listed.
+//!
 //! Appends are positioned writes at an offset that the handle tracks, because Windows cannot truncate a file that was
 //! opened in append mode. So only one handle of a file may append.
 
@@ -78,4 +80,37 @@ fn check_name(name: &str) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "the name leads out of the data directory"));
     }
     Ok(())
+}
+
+/// Returns `true` for an entry that a file system or a file manager creates by itself. A directory's name ends in `/`.
+///
+/// No node's directory can have such a name. `Thumbs.db` and `desktop.ini` could name a node, but match only files.
+fn is_system_entry(name: &str) -> bool {
+    const NAMES: [&str; 19] = [
+        // macOS
+        ".DS_Store",
+        ".DocumentRevisions-V100/",
+        ".Spotlight-V100/",
+        ".TemporaryItems/",
+        ".VolumeIcon.icns",
+        ".apdisk",
+        ".fseventsd/",
+        ".localized",
+        ".metadata_never_index",
+        "Icon\r",
+        // Windows
+        "$RECYCLE.BIN/",
+        "System Volume Information/",
+        "Thumbs.db",
+        "desktop.ini",
+        // Linux, and file servers
+        ".directory",
+        ".snapshot/",
+        ".zfs/",
+        "@eaDir/",
+        "lost+found/",
+    ];
+    // Attributes of macOS on other file systems, trash cans, and deleted files that are still open.
+    const PREFIXES: [&str; 5] = ["._", ".Trash", ".nfs", ".smbdelete", ".fuse_hidden"];
+    NAMES.contains(&name) || PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }

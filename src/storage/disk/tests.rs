@@ -47,12 +47,17 @@ fn behaves(disk: &dyn Disk) {
     disk.rename("node1/a", "node1/b").unwrap();
     file.append(b"!").unwrap();
     assert_eq!(read(disk, "node1/b"), b"hello!!", "renamed over another, the handle still good");
+    drop(file);
     disk.create_dir("node1/deep").unwrap();
     disk.create("top").unwrap();
     disk.sync_dir("node1").unwrap();
     disk.sync_dir("").unwrap();
     assert_eq!(disk.list("").unwrap(), ["node1/", "top"]);
     assert_eq!(disk.list("node1").unwrap(), ["b", "deep/"]);
+    disk.rename("node1", "moved").unwrap();
+    assert_eq!(disk.list("").unwrap(), ["moved/", "top"]);
+    assert_eq!(read(disk, "moved/b"), b"hello!!");
+    disk.rename("moved", "node1").unwrap();
     disk.remove("top").unwrap();
     disk.remove_dir_all("node1").unwrap();
     disk.remove_dir_all("node1").unwrap();

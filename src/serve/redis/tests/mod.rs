@@ -387,6 +387,7 @@ fn engines(directory: Option<&Path>) -> [Box<dyn RedisEngine>; 2] {
         locked: LockedDir::lock(&path.join("realtime")).unwrap(),
         copies: None,
         vnodes: None,
+        new_uid: 7,
     });
     let config = ClusterConfig { nodes: 1, ..ClusterConfig::default() };
     let (cluster, _) = Cluster::open(config, backing).unwrap();

@@ -9,7 +9,7 @@ use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags, mkdirat, openat, ren
 use rustix::io::{Errno, retry_on_intr};
 use rustix::path::Arg;
 
-use super::{RealFile, check_name};
+use super::{RealFile, check_name, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::sync::Arc;
 
@@ -58,6 +58,24 @@ impl RealDisk {
         self.in_parent(dir, |parent, name| open_entry(parent, name, OFlags::DIRECTORY))
     }
 
+    /// Like [`Disk::list`], but with the entries of the system.
+    fn entries(&self, dir: &str) -> io::Result<Vec<String>> {
+        let directory = self.directory(dir)?;
+        let mut names = Vec::new();
+        for entry in Dir::read_from(&directory)? {
+            let entry = entry?;
+            let is_dir = match entry.file_type() {
+                // Some file systems do not give the type in the listing.
+                FileType::Unknown => is_dir(&directory, entry.file_name())?,
+                known => known == FileType::Directory,
+            };
+            names.push(entry.file_name().to_string_lossy().into_owned() + if is_dir { "/" } else { "" });
+        }
+        names.retain(|name| name != "./" && name != "../");
+        names.sort_unstable();
+        Ok(names)
+    }
+
     /// Calls `work` with the directory that `name` lies in, and the last part of `name`.
     ///
     /// The parts are opened one by one, because `O_NOFOLLOW` guards only the last part of a path.
@@ -80,19 +98,8 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        let directory = self.directory(dir)?;
-        let mut names = Vec::new();
-        for entry in Dir::read_from(&directory)? {
-            let entry = entry?;
-            let is_dir = match entry.file_type() {
-                // Some file systems do not give the type in the listing.
-                FileType::Unknown => is_dir(&directory, entry.file_name())?,
-                known => known == FileType::Directory,
-            };
-            names.push(entry.file_name().to_string_lossy().into_owned() + if is_dir { "/" } else { "" });
-        }
-        names.retain(|name| name != "./" && name != "../");
-        names.sort_unstable();
+        let mut names = self.entries(dir)?;
+        names.retain(|name| !is_system_entry(name));
         Ok(names)
     }
 
@@ -113,7 +120,7 @@ impl Disk for RealDisk {
 
     fn remove_dir_all(&self, dir: &str) -> io::Result<()> {
         check_name(dir)?;
-        let Some(names) = if_found(self.list(dir))? else { return Ok(()) };
+        let Some(names) = if_found(self.entries(dir))? else { return Ok(()) };
         for name in names {
             match name.strip_suffix('/') {
                 Some(inner) => self.remove_dir_all(&format!("{dir}/{inner}"))?,

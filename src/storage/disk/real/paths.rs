@@ -5,7 +5,7 @@ use std::io;
 use std::os::windows::fs::{FileExt as _, OpenOptionsExt};
 use std::path::{self, Path, PathBuf};
 
-use super::{RealFile, check_name};
+use super::{RealFile, check_name, is_system_entry};
 use crate::storage::disk::{Disk, DiskFile, if_found};
 use crate::sync::Arc;
 
@@ -73,6 +73,7 @@ impl Disk for PathDisk {
             let name = entry.file_name().to_string_lossy().into_owned();
             names.push(if entry.file_type()?.is_dir() { name + "/" } else { name });
         }
+        names.retain(|name| !is_system_entry(name));
         names.sort_unstable();
         Ok(names)
     }

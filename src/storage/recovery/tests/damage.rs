@@ -105,7 +105,7 @@ fn another_nodes_file_is_refused() {
     let opened = Log::open(Arc::new(disk.clone()), identity, recover_prefix(), &mut |_, _| {});
     let error = opened.map(|_| ()).unwrap_err();
     assert_eq!(disk.dump(), before);
-    insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is of another node's log (uid 0123456789abcdef, here 0000000000000007); put it back where it was");
+    insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is the log of another node or of another cluster (uid 0123456789abcdef, here 0000000000000007); move it out of the data directory, and put back the file that belongs there");
 }
 
 /// A record of another segment of the same node: the seed tells.
