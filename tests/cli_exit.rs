@@ -317,11 +317,6 @@ fn a_dump_is_what_load_reads() {
     let (code, _, errors) = on("put a 2; dump d.tsv");
     assert_eq!((code, &errors[0]["code"]), (Some(1), &"KV-E402".into()), "a file that is there stays");
     assert_eq!(fs::read(folder.path().join("d.tsv")).expect("the file"), dumped);
-    for odd in [r#"put "a\tb" 1"#, r#"put "a\nb" 1"#, r#"put a "1\n2""#] {
-        let (code, _, errors) = on(&format!("put 0 0; {odd}; dump e.tsv"));
-        assert_eq!((code, &errors[0]["code"]), (Some(1), &"KV-E402".into()), "{odd}");
-        assert!(!folder.path().join("e.tsv").exists(), "{odd}: no part of it is left");
-    }
 }
 
 /// A spreadsheet on Windows writes a byte order mark and `\r\n`; a dump may have the same bytes, and means them.

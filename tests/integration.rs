@@ -12,6 +12,7 @@ mod cli_client;
 mod cli_demo;
 mod cli_directory;
 mod cli_exit;
+mod cli_files;
 mod cli_help;
 mod cli_interrupt;
 mod cli_json;

@@ -19,7 +19,7 @@ use clap_complete::Shell;
 
 use self::shared::SharedFlags;
 use crate::command::script_header::ScriptHeader;
-use crate::command::{escape, grammar, topics};
+use crate::command::{FileAccess, escape, grammar, topics};
 use crate::serve::{client, node, redis};
 use crate::shell::{self, OutputFormat, SessionStatus};
 use crate::{bench, campaign, guide};
@@ -55,11 +55,12 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     let invalid = |problem| command().error(ErrorKind::ArgumentConflict, problem);
     check_subcommand(matches).map_err(invalid)?;
     if let Some(query) = queries::read(matches) {
-        return Ok(shell::run_query(&query, format)?);
+        return Ok(shell::run_query(&query, format, matches.get_flag("trust"))?);
     }
     let mut cli = Cli::from_arg_matches(matches)?;
     if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &cli.action {
-        cli.shared.default_to(ScriptHeader::from_file(file).map_err(invalid)?);
+        let access = FileAccess::of_script(Some(file), cli.shared.trust);
+        cli.shared.default_to(ScriptHeader::from_file(file, &access).map_err(invalid)?);
     }
     cli.check_values().map_err(invalid)?;
     run::run(cli, format)

@@ -87,6 +87,10 @@ pub(super) struct SharedFlags {
     #[arg(long, global = true)]
     bail: bool,
 
+    /// Let scripts and lessons read and write any file
+    #[arg(long, global = true)]
+    pub(super) trust: bool,
+
     /// Save the run: .html is a page that plays it, .kvsim the commands, .jsonl the events, .svg a picture
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) save: Option<PathBuf>,
@@ -132,8 +136,9 @@ impl SharedFlags {
         let default = std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
         let default = matches!(input, LineSource::Standard).then(|| default.unwrap_or("./kvsim-data".into()).into());
         let (config, directory, nodes) = (self.config(), self.directory(default), self.nodes.map(usize::from));
-        let SharedFlags { replicas: copies, vnodes, bail, .. } = *self;
-        SessionOptions { config, copies, vnodes, nodes, directory, format, bail, input, save: self.save.clone() }
+        let SharedFlags { replicas: copies, vnodes, bail, trust: trusts_scripts, .. } = *self;
+        let save = self.save.clone();
+        SessionOptions { config, copies, vnodes, nodes, directory, format, bail, input, save, trusts_scripts }
     }
 
     pub(super) fn node(&self, flags: node::NodeFlags, print: fn(&str)) -> node::NodeSettings {
@@ -163,24 +168,27 @@ impl SharedFlags {
 fn supports(subcommand: &str, flag: &str) -> bool {
     let among = |flags: &str| flags.split(' ').any(|listed| listed == flag);
     match subcommand {
+        // It is not among the flags of the query, or a script could give it to itself.
+        "inevitable" if flag == "trust" => true,
         _ if let Some(spec) = super::queries::find(subcommand) => {
             flag == "format" || spec.flag(&format!("--{flag}")).is_some()
         }
         // Each chapter has its own cluster, and the output is text.
         "demo" | "--demo" => among("seed save"),
-        "lesson" => among("format save"),
+        "run --demo" => among("seed save trust"),
+        "lesson" => among("format save trust"),
         "ui" => !among("format bail"),
         // Its files are temporary, and each workload chooses its cache.
         "benchmark" => among("nodes replicas vnodes sync consistency seed format"),
         // The seeds choose everything else.
         "simulate" => among("seed nodes format save"),
         // It is one node, with the machine's clock and network.
-        "node" => !among("nodes seed latency format bail save"),
+        "node" => !among("nodes seed latency format bail trust save"),
         // The nodes have their own settings.
-        "client" => among("vnodes consistency read write timeout format bail"),
+        "client" => among("vnodes consistency read write timeout format bail trust"),
         // It runs no script, and with --fast no simulation.
-        "serve" => !among("format bail save"),
-        "serve --fast" => !among("format bail save seed timeout latency"),
+        "serve" => !among("format bail trust save"),
+        "serve --fast" => !among("format bail trust save seed timeout latency"),
         "completions" | "guide" | "man" => false,
         _ => true,
     }
@@ -196,7 +204,7 @@ pub(super) fn unsupported_flags(subcommand: &str) -> Vec<Arg> {
 pub(super) fn find_unsupported(matches: &ArgMatches) -> Option<String> {
     let (subcommand, inner) = match matches.subcommand() {
         Some(("serve", inner)) if inner.get_flag("fast") => ("serve --fast", inner),
-        Some(("run", inner)) if inner.get_flag("demo") => ("--demo", inner),
+        Some(("run", inner)) if inner.get_flag("demo") => ("run --demo", inner),
         subcommand => subcommand.or(matches.get_flag("demo").then_some(("--demo", matches)))?,
     };
     let is_given = |id: &str| [matches, inner].iter().any(|at| at.value_source(id) == Some(ValueSource::CommandLine));

@@ -1,22 +1,25 @@
 //! `load FILE` and `dump FILE`: keys and values in a file, one `key<TAB>value` a line.
 //!
-//! The value is everything after the first tab, byte for byte. A line ends with `\n` and has no quoting. Times to live
-//! are not stored.
+//! The value is everything after the first tab, byte for byte. A line ends with `\n`. Times to live are not stored.
+//!
+//! A key with a tab or a line end, or a value with a line end, does not fit on such a line. It is written as
+//! `<TAB>"key"<TAB>"value"`, quoted as at the prompt. No plain line begins with a tab, because no key is empty.
 //!
 //! A spreadsheet on Windows writes a byte order mark and ends lines with `\r\n`. If the first line has these marks,
-//! `load` leaves them out and says so. If a dump's own first line would look like that, `dump` writes [`EXACT`] before
+//! `load` leaves them out and says so. If a dump's own first line would look like that, `dump` writes `EXACT` before
 //! it. That line has no tab, so it cannot be taken for a key.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
 use super::backend::{Backend, BackendRequest, call};
 use super::error::{CommandError, lines_are};
 use super::response::{LoadProgress, Response};
-use super::{Milestone, ProgressFn, escape};
+use super::{Milestone, ProgressFn, escape, files};
 use crate::cluster::RequestOptions;
 use crate::types::{Key, Time};
+use crate::wire::resp;
 
 /// The first line of a file from which `load` leaves nothing out.
 const EXACT: &[u8] = b"# kvsim: every byte counts\n";
@@ -41,12 +44,12 @@ pub(super) fn load(
     };
     let unreadable = |error: io::Error, keys| failure(&error.to_string(), keys, "check the name and the permissions");
     let (mut reader, size) = open(path).map_err(|error| unreadable(error, 0))?;
-    let max_len = Key::MAX_LEN + 1 + backend.max_value();
+    let max_value = backend.max_value();
     let mut loaded = LoadProgress { keys: 0, bytes: (0, size), is_cleaned: false, done: false, took: Time(0) };
     let (mut line, mut has_returns) = (Vec::new(), false);
     while !backend.must_stop() {
         line.clear();
-        let mut limited = reader.by_ref().take((BYTE_ORDER_MARK.len() + max_len + 3) as u64);
+        let mut limited = reader.by_ref().take(max_line(max_value) as u64 + 1);
         if limited.read_until(b'\n', &mut line).map_err(|error| unreadable(error, loaded.keys))? == 0 {
             return Ok(LoadProgress { done: true, ..loaded });
         }
@@ -63,8 +66,8 @@ pub(super) fn load(
         let text = line.strip_prefix(BYTE_ORDER_MARK).filter(|_| is_first).unwrap_or(&line);
         let text = text.strip_suffix(b"\r\n").filter(|_| has_returns).unwrap_or(text);
         let malformed = |what| failure(&format!("line {number} {what}"), loaded.keys, "mend the line and load again");
-        let (key, value) = parse_line(text, max_len).map_err(malformed)?;
-        let reply = call(backend, BackendRequest::Put(key, value, options));
+        let (key, value) = parse_line(text, max_value).map_err(malformed)?;
+        let reply = call(backend, BackendRequest::Put(&key, &value, options));
         let report = reply.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?.written();
         (loaded.keys, loaded.took) = (number, loaded.took.plus(report.took));
         if loaded.keys.is_multiple_of(REPORT_EVERY) {
@@ -85,19 +88,34 @@ fn open(path: &Path) -> io::Result<(BufReader<File>, u64)> {
     Ok((BufReader::new(file), metadata.len()))
 }
 
+/// Returns the length of the longest line: a quoted one with each byte written `\xHH`, and the marks of Windows.
+pub const fn max_line(max_value: usize) -> usize {
+    BYTE_ORDER_MARK.len() + 4 * (Key::MAX_LEN + max_value) + "\t\"\"\t\"\"\r\n".len()
+}
+
 /// Returns the key and the value of a line, or what is wrong with the line.
-fn parse_line(line: &[u8], max_len: usize) -> Result<(&[u8], &[u8]), &'static str> {
+fn parse_line(line: &[u8], max_value: usize) -> Result<(Vec<u8>, Vec<u8>), &'static str> {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
-    if line.len() > max_len {
+    if let Some(pair) = parse_quoted(line) {
+        return Ok(pair);
+    }
+    if line.len() > Key::MAX_LEN + 1 + max_value {
         return Err("is longer than the largest key and value");
     }
-    let mut parts = line.splitn(2, |byte| *byte == b'\t');
+    let mut parts = line.splitn(2, |byte| *byte == b'\t').map(<[u8]>::to_vec);
     parts.next().zip(parts.next()).ok_or("has no tab between key and value")
 }
 
-/// Writes every key to a new file. Fails if a key or a value does not fit on a line.
+/// Returns the key and the value of a line in the quoted form, or `None` for any other line.
+pub fn parse_quoted(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let (key, rest) = resp::quoted(b'"', line.strip_prefix(b"\t\"")?)?;
+    let (value, rest) = resp::quoted(b'"', rest.strip_prefix(b"\t\"")?)?;
+    rest.trim_ascii().is_empty().then_some((key, value))
+}
+
+/// Writes every key to a new file.
 ///
-/// No file is left after an error, because a partial dump would be taken for a whole one.
+/// The file gets its name only when it is whole, because a partial dump would be taken for a whole one.
 pub(super) fn dump(
     backend: &mut impl Backend,
     path: &Path,
@@ -106,30 +124,31 @@ pub(super) fn dump(
     let name = shown_name(path);
     let failure = |problem: &str, remedy| CommandError::file(&name, problem, "no file was written", remedy);
     let unwritable = |error: io::Error| match error.kind() {
-        ErrorKind::AlreadyExists => failure(&error.to_string(), "choose another name"),
+        ErrorKind::AlreadyExists => failure("the file exists", "choose another name"),
         _ => failure(&error.to_string(), "check the name, the permissions and the space"),
     };
-    let mut write_keys = |mut file: BufWriter<File>| {
-        let (mut keys, mut bytes) = (0, 0);
-        for key in backend.key_list(None)? {
-            if backend.must_stop() {
-                return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
-            }
-            let Some(value) = call(backend, BackendRequest::Get(&key, options))?.read().value else { continue };
-            let line = format_line(&key, &value).map_err(|problem| {
-                failure(&format!("the key {} {problem}", escape::word(&key)), "delete the key, or read it with get")
-            })?;
-            if keys == 0 && has_windows_marks(&line) {
-                file.write_all(EXACT).map_err(unwritable)?;
-            }
-            file.write_all(&line).map_err(unwritable)?;
-            (keys, bytes) = (keys + 1, bytes + line.len() as u64);
+    // Checked before the long work too, not only when the file gets its name.
+    if path.symlink_metadata().is_ok() {
+        return Err(unwritable(ErrorKind::AlreadyExists.into()));
+    }
+    let mut file = BufWriter::new(files::temporary_beside(path).map_err(unwritable)?);
+    let (mut keys, mut bytes) = (0, 0);
+    for key in backend.key_list(None)? {
+        if backend.must_stop() {
+            return Err(CommandError::Stopped { command: "dump", holds: ": no file was written".to_owned() });
         }
-        file.flush().and_then(|()| file.get_ref().sync_all()).map_err(unwritable)?;
-        Ok(Response::Dumped { keys, bytes })
-    };
-    let file = File::create_new(path).map_err(unwritable)?;
-    write_keys(BufWriter::new(file)).inspect_err(|_| drop(fs::remove_file(path)))
+        let Some(value) = call(backend, BackendRequest::Get(&key, options))?.read().value else { continue };
+        let line = format_line(&key, &value);
+        if keys == 0 && has_windows_marks(&line) {
+            file.write_all(EXACT).map_err(unwritable)?;
+        }
+        file.write_all(&line).map_err(unwritable)?;
+        (keys, bytes) = (keys + 1, bytes + line.len() as u64);
+    }
+    let file = file.into_inner().map_err(|error| unwritable(error.into_error()))?;
+    file.as_file().sync_all().map_err(unwritable)?;
+    file.persist_noclobber(path).map_err(|error| unwritable(error.error))?;
+    Ok(Response::Dumped { keys, bytes })
 }
 
 /// Reads every key as [`dump`] does, but writes no file.
@@ -141,14 +160,12 @@ pub(super) fn read_all(backend: &mut impl Backend, options: &RequestOptions) {
     }
 }
 
-/// Returns the line for a key and its value, or the reason why they do not fit on one.
-fn format_line(key: &[u8], value: &[u8]) -> Result<Vec<u8>, &'static str> {
-    if key.contains(&b'\t') || key.contains(&b'\n') {
-        Err("has a tab or a line end in it")
-    } else if value.contains(&b'\n') {
-        Err("has a line end in its value")
+/// Returns the line for a key and its value. It is quoted only if it has to be.
+fn format_line(key: &[u8], value: &[u8]) -> Vec<u8> {
+    if key.contains(&b'\t') || key.contains(&b'\n') || value.contains(&b'\n') {
+        format!("\t{}\t{}\n", escape::quoted(key), escape::quoted(value)).into_bytes()
     } else {
-        Ok([key, b"\t", value, b"\n"].concat())
+        [key, b"\t", value, b"\n"].concat()
     }
 }
 

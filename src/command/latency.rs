@@ -1,15 +1,12 @@
 //! Parses a latency distribution as users type it, and reads the file that it may name.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::path::Path;
 
-use super::{CommandError, UsageError, escape};
+use super::{CommandError, UsageError, escape, files};
 use crate::sim::latency::Latency;
 
 /// The prefix of a file name.
 pub(super) const FILE: &str = "file:";
-/// The largest file of latencies, in bytes. It holds a few million of them.
-const MAX_FILE: u64 = 16 << 20;
 
 /// Parses `const:1`, `file:PATH` and so on.
 ///
@@ -24,14 +21,10 @@ pub fn read(spec: &str) -> Result<Latency, CommandError> {
     };
     let name = escape::abbreviated(path.as_bytes());
     let failure = |problem: String, remedy| CommandError::file(&name, &problem, "no latency was set", remedy);
-    let text = read_file(path).map_err(|error| failure(error.to_string(), "check the name and the permissions"))?;
+    let text = files::read_text(Path::new(path))
+        .map_err(|error| failure(error.to_string(), "check the name and the permissions"))?;
     Latency::measured(&name, &text).map_err(|error| {
         let problem = format!("line {} is wrong, expected {}", error.at, error.expected);
         failure(problem, "write one number of milliseconds a line, and # before a heading")
     })
-}
-
-fn read_file(path: &str) -> io::Result<String> {
-    let text = io::read_to_string(File::open(path)?.take(MAX_FILE + 1))?;
-    if text.len() as u64 > MAX_FILE { Err(io::Error::other("is larger than 16 MiB")) } else { Ok(text) }
 }

@@ -14,9 +14,10 @@
 
 pub mod availability;
 pub mod backend;
-mod bulk;
+pub mod bulk;
 pub mod error;
 pub mod execute;
+pub mod files;
 pub mod findings;
 pub mod grammar;
 pub mod help;
@@ -35,6 +36,7 @@ pub use availability::alternative;
 pub use backend::Backend;
 pub use error::{CommandError, UsageError};
 pub use execute::{Execution, Milestone, ProgressFn, execute, repeat};
+pub use files::FileAccess;
 pub use parse::{Command, ParsedCommand, parse};
 pub use query::Query;
 pub use response::Response;

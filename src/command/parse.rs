@@ -1,6 +1,6 @@
 //! [`Command`], and the parser that builds one from the words of a statement.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::grammar::{self, Args, Spec};
 use super::help::HelpSubject;
@@ -155,6 +155,15 @@ impl Command {
             _ => Vec::new(),
         }
     }
+
+    /// Returns the file that the command writes.
+    pub fn written_file(&self) -> Option<&Path> {
+        match self {
+            Command::Dump { path, .. } | Command::Save { path, .. } => Some(path),
+            Command::Query(query) => query.text("--save").map(Path::new),
+            _ => None,
+        }
+    }
 }
 
 /// A command with its specification.
@@ -163,8 +172,15 @@ pub struct ParsedCommand {
     /// The specification. JSON shows its name.
     pub spec: &'static Spec,
     pub command: Command,
-    /// True if the command opens a file that it names. Only a local user may run such a command.
-    pub opens_file: bool,
+    /// The files that the command names.
+    pub files: Vec<PathBuf>,
+}
+
+impl ParsedCommand {
+    /// Returns true if the command opens a file that it names. Only a local user may run such a command.
+    pub fn opens_file(&self) -> bool {
+        !self.files.is_empty()
+    }
 }
 
 /// Parses one statement.
@@ -181,7 +197,7 @@ pub fn parse(Statement { mut words, commented }: Statement) -> Result<ParsedComm
         words = vec![Word { bytes: topic, quoted: true }];
     }
     let mut args = Args::read(spec, words, commented)?;
-    Ok(ParsedCommand { spec, command: (spec.build)(&mut args)?, opens_file: args.opens_file })
+    Ok(ParsedCommand { spec, command: (spec.build)(&mut args)?, files: args.files })
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 use std::str::FromStr;
 
-use super::{escape, latency};
+use super::files::TRUST_HINT;
+use super::{FileAccess, escape, latency};
 use crate::cluster::ClusterConfig;
 use crate::sim::latency::Latency;
 use crate::types::{MAX_COPIES, MAX_NODES, MAX_VNODES};
@@ -43,16 +44,15 @@ impl ScriptHeader {
     ///
     /// Returns an empty header for a pipe, which can be read only once, and for an unreadable file, which fails when it
     /// runs.
-    pub fn from_file(path: &Path) -> Result<ScriptHeader, String> {
-        let is_plain = path.metadata().is_ok_and(|metadata| metadata.is_file());
-        let Some(file) = std::fs::File::open(path).ok().filter(|_| is_plain) else {
+    pub fn from_file(path: &Path, access: &FileAccess) -> Result<ScriptHeader, String> {
+        let Some(Ok(file)) = path.is_file().then(|| std::fs::File::open(path)) else {
             return Ok(ScriptHeader::default());
         };
         for line in BufReader::new(file.take(MAX_HEADER)).split(b'\n').map_while(Result::ok) {
             let line = String::from_utf8_lossy(&line);
             let line = line.trim_start_matches('\u{feff}');
-            match ScriptHeader::from_line(line) {
-                Some(header) => return header,
+            match line.strip_prefix("# with:") {
+                Some(flags) => return ScriptHeader::read(flags, access),
                 None if line.starts_with('#') => {}
                 None => break,
             }
@@ -60,13 +60,8 @@ impl ScriptHeader {
         Ok(ScriptHeader::default())
     }
 
-    /// Parses `line` if it is a header.
-    pub fn from_line(line: &str) -> Option<Result<ScriptHeader, String>> {
-        line.strip_prefix("# with:").map(ScriptHeader::read)
-    }
-
     /// Parses the flags that follow `# with:`.
-    pub fn read(flags: &str) -> Result<ScriptHeader, String> {
+    pub fn read(flags: &str, access: &FileAccess) -> Result<ScriptHeader, String> {
         let mut header = ScriptHeader::default();
         let mut words = flags.split_whitespace();
         while let Some(flag) = words.next() {
@@ -77,7 +72,14 @@ impl ScriptHeader {
                 "--replicas" => header.replicas = Some(number(value, 1..=MAX_COPIES as u8).ok_or_else(wrong)?),
                 "--vnodes" => header.vnodes = Some(number(value, 1..=MAX_VNODES).ok_or_else(wrong)?),
                 "--seed" => header.seed = Some(number(value, 0..=u64::MAX).ok_or_else(wrong)?),
-                "--latency" => header.latency = Some(latency::read(value).map_err(|_| wrong())?),
+                "--latency" => {
+                    if let Some(path) = value.strip_prefix(latency::FILE) {
+                        let name = escape::abbreviated(path.as_bytes());
+                        let refusal = |rule| format!("`# with:` names {name}, but {rule} ({TRUST_HINT})");
+                        access.check_read(Path::new(path)).map_err(refusal)?;
+                    }
+                    header.latency = Some(latency::read(value).map_err(|_| wrong())?);
+                }
                 _ => {
                     return Err(format!(
                         "`# with:` does not take {}: only {ALLOWED}",

@@ -5,8 +5,8 @@
 
 use super::ExerciseGoal;
 use crate::cluster::ClusterConfig;
-use crate::command::grammar;
 use crate::command::script_header::ScriptHeader;
+use crate::command::{FileAccess, grammar};
 use crate::sim::recording::QuizQuestion;
 
 /// A chapter of the demo, or a lesson.
@@ -15,6 +15,8 @@ pub struct Chapter {
     /// The title.
     pub title: String,
     header: ScriptHeader,
+    /// The files that its commands may use.
+    pub access: FileAccess,
     /// The steps, in order.
     pub steps: Vec<ChapterStep>,
 }
@@ -99,7 +101,7 @@ impl Chapter {
             ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => append(begun),
             ("# question:", Some(Step::Question(question))) if has_same_mark => append(&mut question.text),
             ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => append(&mut exercise.text),
-            ("# with:", _) => self.header = ScriptHeader::read(&text)?,
+            ("# with:", _) => self.header = ScriptHeader::read(&text, &self.access)?,
             ("#:", _) => self.steps.push(Step::Say(text)),
             ("#=", _) => self.steps.push(Step::Conclude(text)),
             ("# question:", _) => {
@@ -131,12 +133,12 @@ impl Chapter {
 /// Returns the chapters of `kvsim demo`.
 pub fn tour() -> Vec<Chapter> {
     // Tests check that this file and that of the lessons have no error.
-    read(include_str!("tour.kvsim"), "").unwrap_or_default()
+    read(include_str!("tour.kvsim"), "", &FileAccess::Any).unwrap_or_default()
 }
 
 /// Returns the lessons of `kvsim lesson`.
 pub fn lessons() -> Vec<Chapter> {
-    read(include_str!("lessons.kvsim"), "").unwrap_or_default()
+    read(include_str!("lessons.kvsim"), "", &FileAccess::Any).unwrap_or_default()
 }
 
 /// Returns true if a script has a question, an exercise or several chapters.
@@ -157,8 +159,8 @@ fn misspelt_mark(comment: &str) -> Option<&'static str> {
 ///
 /// # Errors
 /// A description of the first mistake, with its line.
-pub fn read(script: &str, name: &str) -> Result<Vec<Chapter>, String> {
-    let new = |title: &str| Chapter { title: title.to_owned(), ..Chapter::default() };
+pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter>, String> {
+    let new = |title: &str| Chapter { title: title.to_owned(), access: access.clone(), ..Chapter::default() };
     let (mut chapters, mut chapter, mut last_mark) = (Vec::new(), new(name), None);
     let is_lesson = is_lesson(script);
     for (number, line) in (1..).zip(script.trim_start_matches('\u{feff}').lines().map(str::trim)) {

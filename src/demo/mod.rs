@@ -18,7 +18,7 @@ pub use self::chapters::{Chapter, ChapterStep, Exercise, is_lesson, lessons, rea
 pub use self::goal::{Baseline, ExerciseGoal};
 use crate::cluster::{Backing, Cluster};
 use crate::command::render::{TextStyle, fold, text};
-use crate::command::{CommandError, Response, escape, execute, parse, split};
+use crate::command::{CommandError, FileAccess, Response, escape, execute, parse, split};
 
 /// The user's choice after a chapter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,7 +83,7 @@ impl DemoPlayer<'_> {
             step.paragraphs().iter().try_for_each(|text| self.say(text))?;
             match step {
                 ChapterStep::Say(_) | ChapterStep::Conclude(_) => {}
-                ChapterStep::Type(line, is_quiet) => self.type_line(&mut cluster, line, *is_quiet)?,
+                ChapterStep::Type(line, is_quiet) => self.type_line(&mut cluster, line, *is_quiet, &chapter.access)?,
                 _ => self.say("[kvsim lesson FILE waits for your answer here]")?,
             }
         }
@@ -101,7 +101,7 @@ impl DemoPlayer<'_> {
     }
 
     /// Runs the commands of a line and shows their answers as the prompt does, but without colour.
-    fn type_line(&mut self, cluster: &mut Cluster, line: &str, is_quiet: bool) -> io::Result<()> {
+    fn type_line(&mut self, cluster: &mut Cluster, line: &str, is_quiet: bool, access: &FileAccess) -> io::Result<()> {
         let style = TextStyle { terminal: true, color: false, width: self.width.min(MAX_WIDTH) };
         let mut print = |answer: Result<Response, CommandError>| match answer {
             _ if is_quiet => Ok(()),
@@ -114,7 +114,8 @@ impl DemoPlayer<'_> {
         };
         for statement in statements {
             let parsed = statement.and_then(parse).map_err(CommandError::from);
-            print(parsed.and_then(|parsed| execute(cluster, parsed.command, &mut |_| Ok(()))))?;
+            let allowed = parsed.and_then(|parsed| access.check(&parsed).map(|()| parsed));
+            print(allowed.and_then(|parsed| execute(cluster, parsed.command, &mut |_| Ok(()))))?;
             cluster.take_clients().map_or(Ok(()), |report| print(Ok(Response::ClientsEnded(report))))?;
         }
         Ok(())

@@ -105,10 +105,13 @@ fn one_goes_forward_back_and_to_any_chapter() {
 
 #[test]
 fn anybodys_script_is_shown() {
-    let chapters = read("# A note.\n#: One,\n#: two.\nput a 1\n\nget a  # answers not shown\n", "mine").unwrap();
+    let chapters =
+        read("# A note.\n#: One,\n#: two.\nput a 1\n\nget a  # answers not shown\n", "mine", &FileAccess::Any).unwrap();
     let text = played(&chapters, None, 1, 80);
     assert!(text.starts_with("--- 1 of 1: mine ---\nOne, two.\nkvsim> put a 1\n[node2] PUT a = 1\n"), "{text}");
     assert!(text.contains("\nkvsim> get a  # answers not shown\n\n"), "{text}");
-    assert!(read("# nothing\n", "mine").is_err());
-    assert!(read("# chapter: one\n# with: --data-dir x\n", "mine").unwrap_err().starts_with("line 2: "));
+    assert!(read("# nothing\n", "mine", &FileAccess::Any).is_err());
+    assert!(
+        read("# chapter: one\n# with: --data-dir x\n", "mine", &FileAccess::Any).unwrap_err().starts_with("line 2: ")
+    );
 }

@@ -3,9 +3,9 @@
 //! A lesson plays its steps up to a question or an exercise, and then the session reads lines as always. So it works in
 //! the same way at the prompt, in a pipe and in the browser.
 
+use std::mem;
 use std::path::Path;
 use std::rc::Rc;
-use std::{fs, mem};
 
 use super::save::SessionExport;
 use super::script::{file_error, file_name, unreadable};
@@ -14,7 +14,7 @@ use super::simulated::SimSession;
 use super::undo::is_inspection;
 use crate::cluster::Backing;
 use crate::command::render::fold;
-use crate::command::{Command, CommandError, ParsedCommand, Response, UsageError};
+use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, files};
 use crate::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, MAX_WIDTH};
 use crate::error::Error;
 use crate::sim::recording::QuizQuestion;
@@ -71,20 +71,21 @@ impl OpenLesson {
 }
 
 /// Returns the chapters that `lesson N` or `lesson FILE` names, and the index of the built-in lesson.
-pub fn find(name: &str) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
+pub fn find(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>), CommandError> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Ok((read_chapters(Path::new(name))?, None));
+        return Ok((read_chapters(Path::new(name), is_trusted)?, None));
     }
     let (lessons, number) = (demo::lessons(), name.parse().unwrap_or(usize::MAX));
     check_range("the number of a lesson", number, lessons.len())?;
     Ok((lessons, Some(number - 1)))
 }
 
-pub fn read_chapters(path: &Path) -> Result<Vec<Chapter>, CommandError> {
+pub fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
     let name = file_name(path);
-    let text = fs::read_to_string(path).map_err(|error| unreadable(&name, &error, 0))?;
+    let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
     let remedy = "kvsim guide demo and kvsim guide lessons say how a chapter is written";
-    demo::read(&text, &name).map_err(|problem| file_error(&name, &problem, "nothing is shown", remedy))
+    let access = FileAccess::of_script(Some(path), is_trusted);
+    demo::read(&text, &name, &access).map_err(|problem| file_error(&name, &problem, "nothing is shown", remedy))
 }
 
 /// Checks that a number is between 1 and `most`.
@@ -100,7 +101,7 @@ pub fn list() -> Response {
 impl Session {
     /// Runs `lesson N` or `lesson FILE`.
     pub fn start_lesson(&mut self, name: &str) -> Result<(), CommandError> {
-        let (chapters, first) = find(name)?;
+        let (chapters, first) = find(name, self.trusts_scripts)?;
         self.open_lesson(chapters.into(), first.unwrap_or(0), LESSON_SEED)
     }
 
@@ -151,10 +152,12 @@ impl Session {
     }
 
     fn type_line(&mut self, line: &str, is_quiet: bool) -> Result<(), CommandError> {
+        let Some(lesson) = &self.lesson else { return Ok(()) };
+        let access = lesson.chapters[lesson.chapter].access.clone();
+        let context = LineContext { origin: LineOrigin::Lesson, access: Some(&access), is_quiet, ..Default::default() };
         self.print(&format!("kvsim> {line}"))?;
         self.subject.simulated().into_iter().for_each(|simulated| simulated.script.is_lesson_typing = true);
-        let flow =
-            self.run(line.as_bytes(), LineContext { origin: LineOrigin::Lesson, is_quiet, ..Default::default() });
+        let flow = self.run(line.as_bytes(), context);
         self.subject.simulated().into_iter().for_each(|simulated| simulated.script.is_lesson_typing = false);
         if flow? == Flow::Interrupted {
             self.leave_lesson();

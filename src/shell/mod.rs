@@ -63,6 +63,8 @@ pub struct SessionOptions {
     pub input: LineSource,
     /// `--save`: the file that the session is saved in at its end.
     pub save: Option<PathBuf>,
+    /// `--trust`: scripts and lessons may use any file.
+    pub trusts_scripts: bool,
 }
 
 impl SessionOptions {
@@ -171,7 +173,9 @@ pub fn run_live(flags: ClientFlags, options: &SessionOptions) -> Result<SessionS
     let (mut client, opening) = LiveClient::connect(flags, options.config.clone())?;
     let mut output = options.printer();
     output.greet(&opening, &client.take_notes(), options.is_interactive().then(|| client.suggestions()));
-    run_to_the_end(Session::new(Subject::Live(Box::new(client)), output), options)
+    let mut session = Session::new(Subject::Live(Box::new(client)), output);
+    session.trusts_scripts = options.trusts_scripts;
+    run_to_the_end(session, options)
 }
 
 fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
@@ -181,7 +185,7 @@ fn run_to_the_end(mut session: Session, options: &SessionOptions) -> Result<Sess
 }
 
 fn run_script(session: &mut Session, options: &SessionOptions, handles_ctrl_c: bool) -> Result<Flow, ShellError> {
-    let script = Script::of(&options.input)?;
+    let script = Script::of(&options.input, options.trusts_scripts)?;
     if handles_ctrl_c {
         session.set_interrupt(CtrlC::listen(script.waker.clone()));
     }

@@ -39,6 +39,7 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
     output.greet(&opening(cluster, &opened, directory), &opened.notes, suggestions);
     let mut session = Session::new(Subject::Simulated(simulated), output);
     (session.save_at_end, session.data_dir) = (target, options.directory.clone());
+    session.trusts_scripts = options.trusts_scripts;
     Ok(session)
 }
 

@@ -22,7 +22,11 @@ use crate::page::svg;
 ///
 /// `only` selects one chapter, counted from 1. If it `pauses` on a terminal, it asks after each chapter for the next.
 pub fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
-    let chapters = if let LineSource::File(path) = &options.input { read_chapters(path)? } else { demo::tour() };
+    let chapters = if let LineSource::File(path) = &options.input {
+        read_chapters(path, options.trusts_scripts)?
+    } else {
+        demo::tour()
+    };
     check_range(CHAPTER_NUMBER, only.unwrap_or(1), chapters.len())?;
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, only.map(|number| number - 1)), path, options);
@@ -46,11 +50,11 @@ pub fn lesson(
     options: &SessionOptions,
 ) -> Result<SessionStatus, ShellError> {
     let Some(name) = name else { return print("lesson", &lesson::list(), options) };
-    let (chapters, index) = lesson::find(name)?;
+    let (chapters, index) = lesson::find(name, options.trusts_scripts)?;
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, index), path, options);
     }
-    let mut session = silent_session()?;
+    let mut session = silent_session(options)?;
     let Some(answer) = answer else {
         session.output = options.printer();
         session.open_lesson(chapters.into(), index.unwrap_or(0), LESSON_SEED)?;
@@ -63,7 +67,7 @@ pub fn lesson(
         let remedy = "kvsim guide lessons says how an exercise is written";
         return Err(file_error(&file_name(Path::new(name)), problem, "nothing is marked", remedy).into());
     }
-    let script = Script::open(answer)?;
+    let script = Script::open(answer, options.trusts_scripts)?;
     session.set_interrupt(CtrlC::listen(None));
     session.output = Printer::standard(options.format, false);
     session.output.answers = Box::new(io::sink());
@@ -92,12 +96,12 @@ fn select(mut chapters: Vec<Chapter>, index: Option<usize>) -> Vec<Chapter> {
 
 fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     let target = SaveTarget::of_flag(path, None)?;
-    let export = silent_session()?.export_chapters(&chapters.into(), options.config.seed)?;
+    let export = silent_session(options)?.export_chapters(&chapters.into(), options.config.seed)?;
     export.map_or(Ok(SessionStatus::Done), |export| print("save", &target.write(export)?, options))
 }
 
-fn silent_session() -> Result<Session, ShellError> {
-    open::session(&SessionOptions::default(), Printer::silent())
+fn silent_session(&SessionOptions { trusts_scripts, .. }: &SessionOptions) -> Result<Session, ShellError> {
+    open::session(&SessionOptions { trusts_scripts, ..SessionOptions::default() }, Printer::silent())
 }
 
 fn print(command: &str, response: &Response, options: &SessionOptions) -> Result<SessionStatus, ShellError> {

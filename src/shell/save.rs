@@ -1,16 +1,15 @@
 //! `save FILE` and `--save FILE`. The extension of the name decides what is written.
 
-use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use super::prompt;
 use super::script::{file_error, file_name};
+use crate::command::files::{is_data_dir, parent, temporary_beside};
 use crate::command::findings::Findings;
 use crate::command::{CommandError, Query, Response, escape};
 use crate::page::{self, FindingsPage, PageData, svg};
 use crate::sim::recording::{RecordedEvent, Recording};
-use crate::storage::directory::{FORMAT, LOCK};
 
 /// A session in every form in which it can be saved.
 pub struct SessionExport {
@@ -117,7 +116,7 @@ impl SaveTarget {
 
     fn write_atomically(&self, bytes: &[u8]) -> io::Result<()> {
         let path = resolved(&self.path);
-        let mut file = tempfile::Builder::new().make_in(parent(&path), |path| File::create_new(path))?;
+        let mut file = temporary_beside(&path)?;
         match path.metadata() {
             Ok(old) if old.is_file() => file.as_file().set_permissions(old.permissions())?,
             Ok(_) => return Err(io::Error::other("it is not a plain file")),
@@ -133,9 +132,8 @@ impl SaveTarget {
 /// Refuses a new file in a data directory: the next start would not open a directory with a foreign file.
 pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), CommandError> {
     let own = data_dir.and_then(|own| own.canonicalize().ok());
-    let is_data_dir =
-        |dir: &Path| Some(dir) == own.as_deref() || dir.join(FORMAT).is_file() && dir.join(LOCK).is_file();
-    if parent(&resolved(path)).canonicalize().is_ok_and(|parent| parent.ancestors().any(is_data_dir)) {
+    let is_taken = |dir: &Path| Some(dir) == own.as_deref() || is_data_dir(dir);
+    if parent(&resolved(path)).canonicalize().is_ok_and(|parent| parent.ancestors().any(is_taken)) {
         return Err(not_written(path, "this is inside the data directory", "choose a place outside it"));
     }
     Ok(())
@@ -144,10 +142,6 @@ pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), Command
 /// Follows symbolic links, if the file exists.
 pub fn resolved(path: &Path) -> PathBuf {
     path.canonicalize().unwrap_or_else(|_| path.to_owned())
-}
-
-fn parent(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn extension(path: &Path) -> String {

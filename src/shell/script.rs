@@ -1,7 +1,7 @@
 //! Scripts: the lines of a file, a pipe or `-c`. Each line runs as soon as it arrives.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read};
 use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{iter, mem, thread};
@@ -11,7 +11,7 @@ use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::simulated::TYPED_BY_LESSON;
 use crate::command::error::lines_are;
 use crate::command::split::MAX_LINE;
-use crate::command::{CommandError, escape};
+use crate::command::{CommandError, FileAccess, escape};
 use crate::demo;
 
 /// A line without its end, or `None` after the last. An error of the kind `Interrupted` stands for Ctrl-C.
@@ -21,15 +21,17 @@ pub type NextLine = Option<io::Result<Vec<u8>>>;
 pub struct Script {
     /// The name for messages.
     pub name: String,
+    /// The files that its commands may use.
+    pub access: FileAccess,
     lines: Box<dyn Iterator<Item = io::Result<Vec<u8>>>>,
     /// A channel that ends the wait for the next line of standard input.
     pub waker: Option<SyncSender<NextLine>>,
 }
 
 impl Script {
-    pub fn of(source: &LineSource) -> Result<Script, CommandError> {
+    pub fn of(source: &LineSource, is_trusted: bool) -> Result<Script, CommandError> {
         let (name, lines, waker): (_, Box<dyn Iterator<Item = _>>, _) = match source {
-            LineSource::File(path) => return Script::open(path),
+            LineSource::File(path) => return Script::open(path, is_trusted),
             LineSource::Text(text) => ("-c", Box::new(lines(Cursor::new(text.clone()))), None),
             LineSource::Standard | LineSource::Piped => {
                 // Another thread reads, since a blocked read would not notice Ctrl-C.
@@ -39,13 +41,17 @@ impl Script {
                 ("standard input", Box::new(receiver.into_iter().map_while(|line| line)), Some(waker))
             }
         };
-        Ok(Script { name: name.to_owned(), lines, waker })
+        // A pipe may bring a stranger's script. A terminal has the user's own lines, also without a prompt.
+        let is_typed = matches!(source, LineSource::Text(_)) || io::stdin().is_terminal();
+        let access = FileAccess::of_script(None, is_trusted || is_typed);
+        Ok(Script { name: name.to_owned(), access, lines, waker })
     }
 
-    pub fn open(path: &Path) -> Result<Script, CommandError> {
+    pub fn open(path: &Path, is_trusted: bool) -> Result<Script, CommandError> {
         let name = file_name(path);
         let file = File::open(path).map_err(|error| unreadable(&name, &error, 0))?;
-        Ok(Script { name, lines: Box::new(lines(BufReader::new(file))), waker: None })
+        let access = FileAccess::of_script(Some(path), is_trusted);
+        Ok(Script { name, access, lines: Box::new(lines(BufReader::new(file))), waker: None })
     }
 
     /// Runs every line; with `bail`, up to the first error.
@@ -61,7 +67,7 @@ impl Script {
             if is_comment && comments.len() + text.len() < MAX_COMMENT_BYTES {
                 comments.extend([&String::from_utf8_lossy(text), "\n"]);
             } else {
-                record_comments(session, &mem::take(&mut comments));
+                record_comments(session, &mem::take(&mut comments), &self.access);
             }
             if context.origin == LineOrigin::Answer && text.trim_ascii_end().ends_with(TYPED_BY_LESSON.as_bytes()) {
                 continue;
@@ -70,20 +76,21 @@ impl Script {
             if chapters == 2 && text.starts_with(b"# chapter:") {
                 session.output.note("a script plays all chapters on one cluster; kvsim run --demo gives each its own");
             }
-            let flow = session.run(text, LineContext { number: Some(number), ..context })?;
+            let flow =
+                session.run(text, LineContext { number: Some(number), access: Some(&self.access), ..context })?;
             if flow != Flow::Continue || (context.bail && session.failures > 0) {
                 return Ok(flow);
             }
         }
-        record_comments(session, &comments);
+        record_comments(session, &comments, &self.access);
         Ok(Flow::Continue)
     }
 }
 
 /// Adds the title, paragraphs and questions among the comments to the recording. A mistake in them is no error here.
-fn record_comments(session: &mut Session, comments: &str) {
+fn record_comments(session: &mut Session, comments: &str, access: &FileAccess) {
     let Some(simulated) = session.subject.simulated() else { return };
-    for chapter in demo::read(comments, "").unwrap_or_default() {
+    for chapter in demo::read(comments, "", access).unwrap_or_default() {
         chapter.steps.iter().for_each(|step| simulated.record_step(step));
         if simulated.title.is_empty() {
             simulated.title = chapter.title;
@@ -113,13 +120,18 @@ fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> 
         let mut line = Vec::new();
         let count = reader.by_ref().take(MAX_LINE as u64 + 1).read_until(b'\n', &mut line)?;
         if line.pop_if(|last| *last == b'\n').is_none() && count > MAX_LINE {
-            reader.skip_until(b'\n')?;
+            // A device such as /dev/zero never ends its line.
+            if reader.by_ref().take(MAX_SKIPPED as u64).skip_until(b'\n')? == MAX_SKIPPED {
+                return Err(io::Error::other("a line does not end"));
+            }
         }
         Ok((count > 0).then_some(line))
     };
     iter::from_fn(move || read_line().transpose())
 }
 
+/// The bytes of a line that are passed over after [`MAX_LINE`], before the script is given up.
+const MAX_SKIPPED: usize = 4 * MAX_LINE;
 /// The limit of the comments between two commands that are recorded.
 const MAX_COMMENT_BYTES: usize = 16 << 10;
 /// Some editors put these bytes at the beginning of a file.

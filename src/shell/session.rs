@@ -14,7 +14,7 @@ use crate::clock::time::MonotonicClock;
 use crate::command::render::{text::error_line, timespan};
 use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
-use crate::command::{Backend, Command, CommandError, ParsedCommand, Response, UsageError, escape, parse};
+use crate::command::{Backend, Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
 use crate::serve::client::LiveClient;
 
 /// The way to go on after a command.
@@ -43,8 +43,10 @@ pub enum LineOrigin {
 
 /// The circumstances in which a line runs.
 #[derive(Clone, Copy, Default)]
-pub struct LineContext {
+pub struct LineContext<'a> {
     pub origin: LineOrigin,
+    /// The files that the script or lesson of the line may use; `None` for a typed line.
+    pub access: Option<&'a FileAccess>,
     /// The number of the line in a script.
     pub number: Option<u64>,
     /// True to stop at the first error.
@@ -82,6 +84,8 @@ pub struct Session {
     pub lesson: Option<OpenLesson>,
     pub save_at_end: Option<SaveTarget>,
     pub data_dir: Option<PathBuf>,
+    /// True if scripts and lessons may use any file.
+    pub trusts_scripts: bool,
     /// The number of commands and checks that have failed.
     pub failures: u64,
     /// The error of the first command that was mistyped or lacked its file.
@@ -102,6 +106,7 @@ impl Session {
             lesson: None,
             save_at_end: None,
             data_dir: None,
+            trusts_scripts: false,
             failures: 0,
             first_mistake: None,
             sourcing: Vec::new(),
@@ -208,7 +213,7 @@ impl Session {
         let flow = match parse(statement) {
             Err(error) => self.refuse(&text, error.command().map(str::to_owned).as_deref(), error.into(), context),
             Ok(parsed) if self.skips(&parsed.command) => Ok(Flow::Continue),
-            Ok(parsed) if let Err(error) = self.check_allowed(&parsed, &text, context.origin) => {
+            Ok(parsed) if let Err(error) = self.check_allowed(&parsed, &text, context) => {
                 self.refuse(&text, Some(parsed.spec.name), error, context)
             }
             Ok(ParsedCommand { command: Command::Source { path }, .. }) => {
@@ -229,13 +234,18 @@ impl Session {
     }
 
     /// Returns true in a dry run for a command that does its work outside the cluster.
-    fn skips(&mut self, command: &Command) -> bool {
+    fn skips(&self, command: &Command) -> bool {
         use Command as C;
         matches!(command, C::Save { .. } | C::Query(_) | C::Demo { .. } | C::Benchmark { .. } | C::Lesson { .. })
-            && self.subject.simulated().is_some_and(|simulated| simulated.undo.is_dry_run)
+            && self.is_dry_run()
     }
 
-    fn check_allowed(&self, parsed: &ParsedCommand, text: &str, origin: LineOrigin) -> Result<(), CommandError> {
+    fn is_dry_run(&self) -> bool {
+        matches!(&self.subject, Subject::Simulated(simulated) if simulated.undo.is_dry_run)
+    }
+
+    fn check_allowed(&self, parsed: &ParsedCommand, text: &str, context: LineContext) -> Result<(), CommandError> {
+        let origin = context.origin;
         if let Command::Delete { key, .. } = &parsed.command
             && text.split(' ').next().is_some_and(|name| name.eq_ignore_ascii_case("remove"))
             && let Some(name) = self.subject.nodes().into_iter().find(|node| node.as_bytes() == key)
@@ -248,20 +258,25 @@ impl Session {
         let (name, instead) = (parsed.spec.name, "type it at the prompt in a terminal: kvsim");
         let needs_terminal = needs_terminal(parsed);
         let (command, place) = match origin {
-            LineOrigin::Page if parsed.opens_file => {
+            LineOrigin::Page if parsed.opens_file() => {
                 let instead =
                     if name == "save" { "kvsim ui --save FILE saves the session at its end" } else { instead };
                 return Err(CommandError::OpensFile { command: name, instead });
             }
             LineOrigin::Page if needs_terminal => (name, "the browser"),
-            LineOrigin::Answer if needs_terminal || parsed.opens_file || name == "lesson" => (name, "a solution"),
+            LineOrigin::Answer if needs_terminal || parsed.opens_file() || name == "lesson" => (name, "a solution"),
             LineOrigin::Lesson if needs_terminal || ["save", "dump", "source", "lesson"].contains(&name) => {
                 (name, "a chapter")
             }
             LineOrigin::Lesson if matches!(&parsed.command, Command::Query(query) if query.has("--save")) => {
                 ("--save", "a chapter")
             }
-            _ => return Ok(self.check_exercise_allows(parsed)?),
+            _ => {
+                self.check_exercise_allows(parsed)?;
+                // The dump of a dry run writes no file.
+                let writes_nothing = self.is_dry_run() && matches!(parsed.command, Command::Dump { .. });
+                return context.access.filter(|_| !writes_nothing).map_or(Ok(()), |access| access.check(parsed));
+            }
         };
         Err(UsageError::NotHere { command, place, instead: instead.to_owned() }.into())
     }
@@ -361,7 +376,7 @@ impl Session {
             Command::Demo { chapter } => return sandbox::demo_command(chapter, cluster, output, interrupt, editor),
             Command::Benchmark { ops } => sandbox::benchmark(ops, cluster, output, interrupt, is_prompt)?,
             Command::Query(query) => {
-                let findings = query::answer(&query, Some(simulated), interrupt)?;
+                let findings = query::answer(&query, Some(simulated), interrupt, self.trusts_scripts)?;
                 simulated.draw_findings(&findings);
                 Response::Findings(Box::new(findings))
             }
@@ -376,13 +391,13 @@ impl Session {
 
     /// Runs `source FILE`. An `exit` in the file ends only the file.
     fn source(&mut self, path: &Path, context: LineContext) -> Result<Flow, CommandError> {
-        let (script, path) = (Script::open(path)?, save::resolved(path));
+        let (script, path) = (Script::open(path, self.trusts_scripts)?, save::resolved(path));
         let name = &script.name;
         if self.sourcing.contains(&path) || self.sourcing.len() >= MAX_SOURCE_DEPTH {
             let problem = format!("scripts run each other in a circle, or more than {MAX_SOURCE_DEPTH} deep");
             return Err(file_error(name, &problem, "it is not run", "remove this source command"));
         }
-        if ScriptHeader::from_file(&path).is_ok_and(|header| header != ScriptHeader::default()) {
+        if ScriptHeader::from_file(&path, &script.access).is_ok_and(|header| header != ScriptHeader::default()) {
             self.output.note(&format!("source runs on this cluster; kvsim run {name} obeys the line `# with:`"));
         }
         self.sourcing.push(path);

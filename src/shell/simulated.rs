@@ -71,7 +71,8 @@ impl SimSession {
     }
 
     fn go_forward(&mut self, parsed: ParsedCommand, text: &str, out: &mut Printer) -> Result<Response, CommandError> {
-        let ParsedCommand { spec, command, opens_file } = parsed;
+        let opens_file = parsed.opens_file();
+        let ParsedCommand { spec, command, .. } = parsed;
         let is_for_script =
             !["help", "history", "timing", "exit"].contains(&spec.name) && !matches!(command, Command::ClearScreen);
         let before = self.cluster.event_hash();

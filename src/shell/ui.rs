@@ -3,7 +3,7 @@
 use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use std::{fs, io, mem};
+use std::{io, mem};
 
 use super::complete::{self, KnownNames};
 use super::lesson::{LESSON_SEED, read_chapters};
@@ -11,6 +11,7 @@ use super::session::{Flow, LineContext, LineOrigin, Session};
 use super::simulated::SimSession;
 use super::{LineSource, OutputFormat, Printer, Script, SessionOptions, SessionStatus, ShellError};
 use crate::clock::time::MonotonicClock;
+use crate::command::files;
 use crate::demo;
 use crate::page::{self, LiveState, PageData};
 use crate::serve::http::ui::{Completion, PageInput, UiServer};
@@ -50,10 +51,10 @@ fn serve(session: &mut Session, input: &LineSource, port: u16, opens_browser: bo
     }
     if let LineSource::File(path) = input {
         // A script with questions, exercises or several chapters becomes a lesson. A pipe can be read only once.
-        if path.is_file() && fs::read_to_string(path).is_ok_and(|script| demo::is_lesson(&script)) {
-            session.open_lesson(read_chapters(path)?.into(), 0, LESSON_SEED)?;
+        if path.is_file() && files::read_text(path).is_ok_and(|script| demo::is_lesson(&script)) {
+            session.open_lesson(read_chapters(path, session.trusts_scripts)?.into(), 0, LESSON_SEED)?;
         } else {
-            Script::open(path)?.run(session, LineContext::default())?;
+            Script::open(path, session.trusts_scripts)?.run(session, LineContext::default())?;
         }
     }
     session.output = Printer::silent();

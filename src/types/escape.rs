@@ -33,6 +33,11 @@ pub fn word(bytes: &[u8]) -> String {
     if starts_plain && text.as_bytes() == bytes && text.chars().all(plain) {
         return text;
     }
+    quoted(bytes)
+}
+
+/// Returns `bytes` in double quotes, as the prompt reads them.
+pub fn quoted(bytes: &[u8]) -> String {
     format!("\"{}\"", escape(bytes, &['"', '\\']))
 }
 

@@ -31,6 +31,7 @@ pub fn judge(bytes: &[u8]) {
             format,
             bail: false,
             save: None,
+            trusts_scripts: false,
             input: LineSource::Text(String::new()),
         },
     );

@@ -10,8 +10,8 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::hashing::KeyLocator;
 use crate::answers::layout::normalized;
 use crate::answers::{Pool, QueryContext};
-use crate::command::{CommandError, escape, units};
-use crate::types::{Key, MAX_VALUE_CAP};
+use crate::command::{CommandError, bulk, escape, units};
+use crate::types::MAX_VALUE_CAP;
 
 /// The keys to count.
 pub enum KeySource {
@@ -126,7 +126,8 @@ fn read_file(path: &str, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, Comman
         if line.len() > MAX_LINE {
             return Err(failure("a line is too long".to_owned(), "put one key on each line"));
         }
-        let key = line.split(|byte| matches!(byte, b'\t' | b'\r' | b'\n')).next();
+        let quoted = bulk::parse_quoted(&line).map(|(key, _)| key);
+        let key = quoted.as_deref().or_else(|| line.split(|byte| matches!(byte, b'\t' | b'\r' | b'\n')).next());
         hashes.extend(key.filter(|key| !key.is_empty()).map(xxh3_64));
         line.clear();
         if hashes.len() == 1 << 20 {
@@ -140,5 +141,5 @@ fn read_file(path: &str, pool: &Pool, add: impl Fn(&[u64]) -> Result<u64, Comman
 const PART_KEYS: u64 = 1 << 13;
 /// The weight of the most popular key. The sum of a part fits a `u64`.
 const FULL_WEIGHT: f64 = (1_u64 << 50) as f64;
-/// The largest key and value, a tab and a line end.
-const MAX_LINE: usize = Key::MAX_LEN + MAX_VALUE_CAP + 3;
+/// The longest line of a dump.
+const MAX_LINE: usize = bulk::max_line(MAX_VALUE_CAP);

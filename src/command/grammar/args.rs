@@ -1,6 +1,7 @@
 //! Sorts the words of a statement into arguments and flags, and checks them against the command's specification.
 
 use std::collections::VecDeque;
+use std::path::PathBuf;
 use std::vec::IntoIter;
 
 use super::{ArgKind, Flag, Spec, level};
@@ -14,8 +15,8 @@ use crate::command::{Command, Query, UsageError, escape, suggest, topics, units}
 #[derive(Debug)]
 pub(in crate::command) struct Args {
     pub spec: &'static Spec,
-    /// True if an argument or a flag names a file.
-    pub opens_file: bool,
+    /// The files that the arguments and flags name.
+    pub files: Vec<PathBuf>,
     arguments: VecDeque<Vec<u8>>,
     flags: Vec<(&'static str, String)>,
 }
@@ -23,7 +24,7 @@ pub(in crate::command) struct Args {
 impl Args {
     /// Reads the words that follow the command's name. `commented` says that a comment ended the statement.
     pub(in crate::command) fn read(spec: &'static Spec, words: Vec<Word>, commented: bool) -> Result<Args, UsageError> {
-        let mut args = Args { spec, opens_file: false, arguments: VecDeque::new(), flags: Vec::new() };
+        let mut args = Args { spec, files: Vec::new(), arguments: VecDeque::new(), flags: Vec::new() };
         let (mut words, mut flags_may_follow) = (words.into_iter(), true);
         while let Some(Word { bytes, quoted }) = words.next() {
             let may_be_flag = flags_may_follow && !quoted && bytes.starts_with(b"-");
@@ -75,13 +76,14 @@ impl Args {
 
     /// Checks that `word` is of this kind, and returns its normal spelling.
     fn check(&mut self, word: Vec<u8>, kind: ArgKind) -> Result<Vec<u8>, UsageError> {
-        self.opens_file |= kind.names_file(&word);
         let text = match kind {
             ArgKind::Key | ArgKind::Value => return Ok(word),
             ArgKind::Node | ArgKind::NewNode => Some(escape::abbreviated(&word)),
             _ => str::from_utf8(&word).ok().and_then(|text| kind.normalize(text)),
         };
-        text.map(String::into_bytes).ok_or_else(|| self.invalid(&word, kind))
+        let text = text.ok_or_else(|| self.invalid(&word, kind))?;
+        self.files.extend(kind.files(&text).into_iter().map(PathBuf::from));
+        Ok(text.into_bytes())
     }
 
     pub(super) fn optional_bytes(&mut self) -> Option<Vec<u8>> {

@@ -145,18 +145,22 @@ impl ArgKind {
         }
     }
 
-    /// Returns true if `typed` names a file that the command opens.
-    /// There is no wildcard arm: each new kind must decide.
-    fn names_file(self, typed: &[u8]) -> bool {
+    /// Returns the files that `typed` names. There is no wildcard arm: each new kind must decide.
+    fn files(self, typed: &str) -> Vec<&str> {
         match self {
-            Self::Path => true,
-            Self::Lesson => !typed.iter().all(u8::is_ascii_digit),
-            Self::Text => String::from_utf8_lossy(typed).contains(latency::FILE),
-            Self::Latency => typed.starts_with(latency::FILE.as_bytes()),
-            Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => false,
-            Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => false,
-            Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => false,
-            Self::Offset | Self::DiskState | Self::Stage | Self::EventKind => false,
+            Self::Path => vec![typed],
+            Self::Lesson if typed.bytes().all(|byte| byte.is_ascii_digit()) => vec![],
+            Self::Lesson => vec![typed],
+            Self::Latency => Vec::from_iter(typed.strip_prefix(latency::FILE)),
+            // Either `file:PATH`, or words such as `w=file:PATH`.
+            Self::Text => {
+                let values = typed.split_whitespace().filter_map(|word| Some(word.split_once('=')?.1));
+                values.chain([typed]).filter_map(|value| value.strip_prefix(latency::FILE)).collect()
+            }
+            Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => vec![],
+            Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
+            Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
+            Self::Offset | Self::DiskState | Self::Stage | Self::EventKind => vec![],
         }
     }
 }

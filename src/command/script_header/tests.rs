@@ -6,7 +6,7 @@ fn a_script_says_its_clusters_shape() {
     let shape = |text: &str| {
         let path = folder.path().join("script");
         std::fs::write(&path, text).unwrap();
-        ScriptHeader::from_file(&path)
+        ScriptHeader::from_file(&path, &FileAccess::Any)
     };
     let five = ScriptHeader { nodes: Some(5), seed: Some(7), ..ScriptHeader::default() };
     assert_eq!(shape("\u{feff}# What to look at.\r\n# with: --nodes 5 --seed=7\r\nput a 1\n"), Ok(five));
@@ -22,5 +22,5 @@ fn a_script_says_its_clusters_shape() {
         let error = shape(&format!("# with: {flags}\n")).unwrap_err();
         assert!(error.contains(said), "{error}");
     }
-    assert_eq!(ScriptHeader::from_file(Path::new("/nowhere")), Ok(ScriptHeader::default()));
+    assert_eq!(ScriptHeader::from_file(Path::new("/nowhere"), &FileAccess::Any), Ok(ScriptHeader::default()));
 }

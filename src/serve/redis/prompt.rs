@@ -17,7 +17,7 @@ pub fn statements(line: &[u8]) -> impl Iterator<Item = Result<ParsedCommand, Com
 
 fn reject_file_access(parsed: ParsedCommand) -> Result<ParsedCommand, CommandError> {
     let instead = match parsed.spec.name {
-        _ if !parsed.opens_file => return Ok(parsed),
+        _ if !parsed.opens_file() => return Ok(parsed),
         "load" => "redis-cli --pipe sends the SET commands of a file on your side",
         "dump" => "redis-cli --scan lists the keys, and GET reads them",
         "latency" => "describe it instead: latency uniform:1,3",

@@ -20,7 +20,7 @@ fn ask(session: &mut Session, flags: &str) -> Result<Findings, CommandError> {
     let line = format!("inevitable {flags}");
     let statement = split::statements(line.as_bytes())?.next().unwrap()?;
     let Command::Query(query) = parse(statement)?.command else { panic!("{line} is no query") };
-    answer(&query, session.subject.simulated(), &session.interrupt)
+    answer(&query, session.subject.simulated(), &session.interrupt, false)
 }
 
 /// Returns the headline or the error.

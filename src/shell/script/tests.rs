@@ -26,3 +26,8 @@ fn a_line_of_exactly_the_limit_is_kept() {
     let sizes: Vec<usize> = lines_of(input).iter().map(Vec::len).collect();
     assert_eq!(sizes, [MAX_LINE, 1]);
 }
+
+#[test]
+fn endless_line_ends_the_script() {
+    assert!(lines(io::BufReader::new(io::repeat(0))).next().unwrap().is_err());
+}

@@ -1,0 +1,164 @@
+//! The files that commands name: which of them a script may use, and how they are read and written.
+//!
+//! A script or lesson may come from a stranger. It may read visible files below its own directory and below the working
+//! directory, and create new, visible files below the working directory. A path is judged by where it leads, with all
+//! links followed. The user's own commands are not confined, and neither is a script that the user runs with `--trust`.
+//!
+//! The check comes before the command opens the file. Nothing can change in between, because no command creates a link.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Component, Path, PathBuf};
+
+use tempfile::NamedTempFile;
+
+use super::{CommandError, ParsedCommand, escape};
+use crate::storage::directory::{FORMAT, LOCK};
+
+/// The files that the commands of one source may use.
+#[derive(Clone, Debug, Default)]
+pub enum FileAccess {
+    /// All files of the user.
+    #[default]
+    Any,
+    /// The files that a script may use.
+    Confined {
+        /// The directory that the script lies in, without links. A pipe has none.
+        script_dir: Option<PathBuf>,
+    },
+}
+
+impl FileAccess {
+    /// Returns the access of the script at `path`, or of one on standard input.
+    pub fn of_script(path: Option<&Path>, is_trusted: bool) -> FileAccess {
+        if is_trusted {
+            return FileAccess::Any;
+        }
+        // A link, such as /dev/stdin, does not lie where its content does.
+        let file = path.filter(|path| path.symlink_metadata().is_ok_and(|metadata| metadata.is_file()));
+        FileAccess::Confined { script_dir: file.and_then(|file| parent(file).canonicalize().ok()) }
+    }
+
+    /// Checks every file that a command names.
+    ///
+    /// # Errors
+    /// E402 for the first file that the command may not use.
+    pub fn check(&self, parsed: &ParsedCommand) -> Result<(), CommandError> {
+        for path in &parsed.files {
+            let is_written = parsed.command.written_file() == Some(path);
+            let checked = if is_written { self.check_create(path) } else { self.check_read(path) };
+            let name = escape::abbreviated(path.as_os_str().as_encoded_bytes());
+            checked.map_err(|rule| CommandError::file(&name, rule, "the command was not run", TRUST_HINT))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the rule that reading `path` would break. A missing file passes: its command reports it.
+    pub(super) fn check_read(&self, path: &Path) -> Result<(), &'static str> {
+        let FileAccess::Confined { script_dir } = self else { return Ok(()) };
+        let mut roots = working_dir().into_iter().chain(script_dir.clone());
+        let Some(target) = resolve(path).filter(|target| roots.any(|root| is_visible_below(target, &root))) else {
+            return Err("a script may read only visible files below its own directory and the working directory");
+        };
+        // A FIFO or a device may never end.
+        let is_special = target.metadata().is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir());
+        if is_special { Err("a script may read only regular files") } else { Ok(()) }
+    }
+
+    /// Returns the rule that writing `path` would break.
+    fn check_create(&self, path: &Path) -> Result<(), &'static str> {
+        let FileAccess::Confined { .. } = self else { return Ok(()) };
+        let is_allowed = |target: &PathBuf| working_dir().is_some_and(|root| is_visible_below(target, &root));
+        match resolve(path).filter(is_allowed) {
+            None => Err("a script may create only visible files below the working directory"),
+            Some(target) if target.exists() => Err("the file exists, and a script may only create new files"),
+            // There, even a new file can mark a log as removed.
+            Some(target) if target.ancestors().any(is_data_dir) => Err("this is inside a data directory"),
+            Some(_) => Ok(()),
+        }
+    }
+}
+
+/// Reads a whole file as text. Fails if it is larger than 16 MiB.
+pub fn read_text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MAX_TEXT_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_TEXT_BYTES {
+        return Err(io::Error::other("is larger than 16 MiB"));
+    }
+    String::from_utf8(bytes).map_err(|_| io::Error::other("is not UTF-8"))
+}
+
+/// Creates a hidden file beside `path`. It takes that name once it is whole and synced, so that a crash never leaves a
+/// part of it there. Dropping it removes it.
+pub fn temporary_beside(path: &Path) -> io::Result<NamedTempFile> {
+    // The library's own way of creating it would let only the owner read the file.
+    tempfile::Builder::new().prefix(".kvsim-").suffix(".tmp").make_in(parent(path), |path| File::create_new(path))
+}
+
+/// Returns the directory that `path` lies in.
+pub fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Returns true if `dir` looks like a data directory.
+pub fn is_data_dir(dir: &Path) -> bool {
+    dir.join(FORMAT).is_file() && dir.join(LOCK).is_file()
+}
+
+fn working_dir() -> Option<PathBuf> {
+    Path::new(".").canonicalize().ok()
+}
+
+/// Returns the absolute path without links that `path` leads to, whether it exists or not. Returns `None` if that cannot
+/// be known: for a broken link, or for `..` after a missing directory.
+fn resolve(path: &Path) -> Option<PathBuf> {
+    if path.as_os_str().len() > MAX_PATH_BYTES {
+        return None;
+    }
+    let path = Path::new(".").join(path);
+    let existing = path.ancestors().find(|ancestor| ancestor.symlink_metadata().is_ok())?;
+    let missing = path.strip_prefix(existing).ok()?;
+    let mut target = existing.canonicalize().ok()?;
+    for part in missing.components() {
+        let Component::Normal(name) = part else { return None };
+        target.push(name);
+    }
+    Some(target)
+}
+
+/// Returns true if `path` lies below `root`, and nothing on the way from there is hidden.
+fn is_visible_below(path: &Path, root: &Path) -> bool {
+    path.starts_with(root) && !path.ancestors().take_while(|ancestor| *ancestor != root).any(is_hidden)
+}
+
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) || has_hidden_flag(path)
+}
+
+/// Returns true for `AppData` and the like.
+#[cfg(windows)]
+fn has_hidden_flag(path: &Path) -> bool {
+    use std::os::windows::fs::MetadataExt;
+    const FILE_ATTRIBUTE_HIDDEN: u32 = 0x2;
+    path.metadata().is_ok_and(|metadata| metadata.file_attributes() & FILE_ATTRIBUTE_HIDDEN != 0)
+}
+
+/// Returns true for `~/Library` and the like.
+#[cfg(target_os = "macos")]
+fn has_hidden_flag(path: &Path) -> bool {
+    use std::os::macos::fs::MetadataExt;
+    path.metadata().is_ok_and(|metadata| metadata.st_flags() & libc::UF_HIDDEN != 0)
+}
+
+#[cfg(not(any(windows, target_os = "macos")))]
+fn has_hidden_flag(_: &Path) -> bool {
+    false
+}
+
+/// The hint for a file that a script may not use.
+pub(super) const TRUST_HINT: &str = "if you trust the script, start kvsim with --trust";
+/// The limit of a file that is read whole. It holds a few million latencies, or the longest lesson.
+const MAX_TEXT_BYTES: u64 = 16 << 20;
+/// The longest path that Linux takes. It bounds the work of [`resolve`].
+const MAX_PATH_BYTES: usize = 4_096;
