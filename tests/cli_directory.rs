@@ -400,5 +400,5 @@ fn files_of_the_system_are_ignored() {
     }
     let (code, out, said) = on_directory(folder.path(), "get a -q; put b 2; back; removenode node3; check", &[]);
     assert!(code == Some(0) && out.starts_with("1\n"), "{out}{said}");
-    assert!(folder.path().join("d/node1/.DS_Store").exists() && !folder.path().join("d/node3").exists());
+    assert!(folder.path().join("d/.DS_Store").exists() && !folder.path().join("d/node3").exists());
 }

@@ -29,10 +29,12 @@ impl Home {
         self.0.path().join(name)
     }
 
-    /// Returns both streams of a run in `work`. `script` is in the file [`SCRIPT`], and on standard input.
+    /// Returns both streams of a run in `work`. `script` is in the file [`SCRIPT`], and on standard input
+    /// unless an argument is that file.
     fn run(&self, arguments: &[&str], script: &str) -> String {
         fs::write(self.path("course/script"), script).unwrap();
-        let output = kvsim(&self.path("work")).args(arguments).write_stdin(script).output().unwrap();
+        let input = if arguments.contains(&SCRIPT) { "" } else { script };
+        let output = kvsim(&self.path("work")).args(arguments).write_stdin(input).output().unwrap();
         text(&output.stdout) + &text(&output.stderr)
     }
 }

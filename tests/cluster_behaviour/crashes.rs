@@ -118,7 +118,11 @@ fn crash_at_every_event(config: &ClusterConfig, nodes: u32, begin: fn(&mut Clust
         assert_sound(&mut cluster);
         assert_eq!(cluster.ring_change(), None);
         let names = disk.list("").unwrap();
-        assert_eq!(names.iter().filter(|name| name.ends_with('/')).count(), members, "{names:?}");
+        assert_eq!(
+            names.iter().filter(|name| name.ends_with('/') && !name.starts_with("_ASIDE.")).count(),
+            members,
+            "{names:?}"
+        );
         if is_over {
             break;
         }

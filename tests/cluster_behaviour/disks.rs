@@ -95,7 +95,7 @@ impl Disk for Stubborn {
         self.0.create_dir(dir)
     }
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.rename(from, to)
+        if to.starts_with("_ASIDE.") { denied() } else { self.0.rename(from, to) }
     }
     fn remove(&self, name: &str) -> io::Result<()> {
         if name.contains('/') { denied() } else { self.0.remove(name) }

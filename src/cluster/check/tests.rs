@@ -249,7 +249,8 @@ fn what_is_staged_is_not_missing() {
 
 /// Three nodes with data in `path`.
 fn on_files(path: &Path, seed: u64) -> Cluster {
-    let backing = Backing::Directory { locked: LockedDir::lock(path).unwrap(), copies: None, vnodes: None, new_uid: 7 };
+    let locked = LockedDir::lock(path).unwrap();
+    let backing = Backing::Directory { locked, copies: None, vnodes: None, new_uid: seed };
     cluster_with(ClusterConfig { copies: 2, vnodes: 16, seed, ..ClusterConfig::default() }, backing)
 }
 
