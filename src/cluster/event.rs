@@ -186,6 +186,7 @@ fn refusal_name(refusal: &Refusal) -> &'static str {
         Refusal::FutureVersion { .. } => "refused: stamp of the future",
         Refusal::BelowFloor { .. } => "refused: cleared since",
         Refusal::Recovering => "refused: has lost data",
+        Refusal::Restarted => "refused: has restarted",
         Refusal::ReadOnly => "refused: disk full",
         Refusal::Stopped => "refused: its log has stopped",
     }

@@ -288,7 +288,7 @@ impl Cluster {
     }
 
     /// Shows a replica's answer to the checkers and the metrics, just before its receiver handles it.
-    fn observe_answer(&mut self, &Envelope { from, to, request_id, ref body }: &Envelope) {
+    fn observe_answer(&mut self, &Envelope { from, to, request_id, ref body, .. }: &Envelope) {
         let Some(HostProcess { node, .. }) = self.simulation.process(to) else { return };
         if request_id.run().is_some_and(|run| run != node.run()) {
             self.clients.metrics.late_answers += 1;

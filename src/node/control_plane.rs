@@ -53,8 +53,8 @@ impl Node {
                 self.deliver_hints(now);
             }
         }
-        for ChangeRequest { to, change, id, request } in out.requests {
-            self.send(to, RequestId::Change { run: self.run, change, id }, Body::Request(request));
+        for ChangeRequest { to, receiver, change, id, request } in out.requests {
+            self.send(to, RequestId::Change { run: self.run, change, id, receiver }, Body::Request(request));
         }
     }
 

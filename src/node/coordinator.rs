@@ -88,8 +88,11 @@ pub struct Task {
     planned: PlanSummary,
     confirmed: NodeList,
     hinted: NodeList,
-    /// Rises with each new version. Replies to an earlier attempt say nothing about the current version.
+    /// Rises with each new version, and whenever a new plan drops the answers so far. Replies to an earlier attempt do
+    /// not count.
     attempt: u8,
+    /// True if the last plan was made during a ring change.
+    is_in_ring_change: bool,
     is_answered: bool,
     wake_at: Time,
 }
@@ -165,6 +168,7 @@ impl Node {
             confirmed: NodeList::NONE,
             hinted: NodeList::NONE,
             attempt: 0,
+            is_in_ring_change: false,
             is_answered: false,
             wake_at: Time::NEVER,
         });
@@ -180,14 +184,16 @@ impl Node {
     /// Plans the task with this node's topology, and creates its operation.
     fn plan(&mut self, now: &Now, task: &mut Task) -> Result<Box<Operation>, Unavailable> {
         let ClientRequest { key, op, level, deadline } = task.request.clone();
+        let topology = self.replica.topology();
+        task.is_in_ring_change = topology.stage().is_some();
         if let ClientOp::Put { value, expires } = op {
-            let plan = self.replica.topology().write_plan(key.token(), level)?;
+            let plan = topology.write_plan(key.token(), level)?;
             let absent = self.absent(&plan.current, plan.next.as_ref())?;
             task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
             let entry = self.assign_version(now, task, value, expires);
             return Ok(Box::new(Operation::put(plan, key, entry, absent, now.monotonic, deadline)));
         }
-        let (plan, repair) = self.replica.topology().read_and_repair_plans(key.token(), level)?;
+        let (plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
         let absent = self.absent(&plan.current, plan.next.as_ref())?;
         task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
         let mut get = Box::new(Operation::get(plan, repair, key, absent, now.monotonic, deadline));
@@ -235,7 +241,7 @@ impl Node {
                     let Some(Entry { value, expires, .. }) = task.written.take() else { continue };
                     self.clock.observe(above);
                     operation.set_version(self.assign_version(now, &mut task, value, expires).version);
-                    task.attempt += 1;
+                    task.attempt = task.attempt.wrapping_add(1);
                 }
                 Step::Hint { target } => {
                     task.hinted.push(target);
@@ -304,15 +310,21 @@ impl Node {
     /// Continues an operation under this node's topology.
     fn replan(&mut self, task: &mut Task, operation: &mut Operation) {
         let (topology, token, level) = (self.replica.topology(), task.key().token(), task.request.level);
-        task.planned = if task.written.is_some() {
+        // A new epoch outside a ring change may be that of a restore, whose node has lost what it answered before.
+        let may_keep_answers = task.is_in_ring_change || topology.stage().is_some();
+        task.is_in_ring_change = topology.stage().is_some();
+        let has_kept_answers = if task.written.is_some() {
             let plan = topology.next_write_plan(token, level);
-            operation.replan_put(plan);
-            PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref())
+            task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
+            operation.replan_put(plan, may_keep_answers)
         } else {
             let (plan, repair) = topology.next_read_and_repair_plans(token, level);
-            operation.replan_get(plan, repair);
-            PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref())
+            task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
+            operation.replan_get(plan, repair, may_keep_answers)
         };
+        if !has_kept_answers {
+            (task.attempt, task.confirmed) = (task.attempt.wrapping_add(1), NodeList::NONE);
+        }
         self.emit(NodeEvent::Replanned(topology.epoch()));
     }
 }

@@ -35,7 +35,7 @@ pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
 pub use replica::{Durability, Replica, Staged};
 
-use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, ChangeId, DurableState};
+use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, DurableState};
 use crate::protocol::election::HardState;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId, RunId, TaskId};
 use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
@@ -145,8 +145,6 @@ pub struct Node {
     timers: BTreeSet<(Time, TaskId)>,
     next_task: u64,
     late_answers: u64,
-    /// The change that sent the last fence to this run. Every rebuild begins with a fence.
-    fenced_for: Option<(RunId, ChangeId)>,
     /// The time at which the agent is due.
     agent_at: Time,
     commits: GroupCommit,
@@ -210,7 +208,6 @@ impl Node {
             timers: BTreeSet::new(),
             next_task: 0,
             late_answers: 0,
-            fenced_for: None,
             commits: GroupCommit::default(),
             hint_check_at: Time::NEVER,
             maintenance_at: Time::NEVER,
@@ -327,7 +324,7 @@ impl Node {
     }
 
     /// Handles a message. Ignores one that is for another node.
-    pub fn receive(&mut self, now: &Now, Envelope { from, to, request_id, body }: Envelope) {
+    pub fn receive(&mut self, now: &Now, Envelope { from, run, to, request_id, body }: Envelope) {
         if to != self.id() {
             return;
         }
@@ -345,7 +342,7 @@ impl Node {
             }
             (Body::Answer(answer), RequestId::Hint { id, .. }) => self.on_hint_answer(now, from, id, answer),
             (Body::Answer(answer), RequestId::Change { change, id, .. }) => {
-                self.with_agent(now, |agent, now, _, out| agent.on_answer(now, from, (change, id), answer, out));
+                self.with_agent(now, |agent, now, _, out| agent.on_answer(now, (from, run), (change, id), answer, out));
             }
             (Body::Answer(_), RequestId::Agent) => {}
             (Body::Agent(message), _) => {
@@ -356,15 +353,9 @@ impl Node {
 
     /// Passes a request to the replica. The reply leaves at once, or after the commit that it depends on.
     fn serve(&mut self, now: &Now, from: NodeId, id: RequestId, request: &Request) {
-        if let RequestId::Change { run, change, .. } = id {
-            match request {
-                Request::Fence { .. } => self.fenced_for = Some((run, change)),
-                // The rebuild's pages may have gone to an earlier run, which lost power. The leader starts over.
-                Request::Restored { .. } if self.replica.is_recovering() && self.fenced_for != Some((run, change)) => {
-                    return self.answer(from, id, Err(Refusal::Recovering));
-                }
-                _ => {}
-            }
+        // The pages that this request builds on went to an earlier run, and may have been lost with it.
+        if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.run) && !planted!(L31) {
+            return self.answer(from, id, Err(Refusal::Restarted));
         }
         let staged = self.replica.stage(now.wall, request);
         let is_done = staged.is_ok();
@@ -390,7 +381,7 @@ impl Node {
     }
 
     fn send(&mut self, to: NodeId, request_id: RequestId, body: Body) {
-        self.outputs.push(NodeOutput::Send(Envelope { from: self.replica.id(), to, request_id, body }));
+        self.outputs.push(NodeOutput::Send(Envelope { from: self.id(), run: self.run, to, request_id, body }));
     }
 
     fn send_topology(&mut self, to: NodeId, request_id: RequestId) {

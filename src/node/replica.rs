@@ -12,8 +12,6 @@
 mod foreign_ranges;
 mod transfer;
 
-use std::collections::BTreeSet;
-
 use self::foreign_ranges::{dropped_ranges, has_missed};
 use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::protocol::hlc::MAX_AHEAD;
@@ -26,7 +24,7 @@ use crate::storage::store::{Lookup, PutResult, RecoveredState, Store, StoreOptio
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::{Arc, ArcSwap, Mutex, PoisonError};
 use crate::topology::{Topology, TopologyCache};
-use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, TokenRange, Version};
+use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time};
 
 /// A reply that may leave once its durability is reached.
 #[derive(Debug)]
@@ -65,8 +63,6 @@ pub struct Replica {
     /// clears only an odd value that it saw at its start, because it may not include a raise that was staged later.
     unsynced_raise: AtomicU64,
     recovering: AtomicBool,
-    /// While recovering: the floors of the copies that have begun in this run.
-    copies_begun: Mutex<BTreeSet<(TokenRange, Version)>>,
     has_foreign_data: AtomicBool,
     limits: Limits,
 }
@@ -107,7 +103,6 @@ impl Replica {
             adopting: Mutex::new(()),
             unsynced_raise: AtomicU64::new(0),
             recovering: AtomicBool::new(recovered.recovering),
-            copies_begun: Mutex::default(),
             has_foreign_data: AtomicBool::new(false),
             limits: Limits::DEFAULT,
         };

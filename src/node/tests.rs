@@ -1,5 +1,7 @@
 //! Nodes that talk over connections that lose, delay and repeat.
 
+mod recovery;
+
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -17,6 +19,8 @@ use crate::types::{Epoch, Key, Level, TokenRange};
 struct Net {
     nodes: BTreeMap<NodeId, Node>,
     disks: BTreeMap<NodeId, MemoryDisk>,
+    /// The disk of each node's last process, which knows what that process has synced.
+    process_disks: BTreeMap<NodeId, Arc<FaultyDisk>>,
     /// Whose disk is full when it starts.
     full: BTreeSet<NodeId>,
     /// The boot of the machine.
@@ -52,6 +56,7 @@ impl Net {
         let mut net = Net {
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
+            process_disks: BTreeMap::new(),
             full: BTreeSet::new(),
             boot: 1,
             under_way: BTreeMap::new(),
@@ -89,9 +94,10 @@ impl Net {
     /// Starts a process on its disk.
     fn start(&mut self, id: u32, topology: Arc<Topology>, contact: Option<u32>) {
         let is_first = !self.disks.contains_key(&NodeId(id));
-        let disk = FaultyDisk::new(Arc::new(self.disks.entry(NodeId(id)).or_default().clone()));
+        let disk = Arc::new(FaultyDisk::new(Arc::new(self.disks.entry(NodeId(id)).or_default().clone())));
+        self.process_disks.insert(NodeId(id), Arc::clone(&disk));
         disk.set_room(self.full.contains(&NodeId(id)).then_some(0));
-        let start = NodeConfig { contact: contact.map(NodeId), is_first, ..self.config(id, Arc::new(disk), topology) };
+        let start = NodeConfig { contact: contact.map(NodeId), is_first, ..self.config(id, disk, topology) };
         let (node, _) = Node::open(start, &self.now(), &mut TopologyCache::default()).unwrap();
         self.nodes.insert(NodeId(id), node);
     }
@@ -517,9 +523,9 @@ fn a_coordinator_whose_clock_is_far_behind_gets_above_a_floor() {
     let (node, op) = (net.node(1), ClientOp::Put { value, expires: None });
     let deadline = slow.monotonic.plus(Time::SECOND);
     node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, deadline });
-    for Envelope { from, to, request_id, .. } in take_messages(node) {
+    for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
-        node.receive(&slow, Envelope { from: to, to: from, request_id, body });
+        node.receive(&slow, Envelope { from: to, run, to: from, request_id, body });
     }
     assert!(node.tasks().find_map(Task::write).is_some_and(|(_, version)| version > floor));
 }

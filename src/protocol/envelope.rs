@@ -13,6 +13,8 @@ use crate::types::{Entry, Key, NodeId, Version};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Envelope {
     pub from: NodeId,
+    /// The run of the sender.
+    pub run: RunId,
     pub to: NodeId,
     /// A reply has the id of its request.
     pub request_id: RequestId,
@@ -77,13 +79,14 @@ impl Body {
 /// The correlation id of a request: it tells the sender which of its activities a reply is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RequestId {
-    /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises with each new version that a
-    /// put takes.
+    /// A coordinator's `task` for a client's `operation`. `attempt` starts at 0, and rises whenever the answers so far
+    /// stop counting, as when a put takes a new version.
     Task { run: RunId, task: TaskId, operation: OperationId, attempt: u8 },
     /// The sender's hint number `id`.
     Hint { run: RunId, id: u64 },
-    /// Request number `id` of the leader's ring change.
-    Change { run: RunId, change: ChangeId, id: u64 },
+    /// Request number `id` of the leader's ring change. Once a run of the receiver has answered this change, it is the
+    /// `receiver`, and any other run refuses: a restart may have taken what the earlier run received.
+    Change { run: RunId, change: ChangeId, id: u64, receiver: Option<RunId> },
     /// A message between agents. It needs no run id, because terms and incarnations are durable.
     Agent,
 }
@@ -105,7 +108,8 @@ pub struct OperationId(pub u64);
 /// The id of one start of a node: 64 random bits that are never stored.
 ///
 /// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may still arrive. So
-/// every request and reply carries the run id, and the node drops replies to an earlier run.
+/// every request and reply carries the run id, and the node drops replies to an earlier run. A leader also tells by it
+/// that a node has restarted in the middle of a change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RunId(pub u64);
 

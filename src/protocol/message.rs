@@ -169,6 +169,8 @@ pub enum Refusal {
     BelowFloor { floor: Version },
     /// The node has lost acknowledged data and is not rebuilt yet. It takes writes, but answers no reads.
     Recovering,
+    /// The request of a change was meant for an earlier run of this node. The leader repeats the current stage.
+    Restarted,
     /// The disk is full. The node answers reads, but takes no write until it restarts (E120).
     ReadOnly,
     /// A write or a sync failed. The state of the disk is unknown, so the node acknowledges nothing more (E121).

@@ -9,7 +9,7 @@ use super::{Envelope, PeerList};
 use crate::types::Limits;
 
 /// The format version that this build writes. It reads no other.
-pub const VERSION: u8 = 3;
+pub const VERSION: u8 = 4;
 
 /// The longest content of a frame, in bytes. Beside the keys and values it has 4 MiB for the rest: the floors of all
 /// ranges of a node with the most virtual nodes and replicas take less than half of that.

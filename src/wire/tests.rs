@@ -82,7 +82,13 @@ fn everything_is_read_as_it_was_written() {
 #[test]
 fn the_bytes_are_pinned() {
     let fetch = Body::Agent(agent::AgentMessage::Fetch);
-    let short = encoded(&Envelope { from: NodeId(1), to: NodeId(300), request_id: RequestId::Agent, body: fetch });
+    let short = encoded(&Envelope {
+        from: NodeId(1),
+        run: RunId(1),
+        to: NodeId(300),
+        request_id: RequestId::Agent,
+        body: fetch,
+    });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
     insta::assert_snapshot!(shown.concat(), @"4b565703010600000001ac020302020d1490f1e1781340");
     insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"a5d307c3835150a7");
@@ -199,7 +205,13 @@ fn a_page_fits_and_what_does_not_is_refused_whole() {
             floors: Vec::new(),
             entries: vec![(key(1_024), Entry { value: Some(vec![7; bytes].into()), ..entry(0) })],
         });
-        Envelope { from: NodeId(1), to: NodeId(2), request_id: RequestId::Hint { run: RunId(1), id: 1 }, body }
+        Envelope {
+            from: NodeId(1),
+            run: RunId(1),
+            to: NodeId(2),
+            request_id: RequestId::Hint { run: RunId(1), id: 1 },
+            body,
+        }
     };
     let mut bytes = encoded(&put(crate::types::Limits::DEFAULT.page_bytes + MAX_VALUE_CAP));
     assert!(first(&bytes).is_ok());
@@ -249,8 +261,13 @@ fn a_key_and_a_topology_keep_their_limits() {
 fn what_would_break_its_reader_is_neither_sent_nor_read() {
     let mut bytes = Vec::new();
     for body in samples::unsound() {
-        let envelope =
-            Envelope { from: NodeId(1), to: NodeId(2), request_id: RequestId::Hint { run: RunId(1), id: 1 }, body };
+        let envelope = Envelope {
+            from: NodeId(1),
+            run: RunId(1),
+            to: NodeId(2),
+            request_id: RequestId::Hint { run: RunId(1), id: 1 },
+            body,
+        };
         assert_eq!(envelope.encode(&mut bytes), Err(FrameError::Unsound), "{envelope:?}");
         let content = postcard::to_stdvec(&envelope).unwrap();
         assert_eq!(flaw(&sealed(Envelope::KIND, &content)), Some(FrameError::Unsound), "{envelope:?}");

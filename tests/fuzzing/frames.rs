@@ -81,8 +81,13 @@ fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
         1 => RequestId::Hint { run: RunId(supply.number()), id: supply.number() },
         _ => RequestId::Agent,
     };
-    let envelope =
-        Envelope { from: NodeId(supply.byte().into()), to: NodeId(1), request_id: about, body: body(supply) };
+    let envelope = Envelope {
+        from: NodeId(supply.byte().into()),
+        run: RunId(1),
+        to: NodeId(1),
+        request_id: about,
+        body: body(supply),
+    };
     envelope.encode(&mut bytes).expect("a sound envelope");
     bytes
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::cluster::ack_history::UnsyncedLoss;
 use crate::cluster::{Backing, ClusterConfig, OperationId, RequestOptions};
 use crate::node::{ClientOp, ClientRequest, Durability, NodeOutput};
-use crate::protocol::envelope::RequestId;
+use crate::protocol::envelope::{RequestId, RunId};
 use crate::protocol::message::Request;
 use crate::sim::checkers::QuorumClaim;
 use crate::storage::disk::Disk;
@@ -41,7 +41,9 @@ fn caught(cluster: &Cluster) -> Vec<&str> {
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
     let body = Body::Agent(AgentMessage::Election(message));
-    cluster.checkers.on_send(&cluster.simulation, &Envelope { from, to: B, request_id: RequestId::Agent, body });
+    cluster
+        .checkers
+        .on_send(&cluster.simulation, &Envelope { from, run: RunId(0), to: B, request_id: RequestId::Agent, body });
 }
 
 /// Has the observer check a view of node A.
@@ -93,7 +95,7 @@ fn a_stale_message_that_changes_something() {
     let before = cluster.checkers.before_message(&cluster.simulation, B, &AgentMessage::Election(stale), false);
     let newer = ElectionMessage::Heartbeat { term: 99, committed: None };
     let body = Body::Agent(AgentMessage::Election(newer));
-    let envelope = Envelope { from: A, to: B, request_id: RequestId::Agent, body };
+    let envelope = Envelope { from: A, run: RunId(0), to: B, request_id: RequestId::Agent, body };
     cluster.with_node(B, |node, now| node.receive(now, envelope));
     cluster.checkers.after_message(&cluster.simulation, B, before);
     assert!(caught(&cluster).contains(&"ELECT-2"), "{:?}", caught(&cluster));
@@ -107,7 +109,11 @@ fn damaged_gossip_that_is_not_dropped() {
     let before = cluster.checkers.before_message(&cluster.simulation, B, &gossip, true);
     cluster.checkers.after_message(&cluster.simulation, B, before);
     assert_eq!(caught(&cluster), ["MEM-5"]);
-    cluster.arrive(Envelope { from: A, to: B, request_id: RequestId::Agent, body: Body::Agent(gossip) }, true, 0);
+    cluster.arrive(
+        Envelope { from: A, run: RunId(0), to: B, request_id: RequestId::Agent, body: Body::Agent(gossip) },
+        true,
+        0,
+    );
     assert_eq!(caught(&cluster), ["MEM-5"], "what is dropped is as it should be");
 }
 
@@ -292,7 +298,8 @@ fn a_version_that_falls_is_found() {
     let entry = crate::types::Entry { value: None, version: held, expires: None };
     let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
     let node = *cluster.topology.replicas(key.token()).as_slice().first().unwrap();
-    let envelope = Envelope { from: A, to: node, request_id: RequestId::Agent, body: Body::Request(request) };
+    let envelope =
+        Envelope { from: A, run: RunId(0), to: node, request_id: RequestId::Agent, body: Body::Request(request) };
     let incoming = cluster.checkers.before_merge(&cluster.simulation, &envelope);
     assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
     cluster.process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();

@@ -137,15 +137,15 @@ impl InlineDriver {
     fn replan(&self, operation: &mut Operation, state: &mut InlineOpState) {
         let (topology, token) = (self.topology.load(), operation.key().token());
         let mut replan_at = |level| match state.version {
-            None => {
-                topology.read_and_repair_plans(token, level).map(|(plan, repair)| operation.replan_get(plan, repair))
-            }
+            None => topology
+                .read_and_repair_plans(token, level)
+                .map(|(plan, repair)| _ = operation.replan_get(plan, repair, true)),
             Some(version) => topology.write_plan(token, level).map(|plan| {
                 // Some replicas may have taken a cleared version and dropped it, and the others will refuse it. The put
                 // begins again, unless replies about the old version are still held back.
                 match (state.held_replies == 0).then(|| self.version_after_clear(version, &topology)).flatten() {
                     Some(newer) => operation.replan_put_above(plan, *state.version.insert(newer)),
-                    None => operation.replan_put(plan),
+                    None => _ = operation.replan_put(plan, true),
                 }
             }),
         };

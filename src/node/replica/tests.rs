@@ -3,7 +3,7 @@ use crate::ring::Member;
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::LogOptions;
 use crate::topology::Stage;
-use crate::types::RangeFloor;
+use crate::types::{RangeFloor, TokenRange, Version};
 
 fn replica() -> Replica {
     open(&MemoryDisk::new()).0
@@ -52,35 +52,11 @@ fn a_sync_vouches_only_for_a_raise_that_was_staged_before_it() {
 }
 
 #[test]
-fn a_replica_that_lost_data_takes_floors_only_from_a_copy_that_began_afterwards() {
-    let (replica, epoch, floor) = (replica(), Epoch(0), Version { time: Time(5), ..Version::ZERO });
-    let floors = [RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
-    replica.recovering.store(true, Ordering::Release);
-    replica.stage(Time(1), &Request::Sync { epoch, floors: floors.to_vec() }).unwrap();
-    assert_eq!(replica.store.floors(&[TokenRange::ALL]), []);
-    replica.absorb(epoch, &floors, &[]).unwrap();
-    replica.stage(Time(1), &Request::Sync { epoch, floors: floors.to_vec() }).unwrap();
-    assert_eq!(replica.store.floors(&[TokenRange::ALL]), floors);
-}
-
-#[test]
-fn a_replica_that_lost_nothing_takes_the_floors_of_every_copy() {
+fn sync_raises_the_floors_of_a_copy() {
     let (replica, floor) = (replica(), version_at(5));
     let floors = [RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
     replica.stage(Time(1), &Request::Sync { epoch: Epoch(0), floors: floors.to_vec() }).unwrap();
     assert_eq!(replica.store.floors(&[TokenRange::ALL]), floors);
-}
-
-#[test]
-fn a_copy_of_an_earlier_rebuild_does_not_count_after_the_next_loss() {
-    let (replica, epoch, floor) = (replica(), Epoch(0), version_at(5));
-    let floors = [RangeFloor { range: TokenRange::ALL, floor, promised: floor }];
-    replica.mark_recovering().unwrap();
-    replica.absorb(epoch, &floors, &[]).unwrap();
-    replica.stage(Time(1), &Request::Restored { epoch }).unwrap();
-    replica.mark_recovering().unwrap();
-    replica.stage(Time(1), &Request::Sync { epoch, floors: floors.to_vec() }).unwrap();
-    assert_eq!(replica.store.floors(&[TokenRange::ALL]), [RangeFloor { floor: Version::ZERO, ..floors[0] }]);
 }
 
 #[test]

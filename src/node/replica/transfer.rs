@@ -2,13 +2,10 @@
 //!
 //! The leader's epoch must equal the replica's, so no request outlives the topology that it was made for.
 
-use std::collections::BTreeSet;
-
 use super::{Durability, Replica, Staged, check_epoch};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::storage::store::{PutResult, StoreRefusal};
 use crate::sync::atomic::Ordering;
-use crate::sync::{MutexGuard, PoisonError};
 use crate::types::{Entry, Epoch, Key, RangeFloor, Time, TokenRange, Version};
 
 impl Replica {
@@ -40,17 +37,15 @@ impl Replica {
             Request::Promise { ranges, version, .. } => _ = store.promise(epoch, ranges, *version)?,
             Request::RaiseFloor { ranges, version, .. } => _ = store.raise_floor(epoch, ranges, *version)?,
             Request::Sync { floors, .. } => {
-                // A floor says that a missing key was deleted. A node that has lost data since the copy began may lack
-                // pages. With the floor it would refuse their keys, and a repair would drop them from other replicas.
-                let is_complete = |copy| !self.is_recovering() || self.copies_begun().contains(&copy);
-                for RangeFloor { range, floor, .. } in floors.iter().filter(|it| is_complete((it.range, it.floor))) {
+                // A floor says that a missing key was deleted, so this run must have all pages. The node has checked that
+                // it is the run that they went to.
+                for RangeFloor { range, floor, .. } in floors {
                     store.raise_floor(epoch, &[*range], *floor)?;
                 }
             }
             Request::Restored { .. } => {
                 store.set_recovering(false)?;
                 self.recovering.store(false, Ordering::Release);
-                self.copies_begun().clear();
             }
             Request::Discard { ranges, .. } => {
                 store.discard(epoch, ranges)?;
@@ -86,9 +81,6 @@ impl Replica {
     pub(super) fn absorb(&self, epoch: Epoch, floors: &[RangeFloor], page: &[(Key, Entry)]) -> Result<Staged, Refusal> {
         if !floors.is_empty() {
             self.store.inherit(epoch, floors)?;
-            if self.is_recovering() {
-                self.copies_begun().extend(floors.iter().map(|it| (it.range, it.floor)));
-            }
         }
         let (mut arrived, mut fresh, mut bytes, mut fresh_bytes, mut applied, mut last) = (0, 0, 0, 0, 0, None);
         for (key, entry) in page {
@@ -135,9 +127,5 @@ impl Replica {
     pub fn knows_deleted(&self, key: &Key, version: Version) -> Option<Version> {
         let lookup = self.store.version(self.store.epoch(), key).ok().filter(|_| !self.is_recovering())?;
         Some(lookup.floor).filter(|floor| version <= *floor)
-    }
-
-    fn copies_begun(&self) -> MutexGuard<'_, BTreeSet<(TokenRange, Version)>> {
-        self.copies_begun.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,19 +5,23 @@
 //! names, or finds a whole ring, old or new (MOVE-4). A change without stages, such as a restore, ends with its leader; the
 //! next one finds the same reason for it in the gossip.
 //!
+//! A change holds each node to the run that first answered it. A restart may take pages that were not synced, and the new
+//! run would confirm them unseen. So a new run refuses, and the change repeats its stage.
+//!
 //! A leader that removes itself stops leading once that is committed. It still announces the new ring, which needs no
 //! agreement.
 //!
 //! Caveat: gossip is late, so a leader may start a task that is already done. That is harmless. After each task it backs
 //! off until the news has spread, or until a node that did not answer may be back.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Agent, AgentEvent, AgentOutbox};
 use crate::protocol::election::{ELECTION_BOUND, ElectionOutbox};
+use crate::protocol::envelope::RunId;
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::ring_change::{Change, ChangeOutcome, ChangeStep, RingChange};
 use crate::topology::Topology;
@@ -37,6 +41,8 @@ pub struct ChangeId {
 pub struct ChangeRequest {
     /// The receiver.
     pub to: NodeId,
+    /// The only run of the receiver that may serve it; `None` until one has answered the change.
+    pub receiver: Option<RunId>,
     /// The change that sends it.
     pub change: ChangeId,
     /// Its number within the change.
@@ -74,6 +80,8 @@ pub struct ActiveChange {
     task: Option<LeaderTask>,
     /// The epoch that is proposed, and not yet known to be committed.
     proposed: Option<Epoch>,
+    /// The run of each node that has answered.
+    runs: BTreeMap<NodeId, RunId>,
 }
 
 impl Agent {
@@ -98,19 +106,24 @@ impl Agent {
         self.begin(now, machine, None, out);
     }
 
-    /// Handles a replica's answer to request `id` of `change`. Late and repeated answers are harmless.
+    /// Handles the answer of a replica's `run` to request `id` of `change`. Late and repeated answers are harmless.
     pub fn on_answer(
         &mut self,
         now: Time,
-        from: NodeId,
+        (from, run): (NodeId, RunId),
         (change, id): (ChangeId, u64),
         answer: Result<Reply, Refusal>,
         out: &mut AgentOutbox,
     ) {
-        if let Some(active) = self.active.as_mut().filter(|active| active.id == change) {
+        let is_awaited = |active: &&mut ActiveChange| active.id == change && active.machine.awaits(from, id);
+        let Some(active) = self.active.as_mut().filter(is_awaited) else { return };
+        let has_restarted = active.runs.insert(from, run).is_some_and(|earlier| earlier != run);
+        if has_restarted && !planted!(L31) {
+            active.machine.on_restart(from);
+        } else {
             active.machine.on_reply(from, id, answer);
-            self.drive(now, out);
         }
+        self.drive(now, out);
     }
 
     /// Returns the next task that something is amiss for, as far as this node knows. Takes O(members), and O(ranges) for
@@ -174,7 +187,7 @@ impl Agent {
         let machine = match task {
             LeaderTask::ReplaceVoters => RingChange::replace_voters(topology, now),
             LeaderTask::HandOff(node) => RingChange::new(topology, Change::HandOff(node), now),
-            LeaderTask::Restore(node) => RingChange::restore_or_abort(topology, node, now),
+            LeaderTask::Restore(node) => RingChange::restore_online(topology, node, now),
             LeaderTask::Repair => RingChange::new(topology, Change::Repair, now),
         };
         out.events.push(AgentEvent::ChangeBegun { change: self.next_change(), task });
@@ -233,17 +246,19 @@ impl Agent {
     fn begin(&mut self, now: Time, mut machine: RingChange, task: Option<LeaderTask>, out: &mut AgentOutbox) {
         debug_assert!(self.active.is_none(), "one change at a time (MOVE-5)");
         machine.configure(self.options.change_timeout, self.limits);
-        self.active = Some(ActiveChange { id: self.next_change(), machine, task, proposed: None });
+        self.active =
+            Some(ActiveChange { id: self.next_change(), machine, task, proposed: None, runs: BTreeMap::new() });
         self.changes_led += 1;
         self.drive(now, out);
     }
 
     /// Polls the change until it waits.
     fn drive(&mut self, now: Time, out: &mut AgentOutbox) {
-        while let Some(ActiveChange { id: change, machine, proposed, .. }) = &mut self.active {
+        while let Some(ActiveChange { id: change, machine, proposed, runs, .. }) = &mut self.active {
             match machine.poll() {
                 ChangeStep::Send { to, id, request } => {
-                    out.requests.push(ChangeRequest { to, change: *change, id, request });
+                    let receiver = runs.get(&to).copied();
+                    out.requests.push(ChangeRequest { to, receiver, change: *change, id, request });
                 }
                 // The epoch alone proves nothing: another leader may have committed another topology under it.
                 ChangeStep::Publish(topology) if topology.record() == self.election.committed().record() => {

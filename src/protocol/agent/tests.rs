@@ -6,6 +6,7 @@ mod leader_tasks;
 use std::collections::{BTreeMap, VecDeque};
 
 use super::*;
+use crate::protocol::envelope::RunId;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Reply, Request};
 use crate::protocol::ring_change::{Change, RingChange};
@@ -108,7 +109,9 @@ impl World {
                 self.mail.push_back((to, from, Mail::Answer(change, id, empty_replica(request))));
             }
             Mail::Answer(change, id, reply) => {
-                self.with(to, |agent, now, _, out| agent.on_answer(now, from, (change, id), Ok(reply), out));
+                self.with(to, |agent, now, _, out| {
+                    agent.on_answer(now, (from, RunId(0)), (change, id), Ok(reply), out)
+                });
             }
         }
     }
@@ -263,7 +266,9 @@ fn answers_to_another_change_mean_nothing() {
     for other in late {
         for (id, node) in [(0, 1), (1, 2), (2, 3)] {
             let fenced = Ok(Reply::Fenced { epoch: Epoch(u64::MAX), condition: DataHealth::default() });
-            world.with(leader, |agent, now, _, out| agent.on_answer(now, NodeId(node), (other, id), fenced, out));
+            world.with(leader, |agent, now, _, out| {
+                agent.on_answer(now, (NodeId(node), RunId(0)), (other, id), fenced, out)
+            });
         }
     }
     assert_eq!(world.mail.len(), open, "nothing follows from them");

@@ -92,19 +92,19 @@ impl Operation {
     }
 
     /// Like [`Operation::replan_put`], for a get. If it is already writing back, the winner stays.
-    pub fn replan_get(&mut self, plan: ReadPlan, repair_plan: WritePlan) {
+    pub fn replan_get(&mut self, plan: ReadPlan, repair_plan: WritePlan, may_keep_answers: bool) -> bool {
         let get = self.as_get();
         if plan.epoch <= get.repair_plan.epoch || get.state != GetState::Open {
-            return;
+            return true;
         }
         get.replan.adopt(plan.epoch);
         get.repair_plan = repair_plan;
         if let Some(repair) = &mut get.repair {
             get.read.progress.plan.epoch = plan.epoch;
-            repair.replan(repair_plan);
+            repair.replan(repair_plan, may_keep_answers)
         } else {
             get.is_blocking = plan.blocking_repair;
-            get.read.replan(plan);
+            get.read.replan(plan, may_keep_answers)
         }
     }
 

@@ -187,12 +187,12 @@ impl<T: Copy> ProgressTracker<T> {
     /// Switches to the newer `plan`, with every replica idle. Returns the old tracker, and `true` if the answers in it
     /// still count. The caller copies those over, then calls [`ProgressTracker::recount`].
     ///
-    /// Answers count if the epochs are adjacent: then a node that stays a replica still has what it acknowledged.
-    /// Across a wider gap it may have left the set, discarded the range, and gained it again.
-    pub fn replan(&mut self, plan: WritePlan, vote: T) -> (ProgressTracker<T>, bool) {
+    /// Answers count if the driver `allows` it and the epochs are adjacent: then a node that stays a replica still has
+    /// what it acknowledged. Across a wider gap it may have left the set, discarded the range, and gained it again.
+    pub fn replan(&mut self, plan: WritePlan, allows: bool, vote: T) -> (ProgressTracker<T>, bool) {
         let is_adjacent = self.plan.epoch.0.checked_add(1) == Some(plan.epoch.0);
         let new = ProgressTracker { acks: self.acks, ..ProgressTracker::new(plan, self.absent, vote) };
-        (std::mem::replace(self, new), is_adjacent)
+        (std::mem::replace(self, new), allows && is_adjacent)
     }
 
     /// Describes a quorum that was not reached, and blames the replicas that match `is_missing`.

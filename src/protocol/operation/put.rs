@@ -59,16 +59,30 @@ impl Operation {
         }
     }
 
-    /// Continues the put under a newer plan, with the same version. If the plan has the next epoch, the
-    /// acknowledgements of its replicas stay. An older plan is ignored.
-    pub fn replan_put(&mut self, plan: WritePlan) {
-        self.as_put().replan(plan, None);
+    /// Continues the put under a newer plan, with the same version. An older plan is ignored.
+    ///
+    /// The acknowledgements so far stay if the plan has the next epoch and the driver says that it `may_keep_answers`:
+    /// no replica has been restored since. Otherwise it returns `false`, and the driver must drop the answers to earlier
+    /// sends.
+    pub fn replan_put(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
+        let put = self.as_put();
+        if plan.epoch <= put.write.progress.plan.epoch {
+            return true;
+        }
+        put.replan.adopt(plan.epoch);
+        put.write.replan(plan, may_keep_answers)
     }
 
     /// Like [`Operation::replan_put`], for a topology that clears the put's version: the put starts over with
     /// `version`. As after [`Operation::set_version`], the driver must drop the answers to earlier sends.
     pub fn replan_put_above(&mut self, plan: WritePlan, version: Version) {
-        self.as_put().replan(plan, Some(version));
+        let put = self.as_put();
+        if put.state == PutState::Open && plan.epoch > put.write.progress.plan.epoch {
+            put.replan.adopt(plan.epoch);
+            put.write.restart(plan, version);
+        } else {
+            self.replan_put(plan, true);
+        }
     }
 
     fn as_put(&mut self) -> &mut Put {
@@ -167,16 +181,6 @@ impl Put {
                 self.retry_at = now.plus(RETRY_EVERY);
             }
             _ => {}
-        }
-    }
-
-    fn replan(&mut self, plan: WritePlan, version: Option<Version>) {
-        if plan.epoch > self.write.progress.plan.epoch {
-            self.replan.adopt(plan.epoch);
-            match version.filter(|_| self.state == PutState::Open) {
-                Some(version) => self.write.restart(plan, version),
-                None => self.write.replan(plan),
-            }
         }
     }
 }

@@ -245,8 +245,8 @@ impl QuorumRead {
     }
 
     /// Continues under a newer plan. Answers stay where [`ProgressTracker::replan`] allows it.
-    pub fn replan(&mut self, ReadPlan { epoch, current, next, .. }: ReadPlan) {
-        let (old, answers_stay) = self.progress.replan(WritePlan { epoch, current, next }, NO_VOTE);
+    pub fn replan(&mut self, ReadPlan { epoch, current, next, .. }: ReadPlan, may_keep_answers: bool) -> bool {
+        let (old, answers_stay) = self.progress.replan(WritePlan { epoch, current, next }, may_keep_answers, NO_VOTE);
         if !answers_stay {
             (self.best, self.floor, self.has_value_reply) = (None, Version::ZERO, false);
         }
@@ -256,6 +256,7 @@ impl QuorumRead {
             replica.state = if before.vote.cast { Done } else { Idle };
         }
         self.recount();
+        answers_stay
     }
 
     /// Describes the missing quorum: the replicas that have not answered, or not with the value that they owe.

@@ -124,7 +124,7 @@ impl QuorumWrite {
             }
             // Late answers to an earlier plan or version.
             Refusal::Stale { .. } | Refusal::BelowFloor { .. } | Refusal::Behind { .. } => return,
-            Refusal::NotReplica => Failed(Refused),
+            Refusal::NotReplica | Refusal::Restarted => Failed(Refused),
             Refusal::FutureVersion { .. } => Failed(Future),
             Refusal::Recovering => Failed(Recovering),
             Refusal::ReadOnly => Failed(ReadOnly),
@@ -141,12 +141,12 @@ impl QuorumWrite {
     }
 
     /// Continues under the newer `plan`. Acknowledgements stay where [`ProgressTracker::replan`] allows it; the other
-    /// replicas get the entry again.
+    /// replicas get the entry again. Returns `true` if they have stayed.
     ///
     /// Starting over would be safe too, but could lose a quorum that this keeps: a replica may acknowledge and then
     /// die, and its death may be the reason for the new epoch.
-    pub fn replan(&mut self, plan: WritePlan) {
-        let (old, answers_stay) = self.progress.replan(plan, ());
+    pub fn replan(&mut self, plan: WritePlan, may_keep_answers: bool) -> bool {
+        let (old, answers_stay) = self.progress.replan(plan, may_keep_answers, ());
         for before in old.iter() {
             let Some(replica) = self.progress.get_mut(before.node) else {
                 self.left_behind |= may_have_applied(before);
@@ -158,6 +158,7 @@ impl QuorumWrite {
         }
         self.progress.recount(is_done);
         self.resend();
+        answers_stay
     }
 
     /// Starts over under `plan` with the higher `version`. No answer stays, but clients may have seen the old version.

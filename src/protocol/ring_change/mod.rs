@@ -5,12 +5,12 @@
 //! | machine | changes | steps |
 //! |---|---|---|
 //! | `rebalance` | add or remove nodes; clear the data; replace voters | publish and fence each stage, copy, hand over, discard |
-//! | `rejoin` | a node that was away, or lost data | fence, stream, sync, finish |
+//! | `rejoin` | a node that was away, or lost data | fence, raise the epoch for a restore, stream, sync, finish |
 //! | `repair` | anti-entropy, tombstone collection | fence, compare digests, stream, sync, raise floors |
 //!
 //! A machine only decides what follows a finished phase, and what a silent node means. `run` holds what they share:
 //! the requests in flight, the fence, and the streams of pages (`stream`). A stream merges by version, so it races
-//! harmlessly with writes and can be restarted at any time.
+//! harmlessly with writes and can be restarted at any time. If a node restarts, the stage is repeated from its fence.
 //!
 //! Caveats: the driver must run one change at a time. A request is resent for ever, but a silent node delays a phase
 //! only for [`SILENCE_TIMEOUT`], unless no majority remains without it.
@@ -29,7 +29,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::rebalance::Rebalance;
-use self::rejoin::Rejoin;
+use self::rejoin::{Rejoin, RejoinKind};
 use self::repair::Repair;
 use self::run::{ChangePhase, ChangeRun};
 use super::message::{Refusal, Reply, Request};
@@ -50,7 +50,8 @@ pub enum Change {
     Clear(Version),
     /// A node that lost ranges while it was down hands over what it still holds of them, and discards it.
     HandOff(NodeId),
-    /// A node that lost data merges its ranges from the other replicas, and then answers reads again.
+    /// A node that lost data merges its ranges from the other replicas, and then answers reads again. No operation
+    /// may be under way; otherwise see [`RingChange::restore_online`].
     ///
     /// If too few of those are sound, it merges from all of them. Writes that none of them still has are gone
     /// ([`TransferStats::possible_loss`]).
@@ -169,8 +170,8 @@ impl RingChange {
                 record.dead = dead.into_iter().collect();
             }
             Change::Clear(before) => record.cleared_before = record.cleared_before.max(before),
-            Change::HandOff(node) => return Rejoin::HandOff(node).start(topology, now),
-            Change::Restore(node) => return Rejoin::Restore(node).start(topology, now),
+            Change::HandOff(node) => return Rejoin::new(node, RejoinKind::HandOff).start(topology, now),
+            Change::Restore(node) => return Rejoin::new(node, RejoinKind::OfflineRestore).start(topology, now),
             Change::Repair => return RingChange::repair_before(topology, Time::NEVER, now),
         }
         Rebalance::default().start(Arc::new(Topology::new(record)), now)
@@ -189,10 +190,12 @@ impl RingChange {
         change
     }
 
-    /// Starts a [`Change::Restore`] for a driver that can try again later. The change aborts if too few replicas are
-    /// sound while one that may still have data is silent; `node` then stays recovering.
-    pub fn restore_or_abort(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
-        Rejoin::RestoreOrAbort(node).start(topology, now)
+    /// Starts a [`Change::Restore`] in a cluster that serves clients. It publishes the same ring under the next epoch.
+    ///
+    /// The change aborts if too few replicas are sound while one that may still have data is silent. `node` then stays
+    /// recovering, and the driver tries again later.
+    pub fn restore_online(topology: Arc<Topology>, node: NodeId, now: Time) -> RingChange {
+        Rejoin::new(node, RejoinKind::OnlineRestore).start(topology, now)
     }
 
     /// Starts a [`Change::Repair`] that raises no floor above `quiet`. No write before that time may be under way.
@@ -231,17 +234,38 @@ impl RingChange {
 
     /// Reports that the topology of the last [`ChangeStep::Publish`] is now the leader's.
     pub fn on_published(&mut self) {
-        if self.run.phase == ChangePhase::Publishing {
-            self.run.fence_all();
+        match self.machine {
+            _ if self.run.phase != ChangePhase::Publishing => {}
+            // The other nodes learn this topology from the gossip. A restore need not wait for those that are down.
+            ChangeMachine::Rejoin(_) => self.run.fence_again(),
+            _ => self.run.fence_all(),
         }
+    }
+
+    /// Returns true if request `id` went to `node` and has no answer yet.
+    pub fn awaits(&self, node: NodeId, id: u64) -> bool {
+        self.run.inflight.get(&id).is_some_and(|sent| sent.to == node)
+    }
+
+    /// Reports that an [awaited](RingChange::awaits) answer came from a new run of `node`.
+    ///
+    /// Nothing that the earlier run has received or confirmed counts any more, so the stage begins again at its fence.
+    pub fn on_restart(&mut self, node: NodeId) {
+        match &mut self.machine {
+            ChangeMachine::Rebalance(_) => {}
+            ChangeMachine::Rejoin(rejoin) => rejoin.on_restart(node),
+            ChangeMachine::Repair(repair) => repair.on_restart(),
+        }
+        self.run.silent.remove(&node);
+        self.run.fence_again();
     }
 
     /// Handles the answer to request `id`. Late and repeated answers are harmless.
     pub fn on_reply(&mut self, from: NodeId, id: u64, answer: Result<Reply, Refusal>) {
-        let run = &mut self.run;
-        if run.inflight.get(&id).is_none_or(|sent| sent.to != from) {
+        if !self.awaits(from, id) {
             return;
         }
+        let run = &mut self.run;
         if answer.as_ref().is_err_and(|refusal| !matches!(refusal, Refusal::Behind { .. })) {
             // The node may accept the request once it has been restarted, so the request stays in flight.
             return self.on_silence(from);

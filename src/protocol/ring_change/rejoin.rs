@@ -1,7 +1,13 @@
 //! Brings one node back in line with the ring in force: fence, stream, sync, finish.
 //!
 //! A node that missed a ring change hands off the ranges that it no longer owns. A node that lost data restores its
-//! ranges from the other replicas. Neither publishes a topology, so a new leader simply starts again.
+//! ranges from the other replicas. Neither changes the ring, so a new leader simply starts again.
+//!
+//! # Writes under way during a restore
+//! A node may acknowledge a write, lose it, and be restored before any donor has that write. If a donor then
+//! acknowledged it too, the coordinator would count a quorum with one copy missing (Michael et al., "Recovering Shared
+//! Objects Without Stable Storage", 2017). So a restore raises the epoch before it copies. A donor has either stored such
+//! a write before its fence, or refuses it. After a refusal the coordinator asks all replicas anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,21 +20,35 @@ use crate::topology::Topology;
 use crate::types::{Level, NodeId, Replicas, Time, TokenRange};
 
 /// The machine that serves one node.
-#[derive(Clone, Copy, Debug)]
-pub enum Rejoin {
+#[derive(Debug)]
+pub struct Rejoin {
+    node: NodeId,
+    kind: RejoinKind,
+    /// True once a new epoch was published after the node's present run had answered.
+    has_raised_epoch: bool,
+}
+
+/// The work of a [`Rejoin`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RejoinKind {
     /// The node pushes what it holds outside its ranges to the owners, and discards it.
-    HandOff(NodeId),
-    /// The node merges its ranges from the replicas that answer.
-    Restore(NodeId),
-    /// Like `Restore`, but aborts rather than risk the loss of a write that a silent replica may hold.
-    RestoreOrAbort(NodeId),
+    HandOff,
+    /// The node merges its ranges from the replicas that answer. No operation is under way.
+    OfflineRestore,
+    /// Like `OfflineRestore`, but raises the epoch first, and aborts rather than risk the loss of a write that a silent
+    /// replica may hold.
+    OnlineRestore,
 }
 
 impl Rejoin {
+    pub fn new(node: NodeId, kind: RejoinKind) -> Rejoin {
+        Rejoin { node, kind, has_raised_epoch: false }
+    }
+
     /// Starts by fencing the node. A restore fences all its fellow replicas too, to learn which of them are sound.
     pub fn start(self, topology: Arc<Topology>, now: Time) -> RingChange {
-        let targets: BTreeSet<NodeId> = match self {
-            Rejoin::HandOff(node) => [node].into(),
+        let targets: BTreeSet<NodeId> = match self.kind {
+            RejoinKind::HandOff => [self.node].into(),
             _ => self.ranges(&topology).flat_map(|(_, owners)| owners.as_slice()).copied().collect(),
         };
         let mut run = ChangeRun::new(topology, now);
@@ -37,14 +57,14 @@ impl Rejoin {
     }
 
     /// Starts the phase after the one that is complete. Returns false if the change has to wait.
-    pub fn advance(self, run: &mut ChangeRun) -> bool {
-        let (node, epoch) = (self.node(), run.topology.epoch());
-        match (&run.phase, self) {
+    pub fn advance(&mut self, run: &mut ChangeRun) -> bool {
+        let (node, epoch) = (self.node, run.topology.epoch());
+        match (&run.phase, self.kind) {
             (ChangePhase::Fence, _) if !run.fenced.contains(&node) => {
                 let Some(silent) = run.silent_targets().next() else { return false };
                 run.give_up(silent);
             }
-            (ChangePhase::Fence, Rejoin::HandOff(_)) => {
+            (ChangePhase::Fence, RejoinKind::HandOff) => {
                 let mut plan = StreamPlan::default();
                 for (range, owners) in self.ranges(&run.topology) {
                     plan.add(StreamKind::Push, &[node], owners.as_slice(), range);
@@ -52,8 +72,9 @@ impl Rejoin {
                 run.stream(plan);
             }
             (ChangePhase::Fence, _) => self.start_restoring(run),
+            (ChangePhase::Publishing, _) => return false,
             (ChangePhase::Stream, _) => run.sync(BTreeMap::new()),
-            (ChangePhase::Sync, Rejoin::HandOff(_)) => {
+            (ChangePhase::Sync, RejoinKind::HandOff) => {
                 run.discard([(node, run.topology.foreign_ranges(node).collect())].into());
             }
             (ChangePhase::Sync, _) => run.enter(ChangePhase::Finish, [(node, Request::Restored { epoch })]),
@@ -63,21 +84,26 @@ impl Rejoin {
     }
 
     /// Gives up, goes on without `silent`, or chooses other donors. `is_new`: it was not silent before.
-    pub fn on_silence(self, run: &mut ChangeRun, silent: NodeId, is_new: bool) {
+    pub fn on_silence(&mut self, run: &mut ChangeRun, silent: NodeId, is_new: bool) {
         let has_majorities = || self.ranges(&run.topology).all(|(_, owners)| run.has_majority(owners));
-        match self {
-            _ if silent == self.node() => run.give_up(silent),
-            Rejoin::HandOff(_) if has_majorities() => run.leave_out(silent),
-            Rejoin::HandOff(_) => run.give_up(silent),
+        match self.kind {
+            _ if silent == self.node => run.give_up(silent),
+            RejoinKind::HandOff if has_majorities() => run.leave_out(silent),
+            RejoinKind::HandOff => run.give_up(silent),
             _ if is_new && run.unfinished_streams().any(|stream| stream.donor == silent) => self.start_restoring(run),
             _ => {}
         }
     }
 
+    /// Handles the restart of `node`. If it is the one being restored, it may have lost writes of the new epoch too.
+    pub fn on_restart(&mut self, node: NodeId) {
+        self.has_raised_epoch &= node != self.node;
+    }
+
     /// Merges each range from N - W + 1 sound replicas, which meet every write quorum. If some range has fewer, all
     /// replicas push what they still have. They cannot send pages of values while they are recovering.
-    fn start_restoring(self, run: &mut ChangeRun) {
-        let node = self.node();
+    fn start_restoring(&mut self, run: &mut ChangeRun) {
+        let node = self.node;
         let is_sound =
             |owner: &NodeId| *owner != node && !run.silent.contains(owner) && !run.recovering.contains(owner);
         let (mut from_sound, mut from_all, mut is_short) = (StreamPlan::default(), StreamPlan::default(), false);
@@ -88,23 +114,24 @@ impl Rejoin {
             from_sound.add(StreamKind::Merge, donors.as_slice(), &[node], range);
             from_all.add(StreamKind::Push, owners.as_slice(), &[node], range);
         }
-        let awaited = run.silent_targets().next().filter(|_| is_short);
-        if let (Rejoin::RestoreOrAbort(_), Some(silent)) = (self, awaited) {
-            return run.give_up(silent);
+        if self.kind == RejoinKind::OnlineRestore {
+            let awaited = run.silent_targets().next();
+            if let Some(silent) = awaited.filter(|_| is_short) {
+                return run.give_up(silent);
+            }
+            if !self.has_raised_epoch && !planted!(L32) {
+                self.has_raised_epoch = true;
+                return run.publish(run.topology.next_record());
+            }
         }
         run.moved.possible_loss = is_short;
         let plan = if is_short { from_all } else { from_sound };
         run.stream(if planted!(L24) { StreamPlan::default() } else { plan });
     }
 
-    fn node(self) -> NodeId {
-        let (Rejoin::HandOff(node) | Rejoin::Restore(node) | Rejoin::RestoreOrAbort(node)) = self;
-        node
-    }
-
     /// Returns the ranges to stream, with their owners: the node's own for a restore, all others for a hand-off.
-    fn ranges(self, topology: &Topology) -> impl Iterator<Item = (TokenRange, &Replicas)> {
-        let is_restore = !matches!(self, Rejoin::HandOff(_));
-        topology.ring().ranges().filter(move |(_, owners)| owners.contains(self.node()) == is_restore)
+    fn ranges<'a>(&self, topology: &'a Topology) -> impl Iterator<Item = (TokenRange, &'a Replicas)> {
+        let is_restore = self.kind != RejoinKind::HandOff;
+        topology.ring().ranges().filter(move |(_, owners)| owners.contains(self.node) == is_restore)
     }
 }

@@ -115,6 +115,11 @@ impl Repair {
         run.leave_out(node);
     }
 
+    /// Forgets all comparisons, because a node has restarted. The promises stay, and are harmless.
+    pub fn on_restart(&mut self) {
+        *self = Repair::new(self.floor, self.owners_are_equal);
+    }
+
     /// Records the digests with which `from` answered `request` at the time `now` of its clock.
     pub fn on_digests(&mut self, from: NodeId, request: &Request, digests: Vec<RangeDigest>, now: Time) {
         let Request::Digest { groups, .. } = request else { return };

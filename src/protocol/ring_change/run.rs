@@ -166,6 +166,11 @@ impl ChangeRun {
         self.fenced.clear();
     }
 
+    /// Sends the topology to the targets of the last fence.
+    pub fn fence_again(&mut self) {
+        self.fence(self.fence_targets.clone());
+    }
+
     /// Sends the topology to all nodes, except those that are removed by force.
     pub fn fence_all(&mut self) {
         let nodes = self.topology.nodes().into_iter().map(|member| member.id);

@@ -179,7 +179,7 @@ impl NodeLoop {
             // It may know this only from gossip. Its next start needs the topology that says so.
             for &to in self.addresses.0.keys().filter(|node| **node != me) {
                 let body = Body::Agent(AgentMessage::Fetch);
-                self.send_all(&[Envelope { from: me, to, request_id: RequestId::Agent, body }]);
+                self.send_all(&[Envelope { from: me, run: self.node.run(), to, request_id: RequestId::Agent, body }]);
             }
         }
         // Others may still ask it, and it may lead the change that removes it.

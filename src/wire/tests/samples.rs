@@ -69,7 +69,7 @@ pub(super) fn envelopes() -> Vec<Envelope> {
     bodies
         .map(|(at, body)| {
             let about = abouts()[at % 4];
-            Envelope { from: NodeId(at as u32), to: NodeId(u32::MAX), request_id: about, body }
+            Envelope { from: NodeId(at as u32), run: RunId(u64::MAX), to: NodeId(u32::MAX), request_id: about, body }
         })
         .collect()
 }
@@ -78,7 +78,7 @@ fn abouts() -> [RequestId; 4] {
     [
         RequestId::Task { run: RunId(u64::MAX), task: TaskId(9), operation: OperationId(u64::MAX), attempt: 2 },
         RequestId::Hint { run: RunId(1), id: 1 << 40 },
-        RequestId::Change { run: RunId(2), change: ChangeId { term: 5, number: 6 }, id: 7 },
+        RequestId::Change { run: RunId(2), change: ChangeId { term: 5, number: 6 }, id: 7, receiver: Some(RunId(3)) },
         RequestId::Agent,
     ]
 }
@@ -139,6 +139,7 @@ fn refusals() -> Vec<Refusal> {
         Refusal::FutureVersion { ahead_us: 600_000 },
         Refusal::BelowFloor { floor: VERSION },
         Refusal::Recovering,
+        Refusal::Restarted,
         Refusal::ReadOnly,
         Refusal::Stopped,
     ]

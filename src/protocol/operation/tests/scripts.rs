@@ -147,9 +147,11 @@ impl Driver {
             Command::Replan { current, next, epoch, write_next, version: above } => {
                 let plan = write_plan(epoch, current.0, set(write_next.or(next)));
                 match (self.operation(), above) {
-                    (get @ Operation::Get(_), _) => get.replan_get(read_plan(epoch, current.0, set(next), true), plan),
+                    (get @ Operation::Get(_), _) => {
+                        _ = get.replan_get(read_plan(epoch, current.0, set(next), true), plan, true)
+                    }
                     (put, Some(above)) => put.replan_put_above(plan, version(above)),
-                    (put, None) => put.replan_put(plan),
+                    (put, None) => _ = put.replan_put(plan, true),
                 }
             }
             Command::SetVersion(time) => self.operation().set_version(version(time)),

@@ -111,9 +111,9 @@ impl World {
         let running = &mut self.running[index];
         running.plan = repair;
         if running.is_put {
-            running.machine.replan_put(repair);
+            running.machine.replan_put(repair, true);
         } else {
-            running.machine.replan_get(plan, repair);
+            running.machine.replan_get(plan, repair, true);
         }
     }
 

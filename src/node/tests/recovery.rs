@@ -1,0 +1,128 @@
+//! Nodes that lose data while other nodes rely on them.
+
+use super::*;
+
+/// Long enough for gossip, an election and a restore.
+const SETTLED: Time = Time(20 * Time::SECOND.0);
+
+impl Net {
+    /// Cuts the power of a node, and starts it again on what it had synced.
+    fn lose_power(&mut self, id: u32) {
+        self.kill(id);
+        self.process_disks[&NodeId(id)].power_loss().unwrap();
+        self.boot += 1;
+        self.start(id, Arc::new(Topology::empty(3, 16)), None);
+    }
+
+    /// Plays events until `is_done`. Takes the messages that `is_held` off the network, and returns them.
+    fn hold_until(&mut self, is_held: impl Fn(&Envelope) -> bool, is_done: impl Fn(&Net) -> bool) -> Vec<Envelope> {
+        let (mut held, until) = (Vec::new(), self.monotonic.plus(SETTLED));
+        loop {
+            self.collect();
+            held.extend(self.under_way.extract_if(.., |_, envelope| is_held(envelope)).map(|(_, envelope)| envelope));
+            if is_done(self) {
+                return held;
+            }
+            assert!(self.step(until), "the awaited state never comes");
+        }
+    }
+
+    /// Plays events until a request to `node` that `is_wanted` is on its way, and returns a copy of it.
+    fn await_request(&mut self, node: u32, is_wanted: fn(&Request) -> bool) -> Envelope {
+        let find = |net: &Net| {
+            let mut sent = net.under_way.values().filter(|envelope| envelope.to == NodeId(node));
+            sent.find(|envelope| matches!(&envelope.body, Body::Request(request) if is_wanted(request))).cloned()
+        };
+        self.hold_until(|_| false, |net| find(net).is_some());
+        find(self).unwrap()
+    }
+
+    fn deliver(&mut self, envelope: Envelope) {
+        let now = self.now();
+        self.node(envelope.to.0).receive(&now, envelope);
+    }
+
+    fn is_recovering(&self, id: u32) -> bool {
+        self.nodes[&NodeId(id)].replica().is_recovering()
+    }
+}
+
+fn is_fence(request: &Request) -> bool {
+    matches!(request, Request::Fence { .. })
+}
+
+fn is_sync(request: &Request) -> bool {
+    matches!(request, Request::Sync { .. })
+}
+
+/// The new run gets a duplicate of the fence, and then the end of a restore whose pages it has lost.
+#[test]
+fn restore_survives_a_second_power_loss() {
+    let mut net = Net::of(3, 8);
+    assert!(net.put(1, "apple", "1", Level::All));
+    net.lose_power(2);
+    let fence = net.await_request(2, is_fence);
+    net.await_request(2, is_sync);
+    net.lose_power(2);
+    assert_eq!(net.value(2, "apple"), None, "the copy was not synced");
+    net.deliver(fence);
+    net.hold_until(|_| false, |net| !net.is_recovering(2));
+    assert_eq!(net.value(2, "apple").as_deref(), Some("1"));
+}
+
+#[test]
+fn join_copies_again_after_a_power_loss() {
+    let mut net = Net::of(1, 8);
+    assert!(net.put(1, "apple", "1", Level::All));
+    net.start(2, Arc::new(Topology::empty(3, 16)), Some(1));
+    let now = net.now();
+    net.node(1).change_ring(&now, Change::Add(member(2))).unwrap();
+    net.await_request(2, is_sync);
+    net.lose_power(2);
+    assert_eq!(net.value(2, "apple"), None, "the copy was not synced");
+    net.advance(SETTLED);
+    let ChangeOutcome::Complete(joined) = &net.ended[0] else { panic!("{:?}", net.ended) };
+    assert_eq!(joined.pairs[&(NodeId(1), NodeId(2))].keys, 2, "the key arrived once in each run");
+}
+
+/// Node 2 acknowledges a put, loses it, and is restored from nodes 1 and 3. Only then does the put reach node 3. The
+/// acknowledgement of node 2 reaches the coordinator early, or as late as it can.
+#[test]
+fn lost_acknowledgement_does_not_count_after_restore() {
+    for is_late in [false, true] {
+        let mut net = Net::of(4, 8);
+        let topology = net.node(1).replica.topology();
+        let is_elsewhere = |key: &String| !topology.replicas(Key::new(key).unwrap().token()).contains(NodeId(4));
+        let key = (0..).map(|number| format!("key{number}")).find(is_elsewhere).unwrap();
+        let (now, put, op) = (net.now(), OperationId(1), ClientOp::Put { value: Some(b"1"[..].into()), expires: None });
+        let deadline = now.monotonic.plus(SETTLED);
+        net.node(4).request(
+            &now,
+            put,
+            ClientRequest { key: Key::new(&key).unwrap(), op, level: Level::Quorum, deadline },
+        );
+
+        let is_put_to = |envelope: &Envelope, nodes: &[u32]| {
+            matches!(envelope.body, Body::Request(Request::Put { .. })) && nodes.contains(&envelope.to.0)
+        };
+        let is_ack = |envelope: &Envelope| matches!(envelope.body, Body::Answer(Ok(Reply::Stored { .. })));
+        let held = net.hold_until(|it| is_put_to(it, &[1, 3]) || is_ack(it), |net| net.value(2, &key).is_some());
+        let (mut acks, puts): (Vec<_>, Vec<_>) = held.into_iter().partition(is_ack);
+        assert_eq!(acks.len(), 1);
+        if !is_late {
+            net.deliver(acks.remove(0));
+        }
+        net.lose_power(2);
+        net.hold_until(|it| is_put_to(it, &[1, 2, 3]), |net| !net.is_recovering(2));
+        assert_eq!(net.value(2, &key), None);
+
+        // From now on the put reaches node 3 alone, which is no quorum.
+        puts.into_iter().filter(|put| put.to == NodeId(3)).for_each(|put| net.deliver(put));
+        net.hold_until(|it| is_put_to(it, &[1, 2]), |net| net.value(3, &key).is_some());
+        acks.into_iter().for_each(|ack| net.deliver(ack));
+        let later = net.monotonic.plus(Time::SECOND);
+        net.hold_until(|it| is_put_to(it, &[1, 2]), |net| net.monotonic > later);
+        assert!(!net.answers.contains_key(&put), "one copy was taken for a quorum; late: {is_late}");
+        assert!(matches!(net.await_answer(put), Ok(Outcome::Stored { .. })));
+    }
+}
