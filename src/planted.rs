@@ -120,6 +120,7 @@ mod table {
         L23 "MOVE-2" "a transfer ends after its first page"
         L24 "KV-1" "a node that lost data is called restored without copying"
         L25 "KV-4" "a read shows a value that has expired"
+        L30 "RING-7" "a node that lost synced records believes its log that it is the only voter"
         L31 "KV-1" "a new run of a node confirms the pages that its power loss took"
         L32 "KV-3" "a restore does not shut out the writes that its node has acknowledged and lost"
         L40 "AV-2" "a repair fetches all missing values in one message, however large they are"

@@ -144,6 +144,7 @@ fn search(bug: Bug) -> Search {
         Bug::L17 | Bug::L18 | Bug::L22 | Bug::L24 => runs(Profile::Disk, 300, 400),
         Bug::L40 => runs(Profile::Network, 300, 400),
         Bug::L21 => runs(Profile::Skew, 1_000, 100),
+        Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_the_others"),
         Bug::L31 => Search::Test("node::tests::recovery::restore_survives_a_second_power_loss"),
         Bug::L32 => Search::Test("node::tests::recovery::lost_acknowledgement_does_not_count_after_restore"),
         Bug::L23 => runs(Profile::Membership, 300, 200),

@@ -67,8 +67,9 @@ pub(super) struct SharedFlags {
     #[arg(long, value_name = "N", global = true)]
     pub(super) seed: Option<u64>,
 
-    /// With `prefix`: keep what comes before the damage in a damaged log
-    #[arg(long, value_name = "HOW", global = true, value_parser = ["prefix"], conflicts_with = "ephemeral")]
+    /// With `prefix`: rebuild a damaged or missing log from its intact part and the other replicas. With `alone`: the
+    /// same for a `kvsim node` whose cluster has no other node
+    #[arg(long, value_name = "HOW", global = true, value_parser = ["prefix", "alone"], conflicts_with = "ephemeral")]
     pub(super) recover: Option<String>,
 
     /// The largest value
@@ -143,7 +144,16 @@ impl SharedFlags {
 
     pub(super) fn node(&self, flags: node::NodeFlags, print: fn(&str)) -> node::NodeSettings {
         let data_dir = self.directory(Some(format!("./kvsim-node-{}", flags.port).into()));
-        node::NodeSettings { flags, data_dir, copies: self.replicas, vnodes: self.vnodes, config: self.config(), print }
+        let is_alone = self.recover.as_deref() == Some("alone");
+        node::NodeSettings {
+            flags,
+            data_dir,
+            copies: self.replicas,
+            vnodes: self.vnodes,
+            config: self.config(),
+            is_alone,
+            print,
+        }
     }
 
     pub(super) fn serve(&self, flags: redis::ServeFlags) -> redis::ServeSettings {

@@ -154,7 +154,7 @@ impl Simulation {
         if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
     }
 
-    /// Returns true if a node is up but no longer votes, because its vote was lost with a damaged log.
+    /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.
     pub(super) fn has_lost_vote(&self, node: NodeId) -> bool {
         self.agent(node).is_some_and(|agent| agent.election().has_lost_vote())
     }

@@ -280,7 +280,7 @@ impl Cluster {
                 None => report.notes.push(self.replace_log(label)?),
             }
             self.insert_host(&member);
-            let config = NodeConfig { newest_term: (scan.term, true), ..self.node_config(member.id, label) };
+            let config = NodeConfig { newest_term: Some(scan.term), ..self.node_config(member.id, label) };
             let number = self.start_process(config, &mut scan.cache)?.log.records;
             self.note(TraceEvent { number, ..self.event_at(member.id, "open") });
         }

@@ -148,7 +148,7 @@ impl Cluster {
         self.account_for_losses(id, log.set_aside.is_some() || missing.is_some());
         self.note_lost_writes(&[], &[]);
         self.note(TraceEvent { number: log.records, ..self.event_at(id, "restart") });
-        let lost_vote = "what it promised in elections is lost too. It votes no more, and others do in its place.";
+        let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
         let lost_vote = self.has_lost_vote(id).then(|| format!("note: {label}: {lost_vote}"));
         let notes = [missing, log.note(label), lost_vote].into_iter().flatten().collect();
         Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
@@ -228,8 +228,8 @@ impl Cluster {
             contact: None,
             agent: self.config.agents.clone(),
             hints: self.config.hints,
-            // A node that is alone may vote again: no other node could have counted its lost vote.
-            newest_term: (self.changes.elected, self.nodes.len() == 1),
+            // The operator sees that the node is alone, and says so: no other node could have counted its lost vote.
+            newest_term: (self.nodes.len() == 1).then_some(self.changes.elected),
             boot: self.dir.boot_id(label),
             is_first: generation == 0,
             rng: self.streams.stream(&format!("start {generation} of node {}", id.0)),

@@ -68,7 +68,7 @@ impl Cluster {
         if let (true, [alone]) = (nobody_votes, &self.members()[..]) {
             reopen(&format!("{alone} is left alone, and votes when it is opened again"), alone)
         } else if nobody_votes {
-            "no member votes any more; members that start together do: exit, and open the directory again".to_owned()
+            "all members have lost their votes; they vote again if they start together: exit, and open the directory again".to_owned()
         } else if let Some(first) = down.first() {
             let restart = advice("bring them back until a majority is up", &format!("restart {first}"));
             // A removal cannot begin while another change is in progress.
@@ -76,7 +76,7 @@ impl Cluster {
             if self.ring_change().is_some() { restart } else { restart + &remove }
         } else if let Some(&id) = missing.iter().find(|id| self.has_lost_vote(**id)) {
             let commands = format!("kill {0}; removenode {0} --force", self.label(id));
-            advice("its log was damaged and it votes no more: take it out", &commands)
+            advice("it has lost its vote with its log, and no leader can restore it: remove it", &commands)
         } else if let Some(&paused) = missing.first() {
             advice("let them go on", &format!("resume {}", self.label(paused)))
         } else if let Some(&id) = stopped {

@@ -93,6 +93,7 @@ impl Cluster {
     fn task_note(&self, task: LeaderTask, outcome: &ChangeOutcome) -> Option<String> {
         let (LeaderTask::HandOff(id) | LeaderTask::Restore(id)) = task else { return None };
         let (label, is_restore) = (self.label(id), matches!(task, LeaderTask::Restore(_)));
+        let limited = self.limitation(id);
         Some(match *outcome {
             ChangeOutcome::Complete(_) if !is_restore => return None,
             ChangeOutcome::Complete(ref moved) if moved.possible_loss => format!(
@@ -101,8 +102,8 @@ impl Cluster {
             ),
             ChangeOutcome::Complete(_) => format!("{label} may have lost data, and has merged it from its replicas"),
             ChangeOutcome::Aborted { silent } => match (is_restore, silent == id, self.label(silent)) {
-                (true, true, _) => format!("{label} {ONLY_WRITES}: it does not answer the leader"),
-                (true, false, other) => format!("{label} {ONLY_WRITES} until {other} answers: {NOBODY_KNOWS}"),
+                (true, true, _) => format!("{label} {limited}: it does not answer the leader"),
+                (true, false, other) => format!("{label} {limited} until {other} answers: {NOBODY_KNOWS}"),
                 (false, true, _) => {
                     format!("{label} does not answer the leader: it has yet to hear of the ring from it")
                 }
@@ -121,17 +122,26 @@ impl Cluster {
         } else if !self.is_recovering(id) {
             return format!("{label} serves, and no leader has heard it yet");
         }
+        let limited = self.limitation(id);
         let leader = self.leader_agent().filter(|leader| self.is_heard_by(leader, id));
         let awaited = self.labels_of(&leader.map(|leader| leader.awaited_by(id)).unwrap_or_default());
         let (nodes, why) = match self.labels_of(&self.missing_voters()) {
             _ if !awaited.is_empty() => (awaited, NOBODY_KNOWS),
             voters if !voters.is_empty() => (voters, "without a majority there is no leader to have it restored"),
-            _ => return format!("{label} {ONLY_WRITES} until a leader hears it: the leader has it restored"),
+            _ => return format!("{label} {limited} until a leader hears it: the leader has it restored"),
         };
         let verb = if nodes.len() == 1 { "is" } else { "are" };
-        format!("{label} {ONLY_WRITES} until {} {verb} up: {why}", nodes.join(" and "))
+        format!("{label} {limited} until {} {verb} up: {why}", nodes.join(" and "))
+    }
+
+    /// Says what a recovering node does not do.
+    fn limitation(&self, id: NodeId) -> &'static str {
+        if self.has_lost_vote(id) {
+            "has lost data and serves nothing"
+        } else {
+            "may have lost data and takes only writes"
+        }
     }
 }
 
-const ONLY_WRITES: &str = "may have lost data and takes only writes";
 const NOBODY_KNOWS: &str = "nobody else knows what it lacks";

@@ -119,9 +119,9 @@ pub struct NodeConfig {
     pub contact: Option<NodeId>,
     pub agent: AgentOptions,
     pub hints: HintOptions,
-    /// The newest known term, and `true` if all nodes start together. A node that has lost its vote may vote again
-    /// after that term if none of its votes can be in flight: when all start together, or when it is the only voter.
-    pub newest_term: (u64, bool),
+    /// The newest term, if no vote of this node can be in flight: all nodes start together, or the operator knows that
+    /// it is alone. A node that has lost its vote then votes again after that term. Its own log cannot tell it that.
+    pub newest_term: Option<u64>,
     /// The machine's boot id: see [`Replica::begin_boot`].
     pub boot: u128,
     /// Set if the node has never run before. Otherwise see [`HybridClock::restart`].
@@ -172,10 +172,15 @@ impl Node {
         let NodeConfig { disk, id, label, uid, store, topology, contact, mut rng, .. } = config;
         let acks_unsynced = store.log.sync != SyncPolicy::Always;
         let (replica, mut recovered) = Replica::open_with(disk, id, &label, uid, store, topology, cache)?;
-        let (adopted, (term, all_start)) = (replica.topology(), config.newest_term);
+        let adopted = replica.topology();
         // The boot comes first: the node must know what it may have lost, even if the disk cannot record that.
         let mut logged = replica.begin_boot(config.boot, acks_unsynced);
-        if all_start || adopted.record().voters == [id] {
+        if replica.store().is_ballot_lost() {
+            // Only a restore gives the vote back, and a crash at the end of the last one may have come between the two.
+            logged = logged.and(replica.mark_recovering());
+        }
+        let trusts_log = planted!(L30) && adopted.record().voters == [id];
+        if let Some(term) = config.newest_term.or(trusts_log.then_some(0)) {
             logged = logged.and_then(|()| replica.replace_lost_vote(&mut recovered, term));
         }
         // A full log takes nothing more, so no vote and no acknowledgement can depend on the missing records.
@@ -368,10 +373,14 @@ impl Node {
             Ok(Staged { reply, durability }) => self.commits.add(durability, Some(Deferred::Reply(from, id, reply))),
             Err(refusal) => self.answer(from, id, Err(refusal)),
         }
-        match request {
+        match (request, id) {
             // Even a replica whose log has failed knows the new topology.
-            Request::Fence { .. } => self.on_adopted(now),
-            Request::Discard { .. } | Request::Restored { .. } if is_done => self.report_health(),
+            (Request::Fence { .. }, _) => self.on_adopted(now),
+            (Request::Restored { .. }, RequestId::Change { change, .. }) if is_done => {
+                self.with_agent(now, |agent, now, random, out| agent.on_restored(now, change.term, random, out));
+                self.report_health();
+            }
+            (Request::Discard { .. }, _) if is_done => self.report_health(),
             _ => {}
         }
     }

@@ -167,6 +167,14 @@ impl Replica {
         self.store.sync()
     }
 
+    /// Stages the records that say that the log has lost synced records. The replica serves nothing until it is rebuilt.
+    /// The caller syncs.
+    pub fn mark_rolled_back(&self) -> Result<(), StorageError> {
+        self.recovering.store(true, Ordering::Release);
+        let logged = self.store.set_recovering(true).and_then(|_| self.store.log_ballot(LOST_VOTE));
+        logged.map(drop).map_err(storage_error)
+    }
+
     /// Records the machine's `boot` id durably if this run acknowledges `unsynced` writes. A clean stop erases it.
     ///
     /// If the log has another boot id, the machine went down with unsynced writes: the replica is recovering.
@@ -273,6 +281,10 @@ impl Replica {
 
     fn put(&self, now: Time, epoch: Epoch, key: &Key, entry: &Entry, origin: Origin) -> Result<Staged, Refusal> {
         self.check_replica(epoch, key)?;
+        // With its synced records it may have lost a newer topology, under which this write needs other replicas.
+        if self.is_recovering() && self.store.is_ballot_lost() {
+            return Err(Refusal::Recovering);
+        }
         let ahead = entry.version.time.since(now);
         if ahead > MAX_AHEAD {
             return Err(Refusal::FutureVersion { ahead_us: ahead.0 });

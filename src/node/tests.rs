@@ -115,7 +115,7 @@ impl Net {
             contact: None,
             agent: AgentOptions::default(),
             hints: HintOptions::default(),
-            newest_term: (0, false),
+            newest_term: None,
             boot: self.boot,
             is_first: true,
             rng: Rng::from_seed(self.rng.next_u64()),

@@ -255,6 +255,16 @@ impl Agent {
         self.membership.set_condition(condition);
     }
 
+    /// Reports that the node has lost synced records. See [`Election::lose_vote`].
+    pub fn on_rolled_back(&mut self, now: Time, out: &mut AgentOutbox) {
+        self.elect(now, out, Election::lose_vote);
+    }
+
+    /// Reports that the leader of `term` has restored the node. See [`Election::regain_vote`].
+    pub fn on_restored(&mut self, now: Time, term: u64, rng: RandomBits, out: &mut AgentOutbox) {
+        self.elect(now, out, |election, votes| election.regain_vote(now, term, rng, votes));
+    }
+
     /// Announces an orderly shutdown. See [`Membership::leave`].
     pub fn leave(&mut self, now: Time, rng: RandomBits, out: &mut AgentOutbox) {
         self.gossip(out, |membership, gossip| membership.leave(now, rng, gossip));

@@ -57,7 +57,7 @@ pub enum Request {
     /// `version`. At or below it, a missing key is a deleted key, so tombstones may go. An owner that misses this gets
     /// the next floor.
     RaiseFloor { epoch: Epoch, ranges: Arc<[TokenRange]>, version: Version },
-    /// From the leader to a recovering replica whose ranges have been rebuilt: answer reads again.
+    /// From the leader to a recovering replica whose ranges have been rebuilt: answer reads again, and vote again.
     Restored { epoch: Epoch },
     /// From the leader to a replica that has handed `ranges` over: drop their data. A late duplicate is harmless,
     /// because its epoch no longer matches.
@@ -167,7 +167,8 @@ pub enum Refusal {
     /// The version is at or below `floor`. Either that is the range's floor and the key is missing, so it may have been
     /// deleted since; or it is a [promise](Request::Promise). The put needs a higher version.
     BelowFloor { floor: Version },
-    /// The node has lost acknowledged data and is not rebuilt yet. It takes writes, but answers no reads.
+    /// The node has lost acknowledged data and is not rebuilt yet. It answers no reads. It takes writes, unless it has
+    /// lost synced records: then it may have forgotten the epoch that it promised.
     Recovering,
     /// The request of a change was meant for an earlier run of this node. The leader repeats the current stage.
     Restarted,

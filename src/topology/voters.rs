@@ -5,7 +5,7 @@
 //! or four make three, and five or more make five.
 //!
 //! Caveat: a voter that is merely down is not replaced. It may return, and is not missed while a majority lives. A voter
-//! that has lost its vote is replaced, because it never votes again.
+//! that has lost its vote is replaced, because it does not vote until it is restored.
 
 use super::{Member, TopologyRecord};
 use crate::types::NodeId;

@@ -35,7 +35,8 @@ impl Checkers {
             Ok(Outcome::Failed(_)) | Err(_) => "refuses",
         };
         let impairments = &observer.impairments;
-        let able_since = impairments.running_since(sim, coordinator).max(impairments.ended(&[Impairment::Network]));
+        let hindered_until = impairments.ended(&[Impairment::Network, Impairment::RolledBack(coordinator)]);
+        let able_since = impairments.running_since(sim, coordinator).max(hindered_until);
         let is_usable = |node: &&NodeId| impairments.usable_since(sim, coordinator, **node, answer) < started;
         let is_enough = |set: Replicas| set.as_slice().iter().filter(is_usable).count() >= answer.level.need(set.len());
         if able_since < started && observer.moves.owners_since(epoch, answer.key.token()).all(is_enough) {
@@ -68,6 +69,8 @@ pub(super) enum Impairment {
     Clock(NodeId),
     /// It answers no reads, because it may have lost data.
     Recovering(NodeId),
+    /// It serves nothing and its ring may be old, because it has lost synced records.
+    RolledBack(NodeId),
     /// A partition separates the first node from the second.
     Cut(NodeId, NodeId),
     /// The network loses or delays so much that retries may not succeed in time.
@@ -108,7 +111,7 @@ impl Impairments {
         // A delete reads first, which may use up its time.
         let reads = answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
         let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
-        reachable.max(recovered).max(self.ended(&[Impairment::Clock(replica)]))
+        reachable.max(recovered).max(self.ended(&[Impairment::Clock(replica), Impairment::RolledBack(replica)]))
     }
 
     fn update(&mut self, sim: &Simulation) {
@@ -122,6 +125,7 @@ impl Impairments {
             let disk = Impairment::Disk(node);
             add_if(host.process.is_none(), Impairment::Absent(node));
             add_if(host.process.is_some() && self.ended(&[disk]) == Time::NEVER, disk);
+            add_if(sim.has_lost_vote(node), Impairment::RolledBack(node));
             add_if(sim.is_recovering(node), Impairment::Recovering(node));
             add_if(self.max_skew.abs_diff(sim.faults.skew(node)) >= MAX_AHEAD.0, Impairment::Clock(node));
             for fault in sim.faults_of(node) {

@@ -14,6 +14,25 @@ impl Net {
         self.start(id, Arc::new(Topology::empty(3, 16)), None);
     }
 
+    /// Stops a node, and returns a copy of its disk.
+    fn back_up(&mut self, id: u32) -> MemoryDisk {
+        self.kill(id);
+        self.disks[&NodeId(id)].after_kill()
+    }
+
+    /// Starts a node that is down, on `disk` in place of its own.
+    fn start_on(&mut self, id: u32, disk: MemoryDisk) {
+        self.disks.insert(NodeId(id), disk);
+        self.start(id, Arc::new(Topology::empty(3, 16)), None);
+    }
+
+    fn join(&mut self, id: u32) {
+        self.start(id, Arc::new(Topology::empty(3, 16)), Some(1));
+        let (now, leader) = (self.now(), self.leader());
+        self.node(leader).change_ring(&now, Change::Add(member(id))).unwrap();
+        self.advance(Time(3 * Time::SECOND.0));
+    }
+
     /// Plays events until `is_done`. Takes the messages that `is_held` off the network, and returns them.
     fn hold_until(&mut self, is_held: impl Fn(&Envelope) -> bool, is_done: impl Fn(&Net) -> bool) -> Vec<Envelope> {
         let (mut held, until) = (Vec::new(), self.monotonic.plus(SETTLED));
@@ -125,4 +144,39 @@ fn lost_acknowledgement_does_not_count_after_restore() {
         assert!(!net.answers.contains_key(&put), "one copy was taken for a quorum; late: {is_late}");
         assert!(matches!(net.await_answer(put), Ok(Outcome::Stored { .. })));
     }
+}
+
+/// The first node's log ends where it was still alone, and says that it has lost the rest.
+#[test]
+fn rolled_back_founder_waits_for_the_others() {
+    let mut net = Net::of(1, 8);
+    assert!(net.put(1, "apple", "old", Level::Quorum));
+    let early = net.disks[&NodeId(1)].after_kill();
+    net.join(2);
+    net.join(3);
+    assert!(net.put(2, "apple", "new", Level::All));
+    let others = [2, 3].map(|id| (id, net.back_up(id)));
+    net.kill(1);
+    net.start_on(1, early);
+    net.node(1).replica().mark_rolled_back().unwrap();
+    net.node(1).replica().store().sync().unwrap();
+    let damaged = net.back_up(1);
+    net.start_on(1, damaged);
+
+    net.advance(SETTLED);
+    assert!(!net.node(1).agent().election().is_leader());
+    assert!(!net.put(1, "plum", "alone", Level::Quorum));
+    assert_eq!(net.value(1, "plum"), None);
+    let get = net.begin_get(1, "apple", Level::One);
+    assert!(matches!(net.await_answer(get), Ok(Outcome::Failed(_))));
+
+    others.into_iter().for_each(|(id, disk)| net.start_on(id, disk));
+    net.advance(SETTLED);
+    assert_eq!(net.value(1, "apple").as_deref(), Some("new"));
+    // It votes again: without it, the last node could not be elected.
+    let leader = net.leader();
+    net.kill(if leader == 1 { 2 } else { leader });
+    net.advance(SETTLED);
+    net.leader();
+    assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("new"));
 }

@@ -141,8 +141,9 @@ impl Agent {
         let is_backing_off = |task: &LeaderTask| {
             self.backoffs.get(task).is_some_and(|&(served, until)| now < until && served == self.incarnation_of(*task))
         };
-        let tasks = voters.into_iter().chain(foreign.map(LeaderTask::HandOff));
-        tasks.chain(restorable.map(LeaderTask::Restore)).find(|task| !is_backing_off(task))
+        // Voters come last, because a restore gives a voter its vote back.
+        let tasks = foreign.map(LeaderTask::HandOff).chain(restorable.map(LeaderTask::Restore));
+        tasks.chain(voters).find(|task| !is_backing_off(task))
     }
 
     /// Returns the nodes that the recovering `node` has to wait for: its fellow replicas that are down, if one of its

@@ -28,12 +28,15 @@
 //! under every sync policy. Messages that depend on it wait here until [`Election::on_durable`].
 //!
 //! # A lost vote
-//! A node that has lost part of its log (`--recover prefix`) may have lost its hard state. It could vote twice in a
-//! term, or elect a leader that lacks a committed topology. Asking the others does not help, because its vote may still
-//! be in flight to a candidate that nobody has heard of. So it no longer votes, campaigns or accepts. It learns the
-//! leader from gossip, and the others replace it as a voter. To vote again it must leave and rejoin under a new id, as
-//! in etcd. If the remaining voters are no majority, nobody is elected until an operator appoints other voters, or
-//! until it is certain that no vote is in flight.
+//! A node that has lost synced records may have lost its hard state. It could vote twice in a term, or elect a leader
+//! that lacks a committed topology. Its own topology may be old too, so even a sole voter cannot trust that it is one.
+//! Asking the others does not help, because its vote may still be in flight to a candidate that nobody has heard of. So
+//! it does not vote, campaign or accept, and learns the leader from gossip.
+//!
+//! It votes again once the others have committed a topology without it, which the leader does when it restores the
+//! node. Every earlier candidate lacks that topology, so the majority that has accepted it refuses them all, and the
+//! lost votes can elect nobody. If the others are no majority, nobody is elected until an operator appoints other
+//! voters, or says that no vote is in flight.
 //!
 //! # Caveats
 //! `now` must not run backwards on a node; skew between nodes does no harm. Nodes are trusted. Non-voters learn
@@ -288,6 +291,26 @@ impl Election {
         if term > self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {
             self.enter_term(term, None, out);
         }
+    }
+
+    /// Stops voting, because the node has found that it [lost its vote](self#a-lost-vote).
+    pub fn lose_vote(&mut self, out: &mut ElectionOutbox) {
+        self.step_down(out);
+        (self.has_lost_vote, self.leader) = (true, None);
+        self.sync.deferred.clear();
+    }
+
+    /// Lets a node that has lost its vote vote again, in the terms after `term`. The leader of `term` must have proposed
+    /// [`Election::committed`] after the loss.
+    pub fn regain_vote(&mut self, now: Time, term: u64, rng: &mut dyn FnMut() -> u64, out: &mut ElectionOutbox) {
+        if !self.has_lost_vote {
+            return;
+        }
+        let accepted = AcceptedTopology { term, topology: Arc::clone(&self.committed), former: Vec::new() };
+        // It may have voted in this term. A vote for itself keeps it from voting again.
+        (self.has_lost_vote, self.state) = (false, HardState { term, vote: Some(self.me), accepted: Some(accepted) });
+        self.sync.persist(&self.state, out);
+        self.reset_timer(now, rng);
     }
 
     /// Makes the election timer fire at once. A cluster that is starting has no leader to wait for.

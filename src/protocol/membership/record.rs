@@ -32,7 +32,7 @@ pub struct DataHealth {
     pub has_foreign_data: bool,
     /// It may have lost acknowledged writes, and must be rebuilt.
     pub recovering: bool,
-    /// It has lost its election state, and does not vote.
+    /// It has lost synced records, and with them its election state. It neither votes nor serves until it is restored.
     pub lost_vote: bool,
 }
 

@@ -135,7 +135,7 @@ impl NodeDir {
             agent: AgentOptions { change_timeout: CHANGE_TIMEOUT, ..AgentOptions::default() },
             hints: self.settings.config.hints,
             // No term is as high as the wall clock in microseconds.
-            newest_term: (now.wall.0, false),
+            newest_term: self.settings.is_alone.then_some(now.wall.0),
             boot: boot_id::id(),
             is_first: self.directory.is_new,
             // Every start has its own randomness.

@@ -28,6 +28,11 @@ pub enum NodeError {
         "KV-E140 --join {address} contradicts {directory}, which belongs to another cluster; name a node of its own cluster, or choose another --data-dir"
     )]
     OtherCluster { address: String, directory: String },
+    /// `--recover alone` was given, and another node of the cluster answers.
+    #[error(
+        "KV-E140 --recover alone contradicts the node at {address}, which belongs to the same cluster; use --recover prefix"
+    )]
+    NotAlone { address: String },
     /// Another process is this node already.
     #[error(
         "KV-E148 node '{label}' runs already, at {address}; end that process first, or remove {directory} if it is a copy, and join as a new node"

@@ -72,6 +72,7 @@ fn find_peers(
     }
     for (answer, address) in answers {
         match answer {
+            Ok(_) if dir.settings.is_alone => return Err(NodeError::NotAlone { address }),
             Ok(peers) => drop(known.merge(&serde_json::from_value::<Vec<PeerAddr>>(peers).unwrap_or_default())),
             Err(RpcError::OtherNode) if dir.settings.flags.join.as_ref() == Some(&address) => {
                 return Err(NodeError::OtherCluster { address, directory });

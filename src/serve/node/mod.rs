@@ -10,7 +10,7 @@
 //!
 //! # Caveats
 //! - Loopback only, without encryption or users: every program on this machine can use the cluster.
-//! - All clocks are this machine's. A node that lost its log to `--recover prefix` while it was alone no longer votes.
+//! - All clocks are this machine's.
 //!
 //! Tests: `tests/processes.rs` and `tests/processes/`, which start real processes.
 
@@ -85,6 +85,8 @@ pub struct NodeSettings {
     pub vnodes: Option<u16>,
     /// The settings of its log, its cache and its operations, and of the ring if it starts a new cluster.
     pub config: ClusterConfig,
+    /// `--recover alone`: the operator says that no other node of its cluster runs, or ever will.
+    pub is_alone: bool,
     /// Prints a line for the user.
     pub print: fn(&str),
 }
