@@ -14,7 +14,7 @@ use super::admin::WaitTimer;
 use super::{Backing, Cluster, ClusterConfig, NodeId, OpenReport};
 use crate::error::Error;
 use crate::node::{Durability, NodeConfig};
-use crate::protocol::election::{HardState, LOST_VOTE};
+use crate::protocol::election::HardState;
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
@@ -323,18 +323,14 @@ impl Cluster {
         "the disk is full: keys can be read, and nothing is written; free some space, then open the directory again"
     }
 
-    /// Replaces a member's missing log by an empty one, marked as recovering, and returns a note for the operator.
+    /// Marks a member's missing log as lost, so that the node starts empty and recovering, and returns a note for the operator.
     ///
     /// Without `recover_prefix` a missing log is an error, like a missing segment.
     fn replace_log(&self, label: &str) -> Result<String, Error> {
         if !self.config.recover_prefix {
             return Err(missing_log(label).into());
         }
-        let (store, _) = Store::open(self.dir.disk(), self.dir.identity(label), self.config.store_options())?;
-        if store.set_recovering(true).and_then(|_| store.log_ballot(LOST_VOTE)).is_err() {
-            return Err(store.failure().map_or(Error::NoNodes, Error::Storage));
-        }
-        store.sync()?;
+        Log::mark_lost(&*self.dir.disk(), label)?;
         Ok(format!("note: {label}: its log is gone. The node recovers from the others."))
     }
 
@@ -350,7 +346,7 @@ fn uid_of_seed(seed: u64) -> u64 {
 }
 
 fn missing_log(label: &str) -> StorageError {
-    StorageError::MissingSegment { directory: label.to_owned(), after: 0, next: 1 }
+    StorageError::MissingSegment { directory: label.to_owned(), after: 0 }
 }
 
 /// Returns the note for a node that has left, but whose files could not be deleted.

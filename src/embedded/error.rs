@@ -157,7 +157,7 @@ fn library_text(error: &ClusterError) -> Option<String> {
 fn storage_text(error: &StorageError) -> Option<String> {
     Some(match error {
         StorageError::Damaged { file, offset, why } | StorageError::BadMerge { file, offset, why } => format!(
-            "{file} is damaged at byte {offset} ({why}); restore it from a backup, or keep what precedes the damage by recover_prefix(true)"
+            "{file} is damaged at byte {offset} ({why}); keep what precedes the damage, and get the rest from the other servers, by recover_prefix(true)"
         ),
         StorageError::DamagedFormat { file } => {
             format!("{file} is damaged; restore it from a backup, or choose another directory")

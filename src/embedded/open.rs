@@ -254,7 +254,7 @@ impl StoreRecovery {
 }
 
 fn missing_log(label: &str) -> StorageError {
-    StorageError::MissingSegment { directory: label.to_owned(), after: 0, next: 1 }
+    StorageError::MissingSegment { directory: label.to_owned(), after: 0 }
 }
 
 #[cfg(test)]

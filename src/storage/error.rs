@@ -10,7 +10,7 @@ pub enum StorageError {
     /// Durable bytes are not what was written, or cannot be read. Nothing was changed. A retry helps only if the disk
     /// has recovered. `file` is relative to the data directory.
     #[error(
-        "KV-E101 {file} is damaged at byte {offset} ({why}); restore the file from a backup, or keep what precedes the damage with --recover prefix"
+        "KV-E101 {file} is damaged at byte {offset} ({why}); keep what precedes the damage, and get the rest from the other replicas, with --recover prefix"
     )]
     Damaged { file: String, offset: u64, why: String },
     /// The data directory's FORMAT file is damaged.
@@ -18,9 +18,9 @@ pub enum StorageError {
     DamagedFormat { file: String },
     /// A segment file is missing or has lost its end.
     #[error(
-        "KV-E102 a segment of {directory} is missing, the log goes from sequence number {after} to {next}: nothing was changed; put the file back, or keep what precedes the gap with --recover prefix"
+        "KV-E102 the log of {directory} lacks a segment after sequence number {after}: nothing was changed; put the file back, or get its data from the other replicas with --recover prefix"
     )]
-    MissingSegment { directory: String, after: u64, next: u64 },
+    MissingSegment { directory: String, after: u64 },
     /// FORMAT says that there are nodes, but none of their logs is left.
     #[error(
         "KV-E102 {directory} had nodes and the logs of all of them are gone: nothing was changed; put the node directories back, or choose another --data-dir"
@@ -57,7 +57,7 @@ pub enum StorageError {
     OtherClock { directory: String, found: &'static str, asked: &'static str },
     /// A merged segment is damaged, or does not hold what its header says.
     #[error(
-        "KV-E107 the merged segment {file} is bad at byte {offset} ({why}): nothing was changed; restore the file from a backup, or keep what precedes the damage with --recover prefix"
+        "KV-E107 the merged segment {file} is bad at byte {offset} ({why}): nothing was changed; keep what precedes the damage, and get the rest from the other replicas, with --recover prefix"
     )]
     BadMerge { file: String, offset: u64, why: String },
     /// Another process has locked the data directory. Nothing was changed, and a later retry may succeed.

@@ -4,6 +4,7 @@
 //!
 //! - The sequence numbers of the segments must have no gap. A merged segment covers a range of them. Inputs of the
 //!   merge that are still there lie inside that range, and are removed.
+//! - The segment that a marker file names as the newest must be there.
 //! - A bad record before the last segment is damage, because a segment is synced before the next is created.
 //! - A bad record in the last segment is a *hole*. If a valid record after it says that the hole was synced, it is
 //!   damage too. Otherwise it is the torn end of unsynced writes, and the log is truncated there.
@@ -23,7 +24,7 @@ use std::io;
 
 use super::StorageError;
 use super::disk::{Disk, DiskFile};
-use super::log::files::{LogFiles, LossMarker};
+use super::log::files::{LogFiles, LossMarker, mark_newest};
 use super::log::segments::Segment;
 use super::log::writer::WrittenEnd;
 use super::log::{self, Location, Log, LogIdentity, LogRecovery};
@@ -42,11 +43,19 @@ pub(super) fn recover(
     let files = prepare_directory(disk, directory)?;
     let LogScan { mut segments, superseded, epoch, mut report, damage } =
         LogScan::run(disk, identity, &files.segments, replay)?;
-    if let Some(damage) = damage.as_ref().filter(|_| !keep_prefix) {
-        return Err(damage.error.clone());
-    }
+    // With a loss marker, an interrupted `--recover prefix` has set the newest segments aside.
+    report.lacks_end = files.newest.last() > files.segments.last() && files.loss != Some(LossMarker::Promises);
+    let missing = || StorageError::MissingSegment { directory: directory.clone(), after: report.last_sequence };
+    let error = damage.as_ref().map(|damage| damage.error.clone()).or_else(|| report.lacks_end.then(missing));
+    let loss = match error {
+        Some(error) if !keep_prefix => return Err(error),
+        Some(_) => Some(LossMarker::Promises),
+        None => files.loss,
+    };
     remove(disk, &files.temporaries)?;
-    let loss = if damage.is_some() { Some(LossMarker::Promises) } else { files.loss };
+    if report.lacks_end && damage.is_none() {
+        Log::mark_lost(disk, directory)?;
+    }
     report.set_aside = damage.map(|damage| prefix::set_aside(disk, directory, &files, &damage)).transpose()?;
     // The names must be durable before anything is removed or truncated because of them: the last crash may have come
     // between the rename of a merged segment and the sync of the directory.
@@ -66,7 +75,14 @@ pub(super) fn recover(
         }
     };
     let mut end = WrittenEnd { segment, file, last_sequence: report.last_sequence };
+    match mark_newest(disk, directory, end.segment.header.first_sequence, &files.newest) {
+        // A node must start on a full disk. The marker stays behind, as it may after a crash.
+        Err(StorageError::DiskFull { .. }) if loss.is_none() => {}
+        marked => marked?,
+    }
     if let Some(loss) = loss {
+        // The marker of a segment that is gone must not outlive the loss marker.
+        disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
         prefix::log_loss(&mut end, loss, epoch, replay)?;
         prefix::remove_markers(disk, directory)?;
         report.last_sequence = end.last_sequence;

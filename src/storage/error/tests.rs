@@ -16,7 +16,7 @@ fn every_text_is_pinned() {
     let denied = "Permission denied (os error 13)".to_owned();
     insta::assert_snapshot!(StorageError::Damaged { file: file(), offset: 4_096, why: why.clone() }, @"KV-E101 node1/00000000000000000001.wal is damaged at byte 4096 (the record's checksum does not match); restore the file from a backup, or keep what precedes the damage with --recover prefix");
     insta::assert_snapshot!(StorageError::DamagedFormat { file: "FORMAT".to_owned() }, @"KV-E101 FORMAT is damaged: nothing was changed; restore it from a backup, or choose another --data-dir");
-    insta::assert_snapshot!(StorageError::MissingSegment { directory: "node1".to_owned(), after: 5, next: 11 }, @"KV-E102 a segment of node1 is missing, the log goes from sequence number 5 to 11: nothing was changed; put the file back, or keep what precedes the gap with --recover prefix");
+    insta::assert_snapshot!(StorageError::MissingSegment { directory: "node1".to_owned(), after: 5 }, @"KV-E102 a segment of node1 is missing, the log goes from sequence number 5 to 11: nothing was changed; put the file back, or keep what precedes the gap with --recover prefix");
     insta::assert_snapshot!(StorageError::SegmentReplaced { directory: "node1".to_owned(), segment: 16 }, @"KV-E102 segment 16 of node1 was replaced by a merge; look the record up again");
     insta::assert_snapshot!(StorageError::Foreign { file: file() }, @"KV-E103 'node1/00000000000000000001.wal' is not a file of a kvsim log; move it elsewhere, or choose another --data-dir");
     insta::assert_snapshot!(StorageError::Newer { file: file(), found: 2, known: 1 }, @"KV-E104 node1/00000000000000000001.wal has format 2, this kvsim knows up to 1; use a newer kvsim");

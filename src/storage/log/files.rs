@@ -14,6 +14,9 @@ pub enum FileName {
     Segment(u64),
     /// An unfinished segment, which can be removed.
     Temporary,
+    /// An empty file that says that the log has reached the segment with this number. Without it, a log that lacks its
+    /// newest segments would look whole.
+    Newest(u64),
     /// A damaged file that `--recover prefix` has set aside.
     SetAside,
     /// Marks a loss of data until a record in the log says so.
@@ -45,6 +48,7 @@ impl FileName {
         match suffix {
             ".wal" => Some(FileName::Segment(first)),
             ".tmp" => Some(FileName::Temporary),
+            ".newest" => Some(FileName::Newest(first)),
             _ => is_number(suffix.strip_prefix(".wal.damaged-")?).then_some(FileName::SetAside),
         }
     }
@@ -58,6 +62,27 @@ pub fn segment_name(directory: &str, first: u64) -> String {
 /// Returns the name that this segment has while it is being written.
 pub fn temporary_name(directory: &str, first: u64) -> String {
     format!("{directory}/{first:0DIGITS$}.tmp")
+}
+
+/// Returns the name of the file that marks this segment as the newest.
+pub fn newest_name(directory: &str, first: u64) -> String {
+    format!("{directory}/{first:0DIGITS$}.newest")
+}
+
+/// Marks the durable segment `first` as the newest, in place of the `earlier` ones.
+///
+/// Nothing is synced: a marker that lags behind only misses a loss, and the next start corrects it. The first segment
+/// has no marker, because a log without any segment is missed anyway.
+pub fn mark_newest(disk: &dyn Disk, directory: &str, first: u64, earlier: &[u64]) -> Result<(), StorageError> {
+    let name = newest_name(directory, first);
+    let mark = || {
+        if first > 1 && !earlier.contains(&first) {
+            disk.create(&name)?;
+        }
+        let mut outdated = earlier.iter().filter(|other| **other != first);
+        outdated.try_for_each(|other| if_found(disk.remove(&newest_name(directory, *other))).map(drop))
+    };
+    mark().map_err(|error| StorageError::writing(&name, &error))
 }
 
 /// Returns the name of the marker file for `loss`.
@@ -75,6 +100,8 @@ pub fn removal_name(directory: &str) -> String {
 pub struct LogFiles {
     /// The first sequence numbers of the segments, ascending.
     pub segments: Vec<u64>,
+    /// The segments that are marked as the newest, ascending. A crash may leave several markers.
+    pub newest: Vec<u64>,
     pub temporaries: Vec<String>,
     pub set_aside: Vec<String>,
     /// The worst loss that a marker reports.
@@ -91,6 +118,7 @@ impl LogFiles {
         for name in names.unwrap_or_default() {
             match FileName::parse(&name) {
                 Some(FileName::Segment(first)) => files.segments.push(first),
+                Some(FileName::Newest(first)) => files.newest.push(first),
                 Some(FileName::Temporary) => files.temporaries.push(format!("{directory}/{name}")),
                 Some(FileName::SetAside) => files.set_aside.push(format!("{directory}/{name}")),
                 Some(FileName::Marker(loss)) => files.loss = files.loss.max(Some(loss)),
@@ -106,9 +134,20 @@ impl Log {
     ///
     /// Temporary files, files that were set aside and the remains of a removal are no log: opening begins a new one.
     pub fn exists(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
-        let LogFiles { segments, loss, unexpected, .. } = LogFiles::list(disk, directory)?;
-        let is_empty = segments.is_empty() && loss.is_none() && unexpected.is_empty();
+        let LogFiles { segments, newest, loss, unexpected, .. } = LogFiles::list(disk, directory)?;
+        let is_empty = segments.is_empty() && newest.is_empty() && loss.is_none() && unexpected.is_empty();
         Ok(!is_empty && !unexpected.contains(&removal_name(directory)))
+    }
+
+    /// Marks the missing log in `directory` as lost, durably. Opening it then begins a log that records the loss.
+    pub fn mark_lost(disk: &dyn Disk, directory: &str) -> Result<(), StorageError> {
+        let mark = || {
+            disk.create_dir(directory)?;
+            disk.sync_dir("")?;
+            disk.create(&marker_name(directory, LossMarker::Promises))?;
+            disk.sync_dir(directory)
+        };
+        mark().map_err(|error| StorageError::writing(directory, &error))
     }
 
     /// Returns `true` if `directory` holds the remains of an interrupted removal.

@@ -122,6 +122,8 @@ pub struct LogRecovery {
     pub torn: Option<TornTail>,
     /// The copy of the damaged file that `--recover prefix` made.
     pub set_aside: Option<String>,
+    /// `true` if the newest segment was missing, and `--recover prefix` has kept the others.
+    pub lacks_end: bool,
 }
 
 /// The bytes that recovery cut off the end of a log.
@@ -139,9 +141,12 @@ impl LogRecovery {
     /// Returns the note for the user about the node `label`, or `None` if nothing was lost.
     pub fn note(&self, label: &str) -> Option<String> {
         let kept = format!("{} records kept", self.records);
+        let rest = "the node recovers the rest from the others";
         if let Some(file) = &self.set_aside {
-            let rest = "the node recovers the rest from the others";
             return Some(format!("note: {label}: set the damaged file aside as {file}. {kept}; {rest}."));
+        }
+        if self.lacks_end {
+            return Some(format!("note: {label}: its newest segment is missing. {kept}; {rest}."));
         }
         let TornTail { bytes, after, is_one_record } = self.torn?;
         let what = if is_one_record { "last record" } else { "end" };

@@ -36,7 +36,7 @@ fn what_was_committed_is_replayed_in_order_and_read_back() {
 
     let (again, recovered, replayed) = open(&disk, options(SyncPolicy::Interval, 300)).unwrap();
     assert_eq!(bodies(&replayed), all_bodies(50));
-    assert_eq!(recovered, LogRecovery { records: 50, last_sequence: 50, torn: None, set_aside: None });
+    assert_eq!(recovered, LogRecovery { records: 50, last_sequence: 50, ..LogRecovery::default() });
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq(1..=50));
     assert!(replayed.iter().all(|(_, record)| record.epoch == Epoch(3) && record.synced < record.sequence));
     for (at, record) in &replayed {
@@ -338,7 +338,7 @@ fn refuses_everything(log: &Log, committed: Location, failure: &StorageError) {
 
 #[test]
 fn notes_tell_what_recovery_dropped() {
-    let mut recovered = LogRecovery { records: 214, last_sequence: 214, torn: None, set_aside: None };
+    let mut recovered = LogRecovery { records: 214, last_sequence: 214, ..LogRecovery::default() };
     assert_eq!(recovered.note("node1"), None);
     recovered.torn = Some(TornTail { bytes: 37, after: 214, is_one_record: true });
     insta::assert_snapshot!(recovered.note("node1").unwrap(), @"note: node1: dropped an incomplete last record (37 bytes after seq 214). 214 records kept.");

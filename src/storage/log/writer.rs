@@ -3,7 +3,7 @@
 use std::mem;
 
 use super::segments::Segment;
-use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPolicy};
+use super::{GENERATION_BITS, Location, Log, LogPosition, SYNC_INTERVAL, SyncPolicy, files};
 use crate::storage::disk::DiskFile;
 use crate::storage::record::{self, HEADER_BYTES, MAX_RECORD_BYTES, RecordBody, SegmentHeader};
 use crate::storage::{StorageError, lock, try_lock};
@@ -190,9 +190,11 @@ impl Log {
         self.sync_upto(end)?;
         lock(&self.segments).all.insert(end.segment.ordinal, end.segment.clone());
         end.file = next.create(&*self.disk, &self.identity.directory).map_err(|error| self.fail(error))?;
-        end.segment = next;
+        let closed = mem::replace(&mut end.segment, next).header.first_sequence;
         lock(&self.segments).insert(&end.segment, &end.file);
-        Ok(())
+        let marked =
+            files::mark_newest(&*self.disk, &self.identity.directory, end.segment.header.first_sequence, &[closed]);
+        marked.map_err(|error| self.fail(error))
     }
 
     /// Syncs the log up to `end`. It needs no lock on the writer: earlier segments were synced when they were closed.

@@ -68,7 +68,7 @@ impl LogScan {
         if next == after + 1 || planted!(B28) {
             Ok(segment)
         } else if next > after {
-            Err(StorageError::MissingSegment { directory: directory.to_owned(), after, next })
+            Err(StorageError::MissingSegment { directory: directory.to_owned(), after })
         } else {
             let why = format!("it begins at sequence number {next}, but the segment before ends at {after}");
             Err(StorageError::damaged(&segment.name, 0, why))

@@ -231,3 +231,18 @@ fn a_disk_that_cannot_write_is_told_at_open() {
         assert_eq!(error.code(), code, "{error}");
     }
 }
+
+#[test]
+fn missing_newest_segment_is_refused() {
+    let disk = written(40, SyncPolicy::Always, 512);
+    let segments: Vec<String> = disk.dump().into_keys().filter(|name| name.ends_with(".wal")).collect();
+    assert!(segments.len() > 2, "{segments:?}");
+    let shortened = without_file(&disk, &segments[segments.len() - 1]);
+    assert_eq!(error(&shortened, one_segment()).code(), "KV-E102");
+
+    let (_, recovered, replayed) = open(&shortened, recover_prefix()).unwrap();
+    assert!(recovered.note("node1").is_some_and(|note| note.contains("its newest segment is missing")));
+    assert!(bodies(&replayed).contains(&crate::storage::record::RecordBody::Recovering { recovering: true }));
+    let (_, again, _) = open(&shortened, one_segment()).unwrap();
+    assert_eq!(again.note("node1"), None);
+}
