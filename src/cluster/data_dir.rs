@@ -15,6 +15,7 @@ use super::{Backing, Cluster, ClusterConfig, NodeId, OpenReport};
 use crate::error::Error;
 use crate::node::{Durability, NodeConfig};
 use crate::protocol::election::HardState;
+use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
@@ -259,6 +260,17 @@ impl Cluster {
         Ok(())
     }
 
+    /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
+    pub(super) fn save_marks(&self) {
+        let directory = &self.dir.directory;
+        let mut marks = Witness::from_text(&directory.read_note(Note::Marks).unwrap_or_default());
+        marks.retain(|node| self.nodes.contains_key(&node) && self.is_down(node));
+        for (id, process) in self.processes() {
+            process.replica().mark().inspect(|mark| marks.observe(id, process.node.run(), *mark));
+        }
+        let _ = directory.update_note(Note::Marks, &marks.to_text());
+    }
+
     /// Starts every node that the newest topology names, and brings it to that topology.
     fn start_recovered(&mut self, scan: &mut ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
         let Some(newest) = &scan.newest else { return Ok(()) };
@@ -267,6 +279,7 @@ impl Cluster {
         self.simulation.config.copies = newest.record().copies;
         self.simulation.config.vnodes = newest.record().vnodes;
         self.simulation.topology = Arc::clone(newest);
+        let marks = Witness::from_text(&self.dir.directory.read_note(Note::Marks)?);
         for member in newest.nodes() {
             let (label, is_joiner) = (&*member.label, !newest.record().members.contains(&member));
             // A member's log holds at least a topology, so an empty log is not the one that it left.
@@ -280,9 +293,13 @@ impl Cluster {
                 None => report.notes.push(self.replace_log(label)?),
             }
             self.insert_host(&member);
-            let config = NodeConfig { newest_term: Some(scan.term), ..self.node_config(member.id, label) };
-            let number = self.start_process(config, &mut scan.cache)?.log.records;
-            self.note(TraceEvent { number, ..self.event_at(member.id, "open") });
+            // Each node checks its own log. It needs no marks of the others, which would take memory for every pair.
+            let mut witness = marks.clone();
+            witness.retain(|node| node == member.id);
+            let config = NodeConfig { newest_term: Some(scan.term), witness, ..self.node_config(member.id, label) };
+            let recovered = self.start_process(config, &mut scan.cache)?;
+            report.notes.extend(recovered.rollback_note(label));
+            self.note(TraceEvent { number: recovered.log.records, ..self.event_at(member.id, "open") });
         }
         self.recover_ack_history()?;
         newest.nodes().iter().try_for_each(|member| self.fence(member.id, newest))

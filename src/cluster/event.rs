@@ -75,6 +75,7 @@ impl Envelope {
             Body::Agent(AgentMessage::Fetch) => "fetch topology",
             Body::Agent(AgentMessage::Topology(_)) => "topology",
             Body::Agent(AgentMessage::Election(message)) => election_name(message),
+            Body::RolledBack { .. } => "your log is rolled back",
             Body::Request(request) => request_name(request),
             Body::Answer(Ok(reply)) => reply_name(reply),
             Body::Answer(Err(refusal)) => refusal_name(refusal),
@@ -106,7 +107,7 @@ impl Envelope {
             Body::Answer(Err(Refusal::Behind { epoch })) => Digest(epoch.0),
             Body::Answer(Err(Refusal::FutureVersion { ahead_us })) => Digest(*ahead_us),
             Body::Answer(Err(Refusal::BelowFloor { floor })) => Digest(0).version(floor),
-            Body::Answer(Err(_)) => Digest(0),
+            Body::Answer(Err(_)) | Body::RolledBack { .. } => Digest(0),
         };
         hash
     }

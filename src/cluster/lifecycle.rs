@@ -21,6 +21,7 @@ use super::{Cluster, NodeId, Probe};
 use crate::error::Error;
 use crate::node::{Durability, Node, NodeConfig};
 use crate::protocol::agent::Agent;
+use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
@@ -230,6 +231,7 @@ impl Cluster {
             hints: self.config.hints,
             // The operator sees that the node is alone, and says so: no other node could have counted its lost vote.
             newest_term: (self.nodes.len() == 1).then_some(self.changes.elected),
+            witness: Witness::default(),
             boot: self.dir.boot_id(label),
             is_first: generation == 0,
             rng: self.streams.stream(&format!("start {generation} of node {}", id.0)),
@@ -352,7 +354,9 @@ impl Cluster {
 
     /// Syncs and closes every log, and returns their number. Logs that have already failed are skipped.
     pub fn close(self) -> Result<usize, Error> {
-        self.seal_logs()
+        let closed = self.seal_logs()?;
+        self.save_marks();
+        Ok(closed)
     }
 
     /// Leaves the logs as [`Cluster::close`] does, but keeps the cluster.

@@ -308,7 +308,13 @@ impl Cluster {
             outputs: Vec::new(),
             refusals: 0,
         };
-        if report.is_new { cluster.create() } else { cluster.recover(&labels, &mut report) }?;
+        if report.is_new {
+            cluster.create()?;
+        } else {
+            cluster.recover(&labels, &mut report)?;
+            // This session may be killed. The marks must show already that a copy from before it is old.
+            cluster.save_marks();
+        }
         report.notes.extend(cluster.dir.directory.finish_recovery());
         Ok((cluster, report))
     }

@@ -42,6 +42,8 @@ named_enum! {
         CrashInRecovery = "crash during recovery",
         /// A recovering node refused a read.
         KeptOutOfReads = "recovering node kept out of reads",
+        /// A node learned from another that its log had lost synced records.
+        RollbackNoticed = "rolled-back log noticed",
         /// A node got a message from the leader of an earlier term.
         StaleLeader = "stale leader refused",
         /// A suspected node proved to be up.

@@ -232,7 +232,13 @@ impl Cluster {
         if let Some(version) = envelope.body.version() {
             self.simulation.newest = self.newest.max(version);
         }
+        if self.process(id).is_some_and(|process| process.node.distrusts(&envelope)) {
+            // The node ignores the content, so there is no effect to check.
+            self.with_node(id, |node, now| node.receive(now, envelope));
+            return;
+        }
         match &envelope.body {
+            Body::RolledBack { .. } => _ = self.with_node(id, |node, now| node.receive(now, envelope)),
             Body::Request(request) => {
                 self.checkers.before_request(&self.simulation, id, request);
                 let incoming = self.is_watched().then(|| self.checkers.before_merge(&self.simulation, &envelope));
@@ -331,6 +337,10 @@ impl Cluster {
             NodeEvent::Hint { target, key, operation, end } => {
                 let (what, number) = (end.map_or("kept", HintOutcome::name), operation.map_or(0, |id| id.0));
                 self.note(TraceEvent { what, peer: Some(target), key: Some(key), number, ..self.event_at(id, "hint") });
+            }
+            NodeEvent::RolledBack { witness } => {
+                self.note(TraceEvent { what: "log rolled back", peer: Some(witness), ..self.event_at(id, "fault") });
+                self.checkers.on_rollback_noticed(&self.simulation, id);
             }
             NodeEvent::Maintained(is_done) => {
                 self.note(TraceEvent { what: if is_done { "" } else { "failed" }, ..self.event_at(id, "upkeep") });

@@ -198,6 +198,10 @@ impl Drop for StoreInner {
                 let _ = if may_sync { store.sync() } else { ended.map_or(Ok(()), |end| store.commit(end)) };
             }
         }
+        // An opening that fails before it has compared all logs with their marks leaves no servers.
+        if may_sync && self.driver.nodes().iter().next().is_some() {
+            self.save_marks();
+        }
     }
 }
 

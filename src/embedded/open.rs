@@ -12,10 +12,12 @@ use super::inner::StoreInner;
 use crate::clock::boot_id;
 use crate::error::Error;
 use crate::node::Replica;
+use crate::protocol::envelope::RunId;
 use crate::protocol::ring_change::Change;
+use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Manifest, node_uid};
+use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::{Log, LogIdentity, SyncPolicy};
 use crate::storage::record::RecordBody;
@@ -52,7 +54,8 @@ pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u1
 /// Fills an empty store from the folders `labels`: with the servers, the topology, and the change that was under way.
 fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
     use StorageError::{BadMerge, Damaged, MissingSegment};
-    let mut found = StoreRecovery::default();
+    let marks = inner.directory.as_ref().map(|directory| directory.read_note(Note::Marks)).transpose()?;
+    let mut found = StoreRecovery { marks: Witness::from_text(&marks.unwrap_or_default()), ..StoreRecovery::default() };
     for label in labels {
         match found.open(&mut inner, label) {
             Err(error @ (Damaged { .. } | MissingSegment { .. } | BadMerge { .. })) => {
@@ -80,6 +83,8 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
         finished => finished?,
     };
     inner.notes.extend(note);
+    // This process may be killed. The marks must show already that a copy from before it is old.
+    inner.save_marks();
     inner.notes.extend(inner.directory.iter().flat_map(Directory::finish_recovery));
     Ok(inner)
 }
@@ -98,6 +103,17 @@ impl StoreInner {
     /// only once the log is read. A folder belongs to one server at a time.
     pub fn log_uid(&self, label: &str) -> u64 {
         node_uid(self.directory.as_ref().map_or(0, |directory| directory.format.cluster_uid), label, NodeId(0))
+    }
+
+    /// Saves how far each log is synced. A failure is no error: older marks only miss more rollbacks.
+    pub fn save_marks(&self) {
+        let Some(directory) = &self.directory else { return };
+        let mut marks = Witness::default();
+        for replica in self.driver.nodes().iter() {
+            // No other process sees these servers, so their runs need not differ.
+            replica.mark().inspect(|mark| marks.observe(replica.id(), RunId(0), *mark));
+        }
+        let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
     /// Opens a replica at the store's topology. During recovery that is the empty one, which changes nothing.
@@ -154,6 +170,8 @@ struct StoreRecovery {
     /// of the old one is gone.
     topologies: Vec<Arc<Topology>>,
     cache: TopologyCache,
+    /// The synced end that each log is known to have reached.
+    marks: Witness,
     opened: Vec<(String, Replica)>,
     /// Folders of servers that no topology names. They never joined.
     orphans: Vec<String>,
@@ -175,8 +193,9 @@ impl StoreRecovery {
             self.orphans.push(label.to_owned());
             return Ok(());
         };
-        let (replica, recovered) = inner.open_replica(node, label, &mut self.cache)?;
-        inner.notes.extend(recovered.log.note(label));
+        let (replica, mut recovered) = inner.open_replica(node, label, &mut self.cache)?;
+        replica.check_mark(&self.marks, &mut recovered)?;
+        inner.notes.extend(recovered.log.note(label).into_iter().chain(recovered.rollback_note(label)));
         let clock = Version { time: recovered.clock, ..Version::ZERO };
         inner.driver.clock().observe(clock.max(recovered.newest.unwrap_or(clock)));
         self.topologies.push(replica.topology());

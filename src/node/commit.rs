@@ -77,6 +77,7 @@ impl Node {
         let durability = group.wanted?;
         // Persist before replying: no acknowledgement leaves until this returns.
         let committed = self.replica.commit(durability);
+        self.update_claim();
         let mut replies = 0;
         for deferred in group.deferred.drain(..) {
             match (deferred, &committed) {
@@ -135,6 +136,7 @@ impl Node {
         let is_done = store.maintain_by_timer(now.wall, is_sync_due).is_ok();
         let merge_at = if was_merging || store.is_merging() { now.monotonic.plus(MERGE_EVERY) } else { Time::NEVER };
         self.maintenance_at = merge_at.min(self.commits.sync_at.unwrap_or(Time::NEVER));
+        self.update_claim();
         self.emit(NodeEvent::Maintained(is_done));
     }
 }

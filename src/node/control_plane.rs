@@ -75,6 +75,7 @@ impl Node {
         self.emit(NodeEvent::Adopted);
         let topology = self.replica.topology();
         self.with_agent(now, |agent, now, random, out| agent.on_adopted(now, &topology, random, out));
+        self.witness.retain(|node| !self.agent.membership().is_removed(node));
         self.redirect_hints();
         self.report_health();
     }

@@ -284,6 +284,14 @@ impl Node {
         }
     }
 
+    /// Ends all tasks as if their deadlines had come.
+    pub(super) fn time_out_tasks(&mut self, now: &Now) {
+        for (task, mut operation) in std::mem::take(&mut self.tasks).into_values() {
+            operation.on_time(task.request.deadline);
+            self.drive(now, task, operation);
+        }
+    }
+
     pub(super) fn on_task_answer(&mut self, now: &Now, from: NodeId, to: (TaskId, u8), answer: Result<Reply, Refusal>) {
         let btree_map::Entry::Occupied(slot) = self.tasks.entry(to.0) else { return };
         if slot.get().0.attempt == to.1 {

@@ -25,6 +25,7 @@ mod control_plane;
 mod coordinator;
 mod hinted_handoff;
 mod replica;
+mod rollback;
 #[cfg(test)]
 mod tests;
 
@@ -42,6 +43,7 @@ use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
 use crate::protocol::hlc::HybridClock;
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{NodeList, Operation};
+use crate::protocol::witness::{LogClaim, Witness};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
@@ -99,6 +101,8 @@ pub enum NodeEvent {
     /// `operation` has left a hint for `target`; or, without an operation, an earlier hint has ended. `end` is `None`
     /// if the hint is kept. Emitted only after [`Node::observe`].
     Hint { target: NodeId, key: Key, operation: Option<OperationId>, end: Option<HintOutcome> },
+    /// The node `witness` has shown that this node's log lost synced records. The node waits to be restored.
+    RolledBack { witness: NodeId },
     /// The store's maintenance has run; `false` if it failed.
     Maintained(bool),
 }
@@ -122,6 +126,8 @@ pub struct NodeConfig {
     /// The newest term, if no vote of this node can be in flight: all nodes start together, or the operator knows that
     /// it is alone. A node that has lost its vote then votes again after that term. Its own log cannot tell it that.
     pub newest_term: Option<u64>,
+    /// The saved marks of this node's log and of the others: see [`Node::witness`].
+    pub witness: Witness,
     /// The machine's boot id: see [`Replica::begin_boot`].
     pub boot: u128,
     /// Set if the node has never run before. Otherwise see [`HybridClock::restart`].
@@ -136,6 +142,9 @@ pub struct Node {
     run: RunId,
     replica: Replica,
     agent: Agent,
+    witness: Witness,
+    /// The state of the log that the node's messages name.
+    claim: Option<LogClaim>,
     clock: HybridClock,
     hints: Hints,
     rng: Rng,
@@ -169,12 +178,15 @@ impl Node {
         now: &Now,
         cache: &mut TopologyCache,
     ) -> Result<(Node, RecoveredState), StorageError> {
-        let NodeConfig { disk, id, label, uid, store, topology, contact, mut rng, .. } = config;
+        let NodeConfig { disk, id, label, uid, store, topology, contact, mut witness, mut rng, .. } = config;
         let acks_unsynced = store.log.sync != SyncPolicy::Always;
         let (replica, mut recovered) = Replica::open_with(disk, id, &label, uid, store, topology, cache)?;
         let adopted = replica.topology();
-        // The boot comes first: the node must know what it may have lost, even if the disk cannot record that.
-        let mut logged = replica.begin_boot(config.boot, acks_unsynced);
+        // Each check runs even if another fails: the node must know what it may have lost, also if the disk cannot
+        // record that.
+        let mut logged = replica.check_mark(&witness, &mut recovered);
+        witness.retain(|node| node != id);
+        logged = logged.and(replica.begin_boot(config.boot, acks_unsynced));
         if replica.store().is_ballot_lost() {
             // Only a restore gives the vote back, and a crash at the end of the last one may have come between the two.
             logged = logged.and(replica.mark_recovering());
@@ -201,11 +213,13 @@ impl Node {
         let (durable, random) = (DurableState { ballot, incarnation: recovered.incarnation }, &mut || rng.next_u64());
         let mut agent = Agent::new(id, label, durable, adopted, contact, config.agent, now.monotonic, random);
         agent.set_condition(replica.condition());
-        let node = Node {
+        let mut node = Node {
             run,
             replica,
             agent_at: agent.wake_at(),
             agent,
+            witness,
+            claim: None,
             clock,
             hints: Hints::new(config.hints),
             rng,
@@ -221,6 +235,7 @@ impl Node {
             asks_all_once: false,
             outputs: Vec::new(),
         };
+        node.update_claim();
         Ok((node, recovered))
     }
 
@@ -329,9 +344,18 @@ impl Node {
     }
 
     /// Handles a message. Ignores one that is for another node.
-    pub fn receive(&mut self, now: &Now, Envelope { from, run, to, request_id, body }: Envelope) {
-        if to != self.id() {
+    pub fn receive(&mut self, now: &Now, envelope: Envelope) {
+        if envelope.to != self.id() {
             return;
+        }
+        // Two nodes that were both rolled back must hear each other out, or they would answer each other for ever.
+        let is_distrusted = self.distrusts(&envelope);
+        if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
+            return self.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });
+        }
+        let Envelope { from, run, log, request_id, body, .. } = envelope;
+        if let Some(claim) = log.filter(|_| !is_distrusted) {
+            self.witness.observe(from, run, claim.synced);
         }
         match body.version() {
             Some(version) if body.is_topology() => self.clock.observe(version),
@@ -349,7 +373,8 @@ impl Node {
             (Body::Answer(answer), RequestId::Change { change, id, .. }) => {
                 self.with_agent(now, |agent, now, _, out| agent.on_answer(now, (from, run), (change, id), answer, out));
             }
-            (Body::Answer(_), RequestId::Agent) => {}
+            (Body::RolledBack { run }, _) if run == self.run => self.on_rolled_back(now, from),
+            (Body::Answer(_), RequestId::Agent) | (Body::RolledBack { .. }, _) => {}
             (Body::Agent(message), _) => {
                 self.with_agent(now, |agent, now, random, out| agent.on_message(now, from, message, random, out));
             }
@@ -390,7 +415,14 @@ impl Node {
     }
 
     fn send(&mut self, to: NodeId, request_id: RequestId, body: Body) {
-        self.outputs.push(NodeOutput::Send(Envelope { from: self.id(), run: self.run, to, request_id, body }));
+        self.outputs.push(NodeOutput::Send(Envelope {
+            from: self.id(),
+            run: self.run,
+            log: self.claim,
+            to,
+            request_id,
+            body,
+        }));
     }
 
     fn send_topology(&mut self, to: NodeId, request_id: RequestId) {

@@ -17,6 +17,7 @@ use crate::protocol::election::{HardState, LOST_VOTE};
 use crate::protocol::hlc::MAX_AHEAD;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
+use crate::protocol::witness::{LogMark, Witness};
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::{LogIdentity, LogPosition};
@@ -164,6 +165,23 @@ impl Replica {
     pub fn mark_recovering(&self) -> Result<(), StorageError> {
         self.recovering.store(true, Ordering::Release);
         self.store.set_recovering(true).map_err(storage_error)?;
+        self.store.sync()
+    }
+
+    /// Returns the synced end of the log; `None` while the replica is recovering, or its topology is not synced.
+    pub fn mark(&self) -> Option<LogMark> {
+        let is_sound = !self.is_recovering() && self.has_synced_epoch();
+        is_sound.then(|| LogMark { epoch: self.store.epoch(), sequence: self.store.synced_sequence() })
+    }
+
+    /// Compares a log that was just opened with the mark that `witness` has of it. If the log ends earlier, it records
+    /// that durably, and in `recovered`.
+    pub fn check_mark(&self, witness: &Witness, recovered: &mut RecoveredState) -> Result<(), StorageError> {
+        if self.mark().is_none_or(|own| Some(own) >= witness.mark(self.id)) {
+            return Ok(());
+        }
+        (recovered.is_rolled_back, recovered.ballot) = (true, Some(LOST_VOTE.to_vec()));
+        self.mark_rolled_back()?;
         self.store.sync()
     }
 

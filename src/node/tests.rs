@@ -116,6 +116,7 @@ impl Net {
             agent: AgentOptions::default(),
             hints: HintOptions::default(),
             newest_term: None,
+            witness: Witness::default(),
             boot: self.boot,
             is_first: true,
             rng: Rng::from_seed(self.rng.next_u64()),
@@ -525,7 +526,7 @@ fn a_coordinator_whose_clock_is_far_behind_gets_above_a_floor() {
     node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, deadline });
     for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
-        node.receive(&slow, Envelope { from: to, run, to: from, request_id, body });
+        node.receive(&slow, Envelope { from: to, run, log: None, to: from, request_id, body });
     }
     assert!(node.tasks().find_map(Task::write).is_some_and(|(_, version)| version > floor));
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::agent::{AgentMessage, ChangeId};
 use super::message::{Refusal, Reply, Request};
+use super::witness::LogClaim;
 use crate::types::{Entry, Key, NodeId, Version};
 
 /// A message from one node to another.
@@ -15,6 +16,8 @@ pub struct Envelope {
     pub from: NodeId,
     /// The run of the sender.
     pub run: RunId,
+    /// The state of the sender's log; `None` while it is recovering or in no ring.
+    pub log: Option<LogClaim>,
     pub to: NodeId,
     /// A reply has the id of its request.
     pub request_id: RequestId,
@@ -30,6 +33,9 @@ pub enum Body {
     Answer(Result<Reply, Refusal>),
     /// Gossip, elections and topologies.
     Agent(AgentMessage),
+    /// From a [witness](super::witness), in place of any other reaction to a message of `run`: your log has lost synced
+    /// records. If it is lost, the next message gets the same answer.
+    RolledBack { run: RunId },
 }
 
 impl Body {
@@ -105,7 +111,7 @@ impl RequestId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct OperationId(pub u64);
 
-/// The id of one start of a node: 64 random bits that are never stored.
+/// The id of one start of a node: 64 random bits that no later start uses again.
 ///
 /// A restarted node numbers its tasks and hints from 0 again, while replies to its previous run may still arrive. So
 /// every request and reply carries the run id, and the node drops replies to an earlier run. A leader also tells by it

@@ -13,6 +13,7 @@
 //! | which node leads, and which topology is committed | [`election`] |
 //! | how data moves when nodes join or leave | [`ring_change`] |
 //! | how one node combines the last three | [`agent`] |
+//! | how a node learns that its log is from a backup | [`witness`] |
 //! | the messages themselves | [`message`], [`envelope`] |
 //!
 //! Tests: `operation`, `hints`, `membership`, `election` and `ring_change` have golden scripts in their folders
@@ -33,3 +34,4 @@ pub mod quorum;
 pub mod ring_change;
 #[cfg(test)]
 mod testing;
+pub mod witness;

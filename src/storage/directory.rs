@@ -7,6 +7,7 @@
 //! | `FORMAT.tmp` | the FORMAT of a directory that is being created, or the next FORMAT |
 //! | `PEERS`, `PEERS.tmp` | for `kvsim node`: the last known addresses of the other nodes |
 //! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
+//! | `_MARKS`, `_MARKS.tmp` | how far the log of each node is known to have been synced |
 //! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
 //! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery has moved aside |
 //! | `<label>/` | the log of that node |
@@ -84,6 +85,8 @@ named_enum! {
         Peers = "PEERS",
         /// The number of power losses of each simulated node. No label can begin with `_`.
         Boots = "_BOOTS",
+        /// How far the log of each node was synced. A log that ends earlier was put back from a backup.
+        Marks = "_MARKS",
     }
 }
 
@@ -240,6 +243,11 @@ impl Directory {
     pub fn write_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
         let name = note.name();
         self.update(name, |disk| write_temporary(disk, name, text).and_then(|()| rename_temporary(disk, name)))
+    }
+
+    /// Like [`Directory::write_note`], but writes nothing if the note has that text already.
+    pub fn update_note(&self, note: Note, text: &str) -> Result<(), StorageError> {
+        if self.read_note(note)? == text { Ok(()) } else { self.write_note(note, text) }
     }
 
     /// Returns `true` if a lock keeps other processes out, as it does for real files.

@@ -59,7 +59,7 @@ impl FrameContent for Envelope {
             Body::Request(request) => is_valid_request(request),
             Body::Answer(Ok(Reply::Page { floors, .. })) => are_valid_floors(floors),
             Body::Agent(AgentMessage::Election(ElectionMessage::Propose { former, .. })) => former.len() <= MAX_VOTERS,
-            Body::Answer(_) | Body::Agent(_) => true,
+            Body::Answer(_) | Body::Agent(_) | Body::RolledBack { .. } => true,
         }
     }
 }

@@ -85,6 +85,7 @@ fn the_bytes_are_pinned() {
     let short = encoded(&Envelope {
         from: NodeId(1),
         run: RunId(1),
+        log: None,
         to: NodeId(300),
         request_id: RequestId::Agent,
         body: fetch,
@@ -103,6 +104,7 @@ fn every_variant_has_a_sample() {
             Body::Request(request) => said[1].push(postcard::to_stdvec(request).unwrap()),
             Body::Answer(Ok(reply)) => said[2].push(postcard::to_stdvec(reply).unwrap()),
             Body::Answer(Err(refusal)) => said[3].push(postcard::to_stdvec(refusal).unwrap()),
+            Body::RolledBack { .. } => {}
             Body::Agent(message) => {
                 said[4].push(postcard::to_stdvec(message).unwrap());
                 if let agent::AgentMessage::Election(message) = message {
@@ -208,6 +210,7 @@ fn a_page_fits_and_what_does_not_is_refused_whole() {
         Envelope {
             from: NodeId(1),
             run: RunId(1),
+            log: None,
             to: NodeId(2),
             request_id: RequestId::Hint { run: RunId(1), id: 1 },
             body,
@@ -264,6 +267,7 @@ fn what_would_break_its_reader_is_neither_sent_nor_read() {
         let envelope = Envelope {
             from: NodeId(1),
             run: RunId(1),
+            log: None,
             to: NodeId(2),
             request_id: RequestId::Hint { run: RunId(1), id: 1 },
             body,

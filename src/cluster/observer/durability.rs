@@ -147,6 +147,16 @@ impl Checkers {
         self.violations.report(sim, self.losses_of(sim, node));
     }
 
+    /// WAL-4: checks that a node which is told that its log was rolled back had a fault that can do that.
+    pub fn on_rollback_noticed(&mut self, sim: &Simulation, node: NodeId) {
+        self.on_faults_changed(sim);
+        self.hit(Probe::RollbackNoticed, 1);
+        if self.confirmations(node).is_some_and(|confirmations| !confirmations.was_damaged) {
+            let what = "is told that its log was rolled back, and no fault has done that";
+            self.violations.report(sim, [Finding::new("WAL-4", &[node], what)]);
+        }
+    }
+
     /// Returns the losses of a running node that no injected fault explains.
     pub fn losses_of(&self, sim: &Simulation, node: NodeId) -> Vec<Finding> {
         let (Some(observer), Some(store)) = (&self.observer, sim.store(node)) else { return Vec::new() };

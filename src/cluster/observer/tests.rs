@@ -41,9 +41,10 @@ fn caught(cluster: &Cluster) -> Vec<&str> {
 
 fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
     let body = Body::Agent(AgentMessage::Election(message));
-    cluster
-        .checkers
-        .on_send(&cluster.simulation, &Envelope { from, run: RunId(0), to: B, request_id: RequestId::Agent, body });
+    cluster.checkers.on_send(
+        &cluster.simulation,
+        &Envelope { from, run: RunId(0), log: None, to: B, request_id: RequestId::Agent, body },
+    );
 }
 
 /// Has the observer check a view of node A.
@@ -95,7 +96,7 @@ fn a_stale_message_that_changes_something() {
     let before = cluster.checkers.before_message(&cluster.simulation, B, &AgentMessage::Election(stale), false);
     let newer = ElectionMessage::Heartbeat { term: 99, committed: None };
     let body = Body::Agent(AgentMessage::Election(newer));
-    let envelope = Envelope { from: A, run: RunId(0), to: B, request_id: RequestId::Agent, body };
+    let envelope = Envelope { from: A, run: RunId(0), log: None, to: B, request_id: RequestId::Agent, body };
     cluster.with_node(B, |node, now| node.receive(now, envelope));
     cluster.checkers.after_message(&cluster.simulation, B, before);
     assert!(caught(&cluster).contains(&"ELECT-2"), "{:?}", caught(&cluster));
@@ -110,7 +111,7 @@ fn damaged_gossip_that_is_not_dropped() {
     cluster.checkers.after_message(&cluster.simulation, B, before);
     assert_eq!(caught(&cluster), ["MEM-5"]);
     cluster.arrive(
-        Envelope { from: A, run: RunId(0), to: B, request_id: RequestId::Agent, body: Body::Agent(gossip) },
+        Envelope { from: A, run: RunId(0), log: None, to: B, request_id: RequestId::Agent, body: Body::Agent(gossip) },
         true,
         0,
     );
@@ -298,8 +299,14 @@ fn a_version_that_falls_is_found() {
     let entry = crate::types::Entry { value: None, version: held, expires: None };
     let request = Request::Put { epoch, key: key.clone(), entry, origin: crate::protocol::message::Origin::Client };
     let node = *cluster.topology.replicas(key.token()).as_slice().first().unwrap();
-    let envelope =
-        Envelope { from: A, run: RunId(0), to: node, request_id: RequestId::Agent, body: Body::Request(request) };
+    let envelope = Envelope {
+        from: A,
+        run: RunId(0),
+        log: None,
+        to: node,
+        request_id: RequestId::Agent,
+        body: Body::Request(request),
+    };
     let incoming = cluster.checkers.before_merge(&cluster.simulation, &envelope);
     assert_eq!(caught(&cluster), ["KV-4"], "that version is no tombstone");
     cluster.process(node).unwrap().replica().store().discard(epoch, &[TokenRange::ALL]).unwrap();

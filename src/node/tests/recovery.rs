@@ -180,3 +180,46 @@ fn rolled_back_founder_waits_for_the_others() {
     net.leader();
     assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("new"));
 }
+
+/// Node 2 is the only live replica that has acknowledged the new value, and goes back to before it.
+#[test]
+fn node_from_a_backup_is_not_believed() {
+    let mut net = Net::of(3, 8);
+    assert!(net.put(1, "apple", "old", Level::All));
+    let backup = net.back_up(2);
+    net.start_on(2, backup.after_kill());
+    let third = net.back_up(3);
+    assert!(net.put(1, "apple", "new", Level::Quorum));
+    let first = net.back_up(1);
+    net.start_on(3, third);
+    net.advance(Time::SECOND);
+    net.kill(2);
+    net.start_on(2, backup);
+    // Both reads begin before any gossip.
+    for get in [2, 3].map(|via| net.begin_get(via, "apple", Level::Quorum)) {
+        let answer = net.await_answer(get);
+        assert!(!matches!(answer, Ok(Outcome::Found { .. })), "{answer:?}");
+    }
+    assert!(net.is_recovering(2) && net.node(2).agent().election().has_lost_vote());
+    net.start_on(1, first);
+    net.advance(SETTLED);
+    assert_eq!(net.value(2, "apple").as_deref(), Some("new"));
+    assert_eq!(net.node(2).replica().condition(), Default::default());
+}
+
+#[test]
+fn restarts_and_power_losses_are_no_rollback() {
+    let mut net = Net::of(3, 8);
+    for round in 0..6 {
+        assert!(net.put(1, "apple", "1", Level::Quorum));
+        if round % 2 == 0 {
+            net.lose_power(2);
+        } else {
+            let disk = net.back_up(2);
+            net.start_on(2, disk);
+        }
+        let until = net.monotonic.plus(Time(3 * Time::SECOND.0));
+        let is_accusation = |envelope: &Envelope| matches!(envelope.body, Body::RolledBack { .. });
+        assert!(net.hold_until(is_accusation, |net| net.monotonic > until).is_empty());
+    }
+}

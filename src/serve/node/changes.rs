@@ -56,6 +56,10 @@ impl NodeLoop {
             changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
         let begun = match &request {
             RpcRequest::Peers => return drop(reply.send(Ok(RpcReply::Done(json!(self.addresses.to_vec()))))),
+            RpcRequest::Identify { label } => {
+                let member = agent.adopted().record().members.iter().find(|member| *member.label == **label);
+                return drop(reply.send(Ok(RpcReply::Done(member.map(|it| self.join_response(it.id)).into()))));
+            }
             _ if !agent.election().is_leader() => {
                 let leader = agent.leader().and_then(|leader| self.addresses.get(leader)).cloned();
                 let remedy = "bring back a majority of the voters, or try again in a few seconds";

@@ -6,6 +6,8 @@
 //! | has a log that names the node as a member | it returns, and asks there too | it returns |
 //! | has a log without the node: a join was cut off or aborted | it joins anew | it joins anew through the nodes it knows |
 //! | the same, but the node was a member | it has left: refused | refused |
+//! | has lost the log of a member | refused; with `--recover` it returns to be rebuilt | the same |
+//! | is missing, and `--recover` is given | it returns to be rebuilt, if the cluster has its name | it starts a new cluster |
 //!
 //! The file FORMAT says whether the node was a member (`nodes: some`). That is written once its join can no longer be
 //! aborted. A node that joins anew gets another number and an empty log.
@@ -17,6 +19,8 @@ use crate::clock::boot_id;
 use crate::error::Error;
 use crate::node::{Node, NodeConfig, Now};
 use crate::protocol::agent::AgentOptions;
+use crate::protocol::election::LOST_VOTE;
+use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::storage::StorageError;
 use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
@@ -37,6 +41,8 @@ pub struct NodeDir {
     /// The node's number according to its log; `None` before it has joined.
     pub number: Option<NodeId>,
     pub has_log: bool,
+    /// True if the node is a member, and its log has lost every topology that says so.
+    has_lost_ring: bool,
     /// A sentence about damage that the recovery of the log has found.
     pub recovery_note: Option<String>,
 }
@@ -62,29 +68,59 @@ impl NodeDir {
             [kept, ..] => return Err(NodeError::OtherId { given, kept: kept.clone(), directory: settings.place() }),
         };
         let (settings, has_log) = (settings.clone(), Log::exists(&*directory.disk, &label)?);
-        let mut dir = NodeDir { directory, settings, label, number: None, has_log, recovery_note: None };
-        let topology = if has_log { dir.read_topology()? } else { None };
-        dir.number = topology.as_ref().and_then(|topology| Some(topology.find(&dir.label)?.id));
-        if topology.is_none_or(|topology| topology.epoch() == Epoch(0)) {
-            // The node was never in a ring, or that part of its log is lost.
-            dir.directory.expect_no_nodes()?;
-        } else if dir.number.is_none() && dir.directory.has_nodes() {
-            return Err(NodeError::HasLeft { label: dir.label.to_string(), directory: dir.settings.place() });
+        let mut dir =
+            NodeDir { directory, settings, label, number: None, has_log, has_lost_ring: false, recovery_note: None };
+        let was_member = dir.directory.has_nodes();
+        if was_member && !has_log {
+            if !dir.settings.config.recover_prefix {
+                return Err(StorageError::MissingSegment { directory: dir.label.to_string(), after: 0 }.into());
+            }
+            Log::mark_lost(&*dir.directory.disk, &dir.label)?;
+            dir.has_log = true;
+        }
+        let (topology, is_rolled_back) = if dir.has_log { dir.read_log()? } else { (None, false) };
+        let topology = topology.unwrap_or_else(|| Topology::empty(copies, vnodes));
+        dir.number = topology.find(&dir.label).map(|member| member.id);
+        if dir.number.is_none() && was_member {
+            dir.number = Some(dir.number_from_addresses(&topology, is_rolled_back)?);
+            dir.has_lost_ring = true;
         }
         Ok(dir)
     }
 
-    /// Returns the last topology in the log.
-    fn read_topology(&mut self) -> Result<Option<Topology>, StorageError> {
-        let (identity, mut last) = (LogIdentity { directory: self.label.to_string(), uid: self.uid() }, None);
-        let (_, recovered) = Log::open(self.directory.disk.clone(), identity, self.log_options(), &mut |_, record| {
-            if let RecordBody::Topology { encoded } = record.body {
-                last = Some(encoded);
-            }
-        })?;
+    /// Returns the number of a member whose last `topology` does not name it, if its log has lost the one that did.
+    fn number_from_addresses(&self, topology: &Topology, is_rolled_back: bool) -> Result<NodeId, NodeError> {
+        let (label, directory) = (self.label.to_string(), self.settings.place());
+        // An earlier node of the same name has a lower number.
+        let own = self.load_addresses()?.0.into_values().rfind(|peer| peer.label == label);
+        match own.filter(|own| is_rolled_back && own.node >= topology.record().next_node) {
+            Some(own) => Ok(own.node),
+            None if topology.epoch() == Epoch(0) => Err(NodeError::NoIdentity { label, directory }),
+            None => Err(NodeError::HasLeft { label, directory }),
+        }
+    }
+
+    /// Makes a new directory that of a member which has lost all its files. `addresses` has the member's number.
+    pub fn become_lost_member(self, addresses: &AddressBook) -> Result<(), StorageError> {
+        Log::mark_lost(&*self.directory.disk, &self.label)?;
+        self.save_addresses(addresses)?;
+        self.directory.finish_creation()?;
+        self.directory.set_has_nodes(true)
+    }
+
+    /// Returns the last topology in the log, and `true` if the log says that it has lost synced records.
+    fn read_log(&mut self) -> Result<(Option<Topology>, bool), StorageError> {
+        let identity = LogIdentity { directory: self.label.to_string(), uid: self.uid() };
+        let (mut last, mut is_rolled_back) = (None, false);
+        let (_, recovered) =
+            Log::open(self.directory.disk.clone(), identity, self.log_options(), &mut |_, record| match record.body {
+                RecordBody::Topology { encoded } => last = Some(encoded),
+                RecordBody::Ballot { encoded } => is_rolled_back = encoded == LOST_VOTE,
+                _ => {}
+            })?;
         // This opening cuts a damaged log, so the next one has nothing to report.
         self.recovery_note = recovered.note(&self.label);
-        Ok(last.and_then(|encoded| Topology::decode(&encoded)))
+        Ok((last.and_then(|encoded| Topology::decode(&encoded)), is_rolled_back))
     }
 
     /// Returns the number of the cluster.
@@ -109,6 +145,11 @@ impl NodeDir {
         self.directory.write_note(Note::Peers, &addresses.to_text())
     }
 
+    /// Saves the marks that `node` knows. A failure is no error: older marks only miss more rollbacks.
+    pub fn save_marks(&self, node: &Node) {
+        let _ = self.directory.update_note(Note::Marks, &node.witness().to_text());
+    }
+
     /// Opens the node `id`, which joins through `contact`. If it `is_founder` of a cluster, that is durable on return.
     pub fn open_node(
         &self,
@@ -119,7 +160,8 @@ impl NodeDir {
     ) -> Result<Node, NodeError> {
         let Manifest { copies, vnodes, .. } = self.directory.format;
         let mut record = Topology::empty(copies, vnodes).record().clone();
-        if is_founder {
+        // No other node is left to tell it the ring.
+        if is_founder || self.has_lost_ring && self.settings.is_alone {
             (record.epoch, record.next_node, record.voters) = (Epoch(1), NodeId(id.0 + 1), vec![id]);
             record.members = vec![Member { id, label: Arc::clone(&self.label), vnodes }];
         }
@@ -136,12 +178,14 @@ impl NodeDir {
             hints: self.settings.config.hints,
             // No term is as high as the wall clock in microseconds.
             newest_term: self.settings.is_alone.then_some(now.wall.0),
+            witness: Witness::from_text(&self.directory.read_note(Note::Marks)?),
             boot: boot_id::id(),
             is_first: self.directory.is_new,
             // Every start has its own randomness.
             rng: RngStreams::new(boot_id::random()).stream(&format!("node {}", id.0)),
         };
-        let (node, _) = Node::open(config, &now, &mut TopologyCache::default())?;
+        let (node, recovered) = Node::open(config, &now, &mut TopologyCache::default())?;
+        recovered.rollback_note(&self.label).inspect(|note| (self.settings.print)(note));
         if self.directory.is_new {
             self.directory.finish_creation()?;
         }

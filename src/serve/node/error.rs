@@ -23,6 +23,11 @@ pub enum NodeError {
     /// The directory belongs to a node that was removed.
     #[error("KV-E146 '{label}' has left its cluster; remove {directory} to use it for a new node")]
     HasLeft { label: String, directory: String },
+    /// Neither the log nor the saved addresses say which member the directory belongs to.
+    #[error(
+        "KV-E102 {directory} no longer says which member '{label}' is; move it away, and start the node with --join HOST:PORT --recover prefix"
+    )]
+    NoIdentity { label: String, directory: String },
     /// `--join` names a node of another cluster than the directory's.
     #[error(
         "KV-E140 --join {address} contradicts {directory}, which belongs to another cluster; name a node of its own cluster, or choose another --data-dir"

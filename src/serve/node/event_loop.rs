@@ -179,7 +179,14 @@ impl NodeLoop {
             // It may know this only from gossip. Its next start needs the topology that says so.
             for &to in self.addresses.0.keys().filter(|node| **node != me) {
                 let body = Body::Agent(AgentMessage::Fetch);
-                self.send_all(&[Envelope { from: me, run: self.node.run(), to, request_id: RequestId::Agent, body }]);
+                self.send_all(&[Envelope {
+                    from: me,
+                    run: self.node.run(),
+                    log: None,
+                    to,
+                    request_id: RequestId::Agent,
+                    body,
+                }]);
             }
         }
         // Others may still ask it, and it may lead the change that removes it.
@@ -249,6 +256,7 @@ impl NodeLoop {
     /// Sends all addresses to all peers, since a node may be new or may have moved.
     fn announce(&mut self, now: Time) {
         self.announce_at = now.plus(ANNOUNCE_INTERVAL);
+        self.dir.save_marks(&self.node);
         // A removed node is forgotten one announcement later: it has to hear of its removal first.
         for node in mem::take(&mut self.removed) {
             if self.is_removed(node) {
@@ -275,6 +283,10 @@ impl NodeLoop {
                     NodeOutput::Send(envelope) => envelopes.push(envelope),
                     NodeOutput::Answer(answer) => self.on_answer(*answer),
                     NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
+                    NodeOutput::Event(NodeEvent::RolledBack { witness }) => (self.dir.settings.print)(&format!(
+                        "note: {} has seen a newer log of this node, so this one may be from a backup. The node recovers the rest from the others.",
+                        self.name(witness)
+                    )),
                     NodeOutput::Event(_) => {}
                 }
             }
@@ -310,6 +322,7 @@ impl NodeLoop {
         let _ = store.log_clock(self.now().wall);
         let _ = store.log_boot(None);
         store.sync()?;
+        self.dir.save_marks(&self.node);
         self.peers.finish();
         Ok(())
     }

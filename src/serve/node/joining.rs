@@ -24,7 +24,10 @@ pub fn find_identity(
     address: &str,
     rejoins: bool,
 ) -> Result<(NodeDir, Option<NodeId>), NodeError> {
-    let exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
+    let mut exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
+    if let Some(contact) = settings.flags.join.as_ref().filter(|_| !exists && settings.config.recover_prefix) {
+        exists = reclaim_identity(settings, contact, address)?;
+    }
     let (dir, joined) = if let Some(contact) = settings.flags.join.clone().filter(|_| !exists) {
         // A new directory takes its settings from the cluster, so the join comes first.
         check_label(&settings.label()).map_err(Error::from)?;
@@ -53,6 +56,22 @@ pub fn find_identity(
     addresses.merge(&joined.book);
     dir.save_addresses(&addresses)?;
     Ok((dir, Some(NodeId(joined.number))))
+}
+
+/// Creates the directory of a member that has lost its own. Returns false if the cluster has no member of its name.
+fn reclaim_identity(settings: &NodeSettings, contact: &str, address: &str) -> Result<bool, NodeError> {
+    let no_contact = |why: String| NodeError::NoContact { address: contact.to_owned(), why };
+    let answer = Rpc::new(RpcRequest::Identify { label: settings.label() }).send(contact, None);
+    let answer = answer.map_err(|error| no_contact(error.to_string()))?;
+    let member: Option<JoinResponse> = serde_json::from_value(answer).map_err(|error| no_contact(error.to_string()))?;
+    let Some(member) = member else { return Ok(false) };
+    let mut addresses = AddressBook::default();
+    addresses.merge(&member.book);
+    // The address that the cluster knows wins, so that a process which still runs there is found.
+    let (node, label) = (NodeId(member.number), settings.label());
+    addresses.merge(&[PeerAddr { node, label, address: address.to_owned(), since: Time(0) }]);
+    NodeDir::open(settings, Some(&member))?.become_lost_member(&addresses)?;
+    Ok(true)
 }
 
 /// Asks the `contacts` of a returning node for the present addresses, and checks that no other process is this node.

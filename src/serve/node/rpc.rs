@@ -29,6 +29,8 @@ pub struct Rpc {
 pub enum RpcRequest {
     /// Adds the sender to the ring. A [`JoinResponse`] comes once a majority knows of it, so it must soon listen.
     Join { label: String, address: String },
+    /// Asks for the [`JoinResponse`] of a member that has lost its directory. It is `null` if no member has that name.
+    Identify { label: String },
     /// An operator's command to the leader.
     Change(AdminChange),
     /// Asks for a list of [`PeerAddr`]s.
@@ -88,7 +90,7 @@ impl Rpc {
         let timeout = Some(match self.request {
             // A starting node asks all others, and some may hang.
             RpcRequest::Peers => Duration::from_millis(500),
-            RpcRequest::Join { .. } => Duration::from_secs(20),
+            RpcRequest::Join { .. } | RpcRequest::Identify { .. } => Duration::from_secs(20),
             RpcRequest::Change(_) => Duration::from_secs(120),
         });
         let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).timeout_connect(timeout);

@@ -269,6 +269,11 @@ impl Store {
         self.log.sync()
     }
 
+    /// Returns the last sequence number that is certain to survive a power loss.
+    pub fn synced_sequence(&self) -> u64 {
+        self.log.synced_sequence()
+    }
+
     /// Does one bounded step of maintenance: the periodic sync if it is due, and a part of a merge.
     ///
     /// # Errors

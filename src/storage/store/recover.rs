@@ -15,10 +15,20 @@ pub struct RecoveredState {
     pub clock: Time,
     /// `true` if the node has lost data that it has not merged back yet.
     pub recovering: bool,
+    /// `true` if the log ends before the point that it is known to have reached. The store does not set this.
+    pub is_rolled_back: bool,
     /// The last ballot, encoded.
     pub ballot: Option<Vec<u8>>,
     /// The highest incarnation, or 0 before the first.
     pub incarnation: u64,
+}
+
+impl RecoveredState {
+    /// Returns the note for the user about the node `label`, if its log is rolled back.
+    pub fn rollback_note(&self, label: &str) -> Option<String> {
+        let what = "its log is older than it has been, as if put back from a backup";
+        self.is_rolled_back.then(|| format!("note: {label}: {what}. The node recovers the rest from the others."))
+    }
 }
 
 impl Store {

@@ -7,6 +7,7 @@ use crate::protocol::election::{self, TopologyOrder};
 use crate::protocol::envelope::{Body, OperationId, RequestId, RunId, TaskId};
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
+use crate::protocol::witness::{LogClaim, LogMark};
 use crate::ring::Member;
 use crate::topology::{MAX_VOTERS, Stage, Topology};
 use crate::types::{Entry, Epoch, Key, NodeId, RangeDigest, RangeFloor, Time, Token, TokenRange, Version};
@@ -65,11 +66,20 @@ pub(super) fn envelopes() -> Vec<Envelope> {
     let answers = replies().into_iter().map(Ok).chain(refusals().into_iter().map(Err)).map(Body::Answer);
     let elections = elections().into_iter().map(agent::AgentMessage::Election);
     let agents = agents().into_iter().chain(elections).map(Body::Agent);
-    let bodies = requests.chain(answers).chain(agents).enumerate();
+    let bodies = requests.chain(answers).chain(agents).chain([Body::RolledBack { run: RunId(4) }]).enumerate();
+    let mark = LogMark { epoch: EPOCH, sequence: u64::MAX };
+    let claim = LogClaim { first: mark, synced: mark };
     bodies
         .map(|(at, body)| {
             let about = abouts()[at % 4];
-            Envelope { from: NodeId(at as u32), run: RunId(u64::MAX), to: NodeId(u32::MAX), request_id: about, body }
+            Envelope {
+                from: NodeId(at as u32),
+                run: RunId(u64::MAX),
+                log: (at % 2 == 0).then_some(claim),
+                to: NodeId(u32::MAX),
+                request_id: about,
+                body,
+            }
         })
         .collect()
 }

@@ -234,7 +234,7 @@ fn a_disk_that_cannot_write_is_told_at_open() {
 
 #[test]
 fn missing_newest_segment_is_refused() {
-    let disk = written(40, SyncPolicy::Always, 512);
+    let disk = written(40, 512, &[40]);
     let segments: Vec<String> = disk.dump().into_keys().filter(|name| name.ends_with(".wal")).collect();
     assert!(segments.len() > 2, "{segments:?}");
     let shortened = without_file(&disk, &segments[segments.len() - 1]);

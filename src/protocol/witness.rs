@@ -1,0 +1,124 @@
+//! Notices a node whose log has gone back in time, as when its directory is put back from a backup.
+//!
+//! Such a log is whole, so the node cannot see the loss. The other nodes can. Every message says how far the sender's
+//! log was synced when its run began, and how far it is now. A [`Witness`] remembers the latter. If a later run begins
+//! below it, the node has lost synced records: the witness ignores its messages, and tells it. Active Directory finds
+//! a "USN rollback" of a domain controller in the same way.
+//!
+//! # Caveats
+//! - Until it meets a witness, the node answers from its old data. It gossips to several nodes as soon as it starts.
+//! - Nobody notices if all nodes go back together, or if nothing was synced between the backup and the last message.
+//! - A recovering node makes no claim: it knows that it has lost data. Its restore raises the epoch, so that its next
+//!   claim is above all earlier ones.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::envelope::RunId;
+use crate::types::{Epoch, NodeId};
+
+/// The synced end of a log. It never falls, unless the log loses synced records.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct LogMark {
+    /// The epoch of the last topology. It comes first, because sequence numbers start lower in a rebuilt log.
+    pub epoch: Epoch,
+    /// The last sequence number.
+    pub sequence: u64,
+}
+
+/// A node's statement about its own log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LogClaim {
+    /// The mark at the start of this run, or at the end of its restore.
+    pub first: LogMark,
+    /// The present mark.
+    pub synced: LogMark,
+}
+
+/// The highest mark that each node has claimed, with the run that claimed it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Witness(BTreeMap<NodeId, (RunId, LogMark)>);
+
+impl Witness {
+    /// Returns `true` if an earlier run of `node` had got further than where `run` began.
+    pub fn disproves(&self, node: NodeId, run: RunId, claim: &LogClaim) -> bool {
+        self.0.get(&node).is_some_and(|(seen_in, seen)| *seen_in != run && claim.first < *seen)
+    }
+
+    /// Remembers that the log of `node` has reached `mark` in `run`.
+    pub fn observe(&mut self, node: NodeId, run: RunId, mark: LogMark) {
+        let seen = self.0.entry(node).or_insert((run, mark));
+        // An older mark is that of a late message.
+        if mark >= seen.1 {
+            *seen = (run, mark);
+        }
+    }
+
+    /// Returns the highest mark of `node`.
+    pub fn mark(&self, node: NodeId) -> Option<LogMark> {
+        self.0.get(&node).map(|(_, mark)| *mark)
+    }
+
+    /// Forgets the nodes that are not `kept`.
+    pub fn retain(&mut self, kept: impl Fn(NodeId) -> bool) {
+        self.0.retain(|node, _| kept(*node));
+    }
+
+    /// Returns the form in which it is saved: one line per node, with number, run, epoch and sequence number.
+    pub fn to_text(&self) -> String {
+        let line = |(node, (run, mark)): (&NodeId, &(RunId, LogMark))| {
+            format!("{} {} {} {}\n", node.0, run.0, mark.epoch.0, mark.sequence)
+        };
+        self.0.iter().map(line).collect()
+    }
+
+    /// Parses the saved form. An invalid line is skipped.
+    pub fn from_text(text: &str) -> Witness {
+        let parse = |line: &str| {
+            let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
+            let [node, run, epoch, sequence] = numbers[..] else { return None };
+            Some((NodeId(node.try_into().ok()?), (RunId(run), LogMark { epoch: Epoch(epoch), sequence })))
+        };
+        Witness(text.lines().filter_map(parse).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId(2);
+
+    fn mark(epoch: u64, sequence: u64) -> LogMark {
+        LogMark { epoch: Epoch(epoch), sequence }
+    }
+
+    fn disproves(witness: &Witness, run: u64, first: LogMark) -> bool {
+        witness.disproves(NODE, RunId(run), &LogClaim { first, synced: mark(9, 999) })
+    }
+
+    #[test]
+    fn later_run_must_begin_at_the_highest_mark() {
+        let mut witness = Witness::default();
+        assert!(!disproves(&witness, 1, mark(1, 1)), "nothing is known");
+        witness.observe(NODE, RunId(1), mark(3, 50));
+        witness.observe(NODE, RunId(1), mark(3, 40));
+        assert!(!disproves(&witness, 1, mark(3, 10)), "the same run began earlier");
+        assert!(disproves(&witness, 2, mark(3, 49)));
+        assert!(disproves(&witness, 2, mark(2, 60)));
+        assert!(!disproves(&witness, 2, mark(3, 50)));
+        assert!(!disproves(&witness, 2, mark(4, 5)), "a rebuilt log is shorter");
+        witness.observe(NODE, RunId(2), mark(3, 50));
+        assert!(!disproves(&witness, 2, mark(3, 10)), "the newer run takes over at an equal mark");
+        witness.retain(|node| node != NODE);
+        assert_eq!(witness.mark(NODE), None);
+    }
+
+    #[test]
+    fn saved_marks_are_read_again() {
+        let mut witness = Witness::default();
+        witness.observe(NODE, RunId(u64::MAX), mark(3, 50));
+        assert_eq!(Witness::from_text(&format!("x\n1 2 3\n{}4294967296 1 1 1", witness.to_text())), witness);
+    }
+}
