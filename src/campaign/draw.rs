@@ -1,5 +1,7 @@
 //! Draws the plan of a seed. The order of the draws is part of what a seed means: any change here changes every plan.
 
+use std::collections::VecDeque;
+
 use super::plan::{NemesisOp, Outage, PlanOp, PlanRequest, PlanStep, SeedPlan};
 use super::profile::{NemesisKind, Profile};
 use crate::cluster::{ClusterConfig, DiskCorruption, DiskFault, Fault, HealScope, KillStage, Trap, TrapEffect};
@@ -53,7 +55,8 @@ impl SeedPlan {
         config.agents.repair_every = Time(if rng.below(8) == 0 { 12_000_000 } else { 3_000_000 });
         config.segment_bytes = pick(&mut rng, &[2_048, 16_384, 64 << 20]);
         config.recover_prefix = rng.below(2) == 0;
-        let mut generator = PlanGenerator::new(rng, profile, &config);
+        let joins = if nodes.is_none() { draw_size(&mut streams.stream("size"), &mut config) } else { 0 };
+        let mut generator = PlanGenerator::new(rng, profile, &config, joins);
         let steps = generator.steps(ops);
 
         let rng = &mut streams.stream("limits");
@@ -76,6 +79,18 @@ impl SeedPlan {
         let damages_all = generator.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0;
         (SeedPlan { config, steps, outage, damages_all }, generator)
     }
+}
+
+/// Makes some clusters small, and lets some begin with one node, as real ones do. Returns the number of nodes that join.
+fn draw_size(rng: &mut Rng, config: &mut ClusterConfig) -> usize {
+    let (first, joins) = match rng.below(8) {
+        0 => (1, 0),
+        1 => (2, 0),
+        2 | 3 => (1, config.nodes - 1),
+        _ => (config.nodes, 0),
+    };
+    config.nodes = first;
+    joins
 }
 
 fn outage(rng: &mut Rng) -> Option<Outage> {
@@ -114,10 +129,20 @@ struct PlanGenerator {
     /// True if no more disks are damaged. With two damaged disks no copy might be left; and a ring change that needs a node
     /// which refuses its log never ends.
     spares_disks: bool,
+    /// The fewest members with which a disk is damaged. A node that refuses its log must be removable.
+    min_to_damage: usize,
+    /// The fewest members that removals leave.
+    min_members: usize,
+    /// The number of nodes that have yet to join before the faults begin.
+    joins: usize,
+    /// The node whose files were copied, and are put back next.
+    backed_up: Option<String>,
+    /// The remaining steps of a fault that has several.
+    pending: VecDeque<NemesisOp>,
 }
 
 impl PlanGenerator {
-    fn new(mut rng: Rng, profile: Profile, config: &ClusterConfig) -> PlanGenerator {
+    fn new(mut rng: Rng, profile: Profile, config: &ClusterConfig, joins: usize) -> PlanGenerator {
         let kinds = profile.swarm(&mut rng);
         let ring_changes = [NemesisKind::Join, NemesisKind::Leave, NemesisKind::ForcedRemoval];
         PlanGenerator {
@@ -135,6 +160,11 @@ impl PlanGenerator {
             down: Vec::new(),
             paused: Vec::new(),
             spares_disks: !config.recover_prefix && kinds.iter().any(|(kind, _)| ring_changes.contains(kind)),
+            min_to_damage: if config.recover_prefix { 1 } else { MIN_MEMBERS },
+            min_members: MIN_MEMBERS.min(config.nodes + joins),
+            joins,
+            backed_up: None,
+            pending: VecDeque::new(),
             kinds,
             rng,
         }
@@ -143,8 +173,10 @@ impl PlanGenerator {
     fn steps(&mut self, ops: u64) -> Vec<PlanStep> {
         let mut steps = Vec::new();
         for op in 1..=ops {
+            let joins = self.joins;
             steps.extend(self.nemesis_op().map(PlanStep::Nemesis));
             steps.push(PlanStep::Request(self.request()));
+            steps.extend((self.joins < joins).then_some(PlanStep::Advance(JOIN_TIME)));
             // Some requests come at the same time.
             if self.rng.below(4) > 0 {
                 // A rare pause is long enough for failure detection, elections and retries.
@@ -177,8 +209,15 @@ impl PlanGenerator {
     }
 
     fn nemesis_op(&mut self) -> Option<NemesisOp> {
+        if let Some(op) = self.pending.pop_front() {
+            return Some(op);
+        }
         if self.rng.below(self.calm) > 0 || self.kinds.is_empty() {
             return None;
+        }
+        if self.joins > 0 {
+            self.joins -= 1;
+            return self.draw(NemesisKind::Join);
         }
         let lots = || self.kinds.iter().flat_map(|(kind, weight)| std::iter::repeat_n(*kind, *weight as usize));
         let kind = lots().nth(self.rng.below(lots().count() as u64) as usize)?;
@@ -219,17 +258,30 @@ impl PlanGenerator {
             NemesisKind::Corrupt => NemesisOp::Corrupt(rng.below(40) as f64),
             NemesisKind::Kill => NemesisOp::Kill { node: add(down, node), power_loss: false },
             NemesisKind::PowerLoss => NemesisOp::Kill { node: add(down, node), power_loss: true },
-            NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && members.len() >= MIN_MEMBERS => {
+            NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && members.len() >= self.min_to_damage => {
                 self.spares_disks = true;
                 let damage = if kind == NemesisKind::Rot { DiskCorruption::Rot } else { DiskCorruption::Wiped };
                 NemesisOp::Damage { node: add(down, node), damage }
             }
+            // A single node has no witness.
+            NemesisKind::Backup if !self.spares_disks && members.len() > 1 => match self.backed_up.take() {
+                Some(node) => {
+                    self.spares_disks = true;
+                    NemesisOp::Damage { node: add(down, node), damage: DiskCorruption::Backup }
+                }
+                None => NemesisOp::BackUp(self.backed_up.insert(node).clone()),
+            },
+            NemesisKind::SyncTrap => {
+                let nth = 1 + rng.below(8) as u32;
+                NemesisOp::Trap(power_loss_at(rng, node, Trap::DISK_SYNC, nth))
+            }
+            NemesisKind::DoublePowerLoss => self.double_power_loss(node),
             NemesisKind::Restart => NemesisOp::Restart(take_node(rng, down)?),
             NemesisKind::Join if members.len() < MAX_MEMBERS => {
                 self.last_node += 1;
                 NemesisOp::Join(add(members, format!("node{}", self.last_node)), pick(rng, &[1.0, 1.0, 0.25, 2.0]))
             }
-            NemesisKind::Leave | NemesisKind::ForcedRemoval if members.len() > MIN_MEMBERS => {
+            NemesisKind::Leave | NemesisKind::ForcedRemoval if members.len() > self.min_members => {
                 let force = kind == NemesisKind::ForcedRemoval;
                 let node = if force { pick_node(rng, down)? } else { node };
                 members.retain(|other| *other != node);
@@ -252,6 +304,21 @@ impl PlanGenerator {
             _ => return None,
         })
     }
+
+    /// Cuts the power of `node`, and again when its restore is about to be synced. An old fence may reach its next run.
+    fn double_power_loss(&mut self, node: String) -> NemesisOp {
+        let effect = TrapEffect::Repeat(Time(self.rng.below(150_000)));
+        let repeat = Trap { node: node.clone(), message: "fence", nth: 1, effect };
+        let second = power_loss_at(&mut self.rng, node.clone(), "sync", 1);
+        self.pending.extend([NemesisOp::Trap(repeat), NemesisOp::Trap(second), NemesisOp::Restart(node.clone())]);
+        NemesisOp::Kill { node, power_loss: true }
+    }
+}
+
+/// Returns a trap that cuts the power of `node` so briefly that a running change does not give up on it.
+fn power_loss_at(rng: &mut Rng, node: String, message: &'static str, nth: u32) -> Trap {
+    let down_for = Time(pick(rng, &[1, 20, 150]) * 1_000);
+    Trap { node, message, nth, effect: TrapEffect::Kill { power_loss: true, down_for } }
 }
 
 fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
@@ -305,6 +372,8 @@ const ENTRY_BYTES: usize = 24;
 const MAX_ENTRY_BYTES: usize = 40;
 /// The number of full checks during the steps of a run.
 const CHECKS: u64 = 4;
+/// The time in which a join without faults is over.
+const JOIN_TIME: Time = Time(300_000);
 /// More nodes would only cost time.
 const MAX_MEMBERS: usize = 9;
 /// With fewer nodes, none would be left when two copies are lost at once.

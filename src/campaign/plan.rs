@@ -103,6 +103,8 @@ pub enum NemesisOp {
     Kill { node: String, power_loss: bool },
     /// Cuts the power of `node`, and does `damage` to its disk.
     Damage { node: String, damage: DiskCorruption },
+    /// Copies the files of a node.
+    BackUp(String),
     /// Starts a node again.
     Restart(String),
     /// Resumes a paused node.
@@ -143,6 +145,7 @@ impl NemesisOp {
             NemesisOp::Kill { power_loss: true, .. } => "power loss",
             NemesisOp::Kill { .. } => "kill",
             NemesisOp::Damage { damage, .. } => damage.name(),
+            NemesisOp::BackUp(_) => "backup",
             NemesisOp::Restart(_) => "restart",
             NemesisOp::Resume(_) => "resume",
             NemesisOp::Heal(_) => "heal",
@@ -172,7 +175,12 @@ impl NemesisOp {
             NemesisOp::Corrupt(percent) => cluster.corrupt_gossip(*percent),
             NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
             NemesisOp::Kill { node, power_loss: true } => _ = cluster.power_loss(node)?,
+            // With an older topology the node would act on that until it meets a witness, which no contract covers.
+            NemesisOp::Damage { node, damage: DiskCorruption::Backup } if !cluster.has_current_backup(node) => {
+                cluster.kill(node)?
+            }
             NemesisOp::Damage { node, damage } => cluster.damage_disk(node, *damage)?,
+            NemesisOp::BackUp(node) => cluster.back_up(node)?,
             NemesisOp::Restart(node) => _ = cluster.restart(node)?,
             NemesisOp::Resume(node) => _ = cluster.resume(node)?,
             NemesisOp::Heal(scope) => _ = cluster.heal(*scope),
@@ -196,7 +204,9 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Damage { node, damage } => match damage {
                 DiskCorruption::Rot => write!(f, "kill {node} --power-loss, and flip a bit in its log"),
                 DiskCorruption::Wiped => write!(f, "kill {node} --power-loss, and remove its files"),
+                DiskCorruption::Backup => write!(f, "kill {node}, and put its files back unless its ring has changed"),
             },
+            NemesisOp::BackUp(node) => write!(f, "copy the files of {node}"),
             NemesisOp::Restart(node) => write!(f, "restart {node}"),
             NemesisOp::Resume(node) => write!(f, "resume {node}"),
             NemesisOp::Heal(scope) => write!(f, "heal {}", scope.name()),

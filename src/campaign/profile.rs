@@ -12,7 +12,7 @@ named_enum! {
         Default = "default",
         /// Losses, duplicates, delays, partitions, slow and paused nodes
         Network = "network",
-        /// Crashes, power losses, disks that are full, slow, fail to sync, rot or are wiped
+        /// Crashes, power losses, disks that are full, slow, fail to sync, rot, are wiped or put back from a backup
         Disk = "disk",
         /// Joins, removals, and crashes at every stage of them
         Membership = "membership",
@@ -47,6 +47,9 @@ pub(super) enum NemesisKind {
     Clear,
     Rot,
     Wipe,
+    Backup,
+    SyncTrap,
+    DoublePowerLoss,
     Restart,
     Join,
     Leave,
@@ -72,7 +75,7 @@ impl Profile {
 }
 
 // The order of each list is part of what a seed means.
-const DEFAULT: [(NemesisKind, u64); 27] = [
+const DEFAULT: [(NemesisKind, u64); 30] = [
     (NemesisKind::MessageTrap, 2),
     (NemesisKind::KillTrap, 2),
     (NemesisKind::Clear, 1),
@@ -100,6 +103,9 @@ const DEFAULT: [(NemesisKind, u64); 27] = [
     (NemesisKind::ForcedRemoval, 1),
     (NemesisKind::Repair, 1),
     (NemesisKind::Heal, 5),
+    (NemesisKind::Backup, 1),
+    (NemesisKind::SyncTrap, 2),
+    (NemesisKind::DoublePowerLoss, 1),
 ];
 
 const NETWORK: [(NemesisKind, u64); 12] = [
@@ -117,7 +123,7 @@ const NETWORK: [(NemesisKind, u64); 12] = [
     (NemesisKind::Heal, 6),
 ];
 
-const DISK: [(NemesisKind, u64); 13] = [
+const DISK: [(NemesisKind, u64); 16] = [
     (NemesisKind::KillTrap, 3),
     (NemesisKind::Clear, 1),
     (NemesisKind::DiskFull, 3),
@@ -131,9 +137,12 @@ const DISK: [(NemesisKind, u64); 13] = [
     (NemesisKind::Repair, 1),
     (NemesisKind::Drop, 1),
     (NemesisKind::Heal, 5),
+    (NemesisKind::Backup, 2),
+    (NemesisKind::SyncTrap, 3),
+    (NemesisKind::DoublePowerLoss, 2),
 ];
 
-const MEMBERSHIP: [(NemesisKind, u64); 15] = [
+const MEMBERSHIP: [(NemesisKind, u64); 16] = [
     (NemesisKind::MessageTrap, 4),
     (NemesisKind::KillTrap, 4),
     (NemesisKind::Clear, 1),
@@ -149,6 +158,7 @@ const MEMBERSHIP: [(NemesisKind, u64); 15] = [
     (NemesisKind::Pause, 1),
     (NemesisKind::Resume, 1),
     (NemesisKind::Heal, 4),
+    (NemesisKind::SyncTrap, 4),
 ];
 
 const SKEW: [(NemesisKind, u64); 8] = [

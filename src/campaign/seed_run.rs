@@ -221,7 +221,14 @@ impl<'a> SeedRun<'a> {
         }
         // A command that was only interrupted goes on by itself.
         let has_begun = self.apply(op).map_or_else(|error| error.code() == "KV-E301", |()| true);
-        let mends = matches!(op, NemesisOp::Restart(_) | NemesisOp::Resume(_) | NemesisOp::Heal(_) | NemesisOp::Repair);
+        let mends = matches!(
+            op,
+            NemesisOp::Restart(_)
+                | NemesisOp::Resume(_)
+                | NemesisOp::Heal(_)
+                | NemesisOp::Repair
+                | NemesisOp::BackUp(_)
+        );
         let counts = if mends { &mut self.outcome.mended } else { &mut self.outcome.faults };
         *counts.entry(op.name()).or_default() += u64::from(has_begun);
     }

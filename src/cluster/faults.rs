@@ -10,7 +10,7 @@
 //! | pause | a process stands still; its messages and timers wait in order, and are played when it resumes |
 //! | scheduled kill | a node dies when a ring change reaches a stage |
 //! | disk | full: appends fail; failing: syncs fail; slow: commits take a hundred times as long |
-//! | [trap](Trap) | one chosen message is lost or delayed, or its node is killed |
+//! | [trap](Trap) | one chosen message is lost, delayed or repeated, or its node is killed; or a node dies before a sync |
 //!
 //! This file keeps track of the faults. The [network](crate::sim::network) and each node's
 //! [disk wrapper](crate::storage::disk::FaultyDisk) carry them out. Slowness, skew and disk faults belong to the host
@@ -79,12 +79,18 @@ struct PausedInbox {
 pub struct Trap {
     /// The node that sends or receives the message.
     pub node: String,
-    /// The type of the message, as the trace names it: `vote`, `propose`, `fence`.
+    /// The type of the message, as the trace names it: `vote`, `propose`, `fence`. With [`Trap::DISK_SYNC`] the trap
+    /// waits for a sync of the node's log instead.
     pub message: &'static str,
     /// The position of the message among those of its type, counted from 1.
     pub nth: u32,
     /// The fault that strikes.
     pub effect: TrapEffect,
+}
+
+impl Trap {
+    /// Stands for a commit that syncs. A node that such a trap kills dies just before the sync is done.
+    pub const DISK_SYNC: &str = "disk sync";
 }
 
 /// The effect of a [`Trap`].
@@ -94,6 +100,8 @@ pub enum TrapEffect {
     Lose,
     /// The message arrives this much later.
     Delay(Time),
+    /// The message arrives a second time, this much later.
+    Repeat(Time),
     /// The node dies right after it has sent or received the message.
     Kill {
         /// True if the node also loses power.
@@ -345,27 +353,50 @@ impl Cluster {
 
     /// Shows a message to the traps, and springs the first one that waits for it. Returns the message's new delay, or
     /// `None` if it is lost.
-    pub(super) fn spring_trap(&mut self, envelope: &Envelope, delay: Time) -> Option<Time> {
-        let traps = &mut self.simulation.faults.traps;
-        let sprung = traps.iter_mut().position(|(node, trap)| {
-            let is_match = [envelope.from, envelope.to].contains(node) && trap.message == envelope.name();
-            trap.nth = trap.nth.saturating_sub(is_match.into());
-            is_match && trap.nth == 0
-        });
-        let Some((node, trap)) = sprung.map(|index| traps.remove(index)) else { return Some(delay) };
-        self.note_fault(Some(node), "trap", 0, true);
+    pub(super) fn spring_trap(&mut self, envelope: &Envelope, delay: Time, number: u32) -> Option<Time> {
+        let Some((node, trap)) = self.take_trap(&[envelope.from, envelope.to], envelope.name()) else {
+            return Some(delay);
+        };
         match trap.effect {
             TrapEffect::Lose => {
                 self.checkers.hit(Probe::ChosenMessageLost, 1);
                 None
             }
             TrapEffect::Delay(more) => Some(delay.plus(more)),
+            TrapEffect::Repeat(more) => {
+                self.simulation.network.count_duplicate();
+                let duplicate = SimEvent::Arrive { envelope: envelope.clone(), is_damaged: false, number };
+                self.queue.schedule(self.now.plus(delay).plus(more), duplicate);
+                Some(delay)
+            }
             TrapEffect::Kill { power_loss, down_for } => {
                 let at = self.now.plus(if node == envelope.to { delay.plus(Time(1)) } else { Time(0) });
                 self.queue.schedule(at, SimEvent::Crash { node, power_loss, down_for });
                 Some(delay)
             }
         }
+    }
+
+    /// Shows the traps a sync of `node` that would be done at `ends`.
+    pub(super) fn spring_sync_trap(&mut self, node: NodeId, ends: Time) {
+        let sprung = self.take_trap(&[node], Trap::DISK_SYNC);
+        if let Some((_, Trap { effect: TrapEffect::Kill { power_loss, down_for }, .. })) = sprung {
+            self.checkers.hit(Probe::CrashBeforeSync, 1);
+            self.queue.schedule(ends, SimEvent::Crash { node, power_loss, down_for });
+        }
+    }
+
+    /// Counts an event called `name` at the traps of `nodes`, and removes the first trap that has waited for it.
+    fn take_trap(&mut self, nodes: &[NodeId], name: &str) -> Option<(NodeId, Trap)> {
+        let traps = &mut self.simulation.faults.traps;
+        let sprung = traps.iter_mut().position(|(node, trap)| {
+            let is_match = nodes.contains(node) && trap.message == name;
+            trap.nth = trap.nth.saturating_sub(is_match.into());
+            is_match && trap.nth == 0
+        });
+        let (node, trap) = traps.remove(sprung?);
+        self.note_fault(Some(node), "trap", 0, true);
+        Some((node, trap))
     }
 
     pub(super) fn on_crash(&mut self, node: NodeId, power_loss: bool, down_for: Time) {
@@ -496,10 +527,15 @@ impl Simulation {
 impl fmt::Display for Trap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Trap { node, message, nth, effect } = self;
-        write!(f, "at message {nth} of type '{message}' from or to {node}: ")?;
+        if *message == Trap::DISK_SYNC {
+            write!(f, "just before sync {nth} of {node}: ")?;
+        } else {
+            write!(f, "at message {nth} of type '{message}' from or to {node}: ")?;
+        }
         match effect {
             TrapEffect::Lose => write!(f, "lose it"),
             TrapEffect::Delay(time) => write!(f, "delay it by {} ms", time.0 / 1_000),
+            TrapEffect::Repeat(time) => write!(f, "repeat it after {} ms", time.0 / 1_000),
             TrapEffect::Kill { power_loss, down_for } => {
                 let how = if *power_loss { " --power-loss" } else { "" };
                 write!(f, "kill {node}{how}, and restart it after {} ms", down_for.0 / 1_000)

@@ -10,7 +10,7 @@ use crate::protocol::agent::Agent;
 use crate::sim::queue::EventId;
 use crate::storage::StorageError;
 use crate::topology::Topology;
-use crate::types::{Key, NodeId, Time, Version};
+use crate::types::{Epoch, Key, NodeId, Time, Version};
 
 /// A simulated machine. It outlives the processes that run on it.
 #[derive(Debug, Default)]
@@ -21,9 +21,11 @@ pub(super) struct Host {
     pub(super) generation: u64,
     /// The topology and the host's versions at the moment of a power loss. Kept until the next start.
     pub(super) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Version>)>,
+    /// The last backup of its files, and the epoch of its topology then.
+    pub(super) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
     /// True if its disk was corrupted since its last start.
     pub(super) was_disk_damaged: bool,
-    /// True if it once mistook a corrupt log for a torn tail, and so lost data without knowing it.
+    /// True if it once mistook a corrupt log for a torn tail or started from a backup, and so lost data without knowing it.
     pub(super) has_lost_unnoticed: bool,
     /// True if it has left the ring and only finishes the operations that it coordinates.
     pub(super) is_retiring: bool,

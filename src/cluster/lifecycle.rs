@@ -57,14 +57,7 @@ impl Cluster {
     /// E133 for an unknown node, E136 for one that is down. After a disk error the node is down, with partly cut files.
     pub fn power_loss(&mut self, label: &str) -> Result<PowerLossReport, Error> {
         let id = self.find_running(label)?;
-        let held = self.versions_at(id);
-        self.checkers.probe_crash(&self.simulation, id);
-        self.stop_process(id);
-        self.checkers.on_power_loss(id);
-        if let Some(host) = self.simulation.nodes.get_mut(&id) {
-            host.held_at_power_loss = Some((Arc::clone(&self.simulation.topology), held));
-        }
-        self.after_kill(id, "power loss");
+        self.stop_before_loss(id, "power loss");
         let disk = self.simulation.dir.disk_of(label);
         // Injected faults are meant for the node, not for the simulator's own writes.
         disk.clear_faults();
@@ -76,10 +69,45 @@ impl Cluster {
         Ok(PowerLossReport { node: label.to_owned(), unsynced_bytes })
     }
 
+    /// Kills a node, and notes what it has, so that the checkers can tell what its disk loses next.
+    fn stop_before_loss(&mut self, id: NodeId, what: &'static str) {
+        let held = self.versions_at(id);
+        self.checkers.probe_crash(&self.simulation, id);
+        self.stop_process(id);
+        self.checkers.on_power_loss(id);
+        if let Some(host) = self.simulation.nodes.get_mut(&id) {
+            host.held_at_power_loss = Some((Arc::clone(&self.simulation.topology), held));
+        }
+        self.after_kill(id, what);
+    }
+
+    /// Copies the synced part of a running node's files, for [`DiskCorruption::Backup`].
+    ///
+    /// # Errors
+    /// E133 for an unknown node, E136 for one that is down.
+    pub fn back_up(&mut self, label: &str) -> Result<(), Error> {
+        let id = self.find_running(label)?;
+        let image = self.simulation.dir.disk_of(label).durable_image(label);
+        let files = image.map_err(|error| StorageError::writing(label, &error))?.dump();
+        let epoch = self.process(id).and_then(|process| process.replica().mark()).map(|mark| mark.epoch);
+        if let Some(host) = self.simulation.nodes.get_mut(&id) {
+            host.backup = epoch.map(|epoch| (epoch, files));
+        }
+        Ok(())
+    }
+
+    /// Returns true if a node is up and has a backup with its present topology.
+    pub(crate) fn has_current_backup(&self, label: &str) -> bool {
+        let host = self.find(label).ok().and_then(|id| self.nodes.get(&id));
+        let both = host.and_then(|host| host.backup.as_ref().zip(host.process.as_ref()));
+        both.is_some_and(|((epoch, _), process)| *epoch == process.replica().topology_epoch())
+    }
+
     /// Cuts a node's power and corrupts its disk. This is for tests and campaigns.
     ///
     /// The next start refuses the disk (E101 to E107). With `recover_prefix` it keeps the intact part and restores the
     /// rest from other replicas. A flipped bit in the last record goes unnoticed, because it looks like a torn tail.
+    /// A backup is put back without a reboot, and only the other nodes can notice it. Without one, the disk is wiped.
     ///
     /// # Errors
     /// E133 for an unknown node, E136 for one that is down.
@@ -93,18 +121,35 @@ impl Cluster {
             observer.memberships.on_disk(id, incarnation);
             observer.memberships.on_created(id);
         }
-        self.power_loss(label)?;
+        if damage == DiskCorruption::Backup {
+            self.stop_before_loss(id, "");
+        } else {
+            self.power_loss(label)?;
+        }
         self.checkers.on_damage(id);
         let disk = self.simulation.dir.disk_of(label);
         disk.clear_faults();
         let damaged = match damage {
             DiskCorruption::Rot => self.flip_a_bit(&*disk, label),
             DiskCorruption::Wiped => disk.remove_dir_all(label),
+            DiskCorruption::Backup => self.put_back(&*disk, id),
         };
         damaged.map_err(|error| StorageError::writing(label, &error))?;
         self.apply_disk_fault(id);
         self.note(TraceEvent { what: damage.name(), ..self.event_at(id, "fault") });
         Ok(())
+    }
+
+    fn put_back(&self, disk: &dyn Disk, id: NodeId) -> std::io::Result<()> {
+        let label = self.label(id);
+        disk.remove_dir_all(&label)?;
+        disk.create_dir(&label)?;
+        for (name, bytes) in self.nodes.get(&id).and_then(|host| host.backup.as_ref()).iter().flat_map(|it| &it.1) {
+            let file = disk.create(name)?;
+            file.append(bytes)?;
+            file.sync()?;
+        }
+        disk.sync_dir(&label)
     }
 
     fn flip_a_bit(&mut self, disk: &dyn Disk, label: &str) -> std::io::Result<()> {
@@ -159,7 +204,7 @@ impl Cluster {
     fn account_for_losses(&mut self, id: NodeId, has_noticed_damage: bool) {
         let Some(host) = self.simulation.nodes.get_mut(&id) else { return };
         if host.was_disk_damaged && !has_noticed_damage {
-            // The node took the damage for a torn tail, so it may have lost a vote without knowing it.
+            // The node took the damage for a torn tail or runs on a backup, so it may have lost a vote without knowing it.
             host.has_lost_unnoticed = true;
             if let Some(observer) = &mut self.checkers.observer {
                 observer.elections.on_lost(id);

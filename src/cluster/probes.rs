@@ -40,6 +40,8 @@ named_enum! {
         CrashAtRetiring = "crash while retiring",
         /// A node died while it was recovering data lost in a power loss.
         CrashInRecovery = "crash during recovery",
+        /// A node died while it waited for a sync of its log.
+        CrashBeforeSync = "crash before a sync",
         /// A recovering node refused a read.
         KeptOutOfReads = "recovering node kept out of reads",
         /// A node learned from another that its log had lost synced records.

@@ -114,6 +114,10 @@ impl Cluster {
             host.slow_until = ends;
             self.simulation.faults.slow_until = self.faults.slow_until.max(ends);
         }
+        if syncs {
+            // Of two events at one time, the one that was scheduled first is played first.
+            self.spring_sync_trap(id, ends);
+        }
         self.queue.schedule(ends, SimEvent::Committed { node: id, generation });
     }
 
@@ -208,7 +212,7 @@ impl Cluster {
             self.queue.schedule(self.now.plus(delay), duplicate);
         }
         let delay = self.delays.as_mut().and_then(|delays| delays.of(&envelope)).unwrap_or(delay);
-        let Some(delay) = self.spring_trap(&envelope, delay) else {
+        let Some(delay) = self.spring_trap(&envelope, delay, number) else {
             return self.lose_message(&envelope, number, "drop");
         };
         self.describe_moment(|simulation| {

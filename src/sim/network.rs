@@ -138,6 +138,12 @@ impl Network {
         times(self.latency.sample(rng).plus(self.latency.sample(rng)), self.slowness(node, node))
     }
 
+    /// Counts a duplicate that a trap has put in flight.
+    pub fn count_duplicate(&mut self) {
+        self.counts.duplicated += 1;
+        self.counts.in_flight += 1;
+    }
+
     /// Counts a message in flight as delivered, or as dropped.
     pub fn arrived(&mut self, delivered: bool) {
         self.counts.in_flight = self.counts.in_flight.saturating_sub(1);

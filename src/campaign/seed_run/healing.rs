@@ -28,6 +28,10 @@ impl SeedRun<'_> {
             absent.clear();
             damaged = self.restart_all_but(&absent);
         }
+        if damaged.len() == self.labels().count() {
+            // The only node takes its damaged file for a foreign one. Refusing is all that it can do.
+            return self.check();
+        }
         if let Some(outage) = self.plan.outage.filter(|_| !absent.is_empty()) {
             self.go_on_without(&absent, outage)?;
         }

@@ -42,6 +42,8 @@ impl Simulation {
         let mut open = accepted.filter(|accepted| accepted.topology.epoch() >= known);
         has_quorum(self.topology.record())
             && self.agents().all(|(_, agent)| !agent.election().has_lost_vote())
+            // A witness may tell it at any time, and then it stops serving.
+            && self.nodes.values().all(|host| !host.has_lost_unnoticed)
             && open.all(|accepted| has_quorum(accepted.topology.record()) && can_elect(&accepted.former))
     }
 

@@ -104,6 +104,8 @@ named_enum! {
         Rot = "bit rot",
         /// All files are gone.
         Wiped = "disk wiped",
+        /// The files are those of the last [backup](crate::cluster::Cluster::back_up).
+        Backup = "backup put back",
     }
 }
 
