@@ -83,7 +83,7 @@ pub struct ReadPlan {
     pub current: Need,
     /// The next owners, at [`Stage::ReadBoth`] where this token moves.
     pub next: Option<Need>,
-    /// True if the level is a majority of every set. Stale replicas are then repaired before the answer.
+    /// True if the level is a majority of every set that takes writes. Stale replicas are then repaired before the answer.
     pub blocking_repair: bool,
 }
 
@@ -336,9 +336,12 @@ impl Topology {
     fn plan_read(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<ReadPlan, NoPlan> {
         let early = next.filter(|_| planted!(B06));
         let current = Need::at(if planted!(B25) { Level::One } else { level }, early.unwrap_or(current))?;
+        // The repair is a write, and needs a majority of the next owners too. A read that would not wait for that on the
+        // next ring must not wait for it now: ONE is a majority of a single replica, but not of two.
+        let is_next_majority = next.is_none_or(|next| 2 * level.need(next.len()) > next.len());
         let next = next.filter(|_| self.stage() == Some(Stage::ReadBoth));
         let next = next.map(|next| Need::at(level, next)).transpose()?;
-        let blocking_repair = current.is_majority() && next.as_ref().is_none_or(Need::is_majority);
+        let blocking_repair = current.is_majority() && is_next_majority;
         Ok(ReadPlan { epoch: self.epoch(), current, next, blocking_repair })
     }
 

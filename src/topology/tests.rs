@@ -107,7 +107,9 @@ fn check(topology: &Topology) {
             let plan = topology.read_plan(token, level);
             let majority = |need: &Need| 2 * usize::from(need.need) > need.replicas.len();
             if let (Ok(plan), Ok(wanted)) = (&plan, &wanted) {
-                assert_eq!(plan.blocking_repair, wanted.iter().all(majority), "{level:?} in {:?}", topology.record());
+                let is_write_majority = writes.iter().all(|set| 2 * level.need(set.len()) > set.len());
+                let is_blocking = wanted.iter().all(majority) && is_write_majority;
+                assert_eq!(plan.blocking_repair, is_blocking, "{level:?} in {:?}", topology.record());
                 assert_eq!(plan.epoch, topology.epoch());
             }
             let planned = plan.map(|plan| [plan.current].into_iter().chain(plan.next).collect());
