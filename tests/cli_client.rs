@@ -406,6 +406,49 @@ fn what_cannot_be_done_to_all_is_done_to_none() {
     assert_eq!(left(&peers), before);
 }
 
+/// Two of three voters are dead, so no leader can be elected until the operator names both.
+#[test]
+fn forced_removal_replaces_lost_majority() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    assert_eq!(world::put(nodes[2], "apple?consistency=all", "red"), 200);
+    world.until("all three vote", || {
+        let members = world::page(nodes[2], "members")?;
+        members["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
+    });
+    nodes[..2].iter().for_each(|node| world.kill(*node));
+    let (survivor, both) = (&nodes[2..], format!("removenode {} {} --force", nodes[0].port, nodes[1].port));
+    let errors = |commands: &str| String::from_utf8(run(survivor, commands, &[]).stderr).unwrap();
+    world.until("the hint names both", || errors("repair").contains(&both).then_some(()));
+
+    let refused = errors(&format!("removenode {} --force", nodes[0].port));
+    assert!(refused.contains("KV-E136") && refused.contains(&both), "{refused}");
+    let removed = run(survivor, &both, &[]);
+    assert!(removed.status.success(), "{removed:?}");
+    assert_eq!(world::get(nodes[2], "apple").as_deref(), Some("red"));
+
+    world.kill(nodes[2]);
+    world.restart(nodes[2]);
+    let joiner = world.join(nodes[2]);
+    assert_eq!(world::get(joiner, "apple").as_deref(), Some("red"));
+}
+
+/// The survivor that is asked need not become a voter, and the other learns of the appointment by gossip.
+#[test]
+fn forced_removal_reaches_every_survivor() {
+    let mut world = World::new();
+    let nodes = world.cluster(4);
+    let keys = world.put_all(&nodes, "key", 20);
+    world.until("the replicas are equal", || world::done(nodes[0], "/repair"));
+    nodes[..2].iter().for_each(|node| world.kill(*node));
+    let path = format!("/members/{},{}?force=true", nodes[0].port, nodes[1].port);
+    world.until("both are removed", || (world::delete(nodes[3], &path).0 == 200).then_some(()));
+    nodes[2..].iter().for_each(|node| world.await_members(*node, 2));
+    for key in keys {
+        assert_eq!(world::get(nodes[3], &key).as_deref(), Some("v"), "{key}");
+    }
+}
+
 #[test]
 fn the_time_that_the_client_gives_holds_at_the_nodes() {
     let mut world = World::new();

@@ -15,7 +15,7 @@ use super::change::{ChangeEnd, ChangeKind};
 use super::report::{RepairReport, RestartReport, RingChangeReport};
 use super::{Cluster, NodeId};
 use crate::error::{Error, outcome};
-use crate::node::{self, MemberHealth, Now};
+use crate::node::{self, Now};
 use crate::protocol::election::ELECTION_BOUND;
 use crate::protocol::ring_change::{Change, ChangeOutcome, TransferStats};
 use crate::ring::Member;
@@ -434,9 +434,7 @@ impl Cluster {
         let nodes = labels.iter().map(|label| self.find(label.as_ref())).collect::<Result<BTreeSet<_>, _>>()?;
         self.check_no_change()?;
         let first = *nodes.first().ok_or(Error::NoNodes)?;
-        // The operator sees the true state of each node, so none is only suspected.
-        let health =
-            |id| MemberHealth { is_up: !self.is_down(id), is_suspect: false, has_lost_vote: self.has_lost_vote(id) };
+        let health = |id| self.health_of(id);
         let change = node::removal(&self.topology, &nodes, force, &health, || self.live_keys(first).len() as u64)
             .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
         Ok((nodes, change))
@@ -451,15 +449,15 @@ impl Cluster {
 
     /// Checks that it is safe to appoint the members outside `gone` as voters.
     ///
-    /// Every dead voter must be removed too, or it could return with an obsolete vote. The survivors must work and
-    /// reach each other, because the removal must not abort.
+    /// Beyond the [rule](node::appointment), the survivors must work and reach each other, so that the removal cannot
+    /// abort.
     fn check_survivors(&self, gone: &BTreeSet<NodeId>) -> Result<(), Error> {
+        node::appointment(&self.topology, gone, &|id| self.health_of(id))
+            .map_err(|rejection| outcome::rejected(rejection, &|node| self.label(node)))?;
         let survivors = || self.ring_members().iter().map(|member| member.id).filter(|id| !gone.contains(id));
         for id in survivors() {
             let label = self.label(id);
-            if self.is_down(id) {
-                return Err(Error::ReceiverDown { label, leavers: self.labels_of(gone.iter().chain([&id])) });
-            } else if self.faults.is_paused(id) {
+            if self.faults.is_paused(id) {
                 return Err(Error::NodePaused { label });
             } else if self.log_error(id).is_some() || survivors().any(|other| self.network.is_cut(other, id)) {
                 return Err(Error::ChangeAborted { label });

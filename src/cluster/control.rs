@@ -9,12 +9,12 @@ use std::task::Poll;
 use super::host::Host;
 use super::{Cluster, NodeId, OPERATOR, Probe, Simulation, stage_name};
 use crate::error::Error;
-use crate::node::Node;
+use crate::node::{self, MemberHealth, Node};
 use crate::protocol::agent::{Agent, AgentEvent};
 use crate::protocol::membership::MembershipEvent;
-use crate::ring::{Member, RangeMove};
+use crate::ring::RangeMove;
 use crate::sim::trace::TraceEvent;
-use crate::topology::{Stage, Topology, founding_voters};
+use crate::topology::{Stage, Topology};
 use crate::types::Key;
 
 impl Cluster {
@@ -81,19 +81,12 @@ impl Cluster {
         })
     }
 
-    /// Appoints the responsive members as voters, except those that have lost their vote.
-    ///
-    /// This is the operator's override for a majority that is gone for good. It is safe only because the dead voters
-    /// never return.
+    /// Makes the responsive members adopt their [appointment](node::appointment) as voters.
     pub(super) fn appoint_voters(&mut self) -> Result<(), Error> {
-        let mut record = self.topology.record().clone();
-        let responsive = || record.members.iter().filter(|member| self.is_responsive(member.id));
-        let survivors: BTreeSet<NodeId> = responsive().map(|member| member.id).collect();
-        let candidates: Vec<Member> = responsive().filter(|member| !self.has_lost_vote(member.id)).cloned().collect();
-        if candidates.is_empty() && !survivors.is_empty() {
-            return Err(self.no_leader());
-        }
-        (record.epoch, record.voters) = (record.epoch.next(), founding_voters(&candidates));
+        let members = self.ring_members().iter().map(|member| member.id);
+        let (survivors, gone): (BTreeSet<NodeId>, _) = members.partition(|id| self.is_responsive(*id));
+        let record =
+            node::appointment(&self.topology, &gone, &|id| self.health_of(id)).map_err(|_| self.no_leader())?;
         let topology = Arc::new(Topology::new(record));
         for id in survivors {
             self.with_node(id, |node, now| node.adopt(now, &topology));
@@ -149,9 +142,12 @@ impl Simulation {
 
     /// Like [`Simulation::missing_voters`], for any set of voters.
     pub(super) fn missing_of(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
-        let is_missing = |voter: &NodeId| !self.is_responsive(*voter) || self.has_lost_vote(*voter);
-        let missing: BTreeSet<NodeId> = voters.iter().copied().filter(is_missing).collect();
-        if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
+        node::missing_voters(voters, |voter| self.is_responsive(voter) && !self.has_lost_vote(voter))
+    }
+
+    /// Returns the health of a member. The operator sees its true state, so it is never only suspected.
+    pub(super) fn health_of(&self, id: NodeId) -> MemberHealth {
+        MemberHealth { is_up: !self.is_down(id), is_suspect: false, has_lost_vote: self.has_lost_vote(id) }
     }
 
     /// Returns true if a node is up but neither votes nor serves, because it has lost synced records.

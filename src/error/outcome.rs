@@ -87,6 +87,11 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
         Rejection::Suspect(node) => Error::LeavingNodeSuspect { label: name(node) },
         Rejection::Up(node) => Error::LeavingNodeUp { label: name(node) },
         Rejection::Down(node) => Error::LeavingNodeDown { label: name(node) },
+        Rejection::SurvivorDown { node, leavers } => {
+            let mut leavers: Vec<String> = leavers.into_iter().map(name).collect();
+            leavers.sort();
+            Error::ReceiverDown { label: name(node), leavers }
+        }
         Rejection::AllDown(node) => Error::NodeDown { label: name(node) },
         Rejection::LastCopy { node, keys } => Error::LastCopy { label: name(node), keys },
     }

@@ -1,7 +1,7 @@
 //! Admin commands that change the ring: the rules for joining and leaving, and the start of a change at the leader.
 //!
-//! [`admission`] and [`removal`] are free functions because they have two callers. The leader knows the members from
-//! gossip; the operator of a simulated cluster looks at them directly.
+//! The rules are free functions because they have two callers. A node knows the members from gossip; the operator of a
+//! simulated cluster looks at them directly.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::protocol::membership::MemberState;
 use crate::protocol::ring_change::{Change, RingChange};
 use crate::ring::Member;
 use crate::sync::Arc;
-use crate::topology::Topology;
+use crate::topology::{Topology, TopologyRecord, founding_voters};
 use crate::types::{MAX_NODES, NodeId};
 
 /// The reason why a ring change was not started.
@@ -31,6 +31,8 @@ pub enum Rejection {
     Up(NodeId),
     /// The node is down, and the removal is not forced.
     Down(NodeId),
+    /// `node` would stay, but is down too. `leavers` includes it.
+    SurvivorDown { node: NodeId, leavers: BTreeSet<NodeId> },
     /// All members are down.
     AllDown(NodeId),
     /// `node` is the last member, and has this many `keys`.
@@ -91,16 +93,85 @@ pub fn removal(
     }
 }
 
+/// Returns those of `voters` that cannot vote, if the others are no majority. Otherwise the set is empty.
+pub fn missing_voters(voters: &[NodeId], can_vote: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
+    let missing: BTreeSet<NodeId> = voters.iter().copied().filter(|voter| !can_vote(*voter)).collect();
+    if missing.len() * 2 >= voters.len() { missing } else { BTreeSet::new() }
+}
+
+/// Returns the successor of `topology` in which the members outside `gone` vote, unless they have lost their vote.
+///
+/// This is the operator's override for a majority that is gone for good. It counts as committed without an election,
+/// which is safe only because the nodes in `gone` never return. So every dead member must be among them.
+///
+/// # Errors
+/// [`Rejection::SurvivorDown`] or [`Rejection::NoVoterStays`].
+pub fn appointment(
+    topology: &Topology,
+    gone: &BTreeSet<NodeId>,
+    health: &dyn Fn(NodeId) -> MemberHealth,
+) -> Result<TopologyRecord, Rejection> {
+    let record = topology.record();
+    let survivors = || record.members.iter().filter(|member| !gone.contains(&member.id));
+    if let Some(node) = survivors().map(|member| member.id).find(|node| !health(*node).is_up) {
+        return Err(Rejection::SurvivorDown { node, leavers: gone.iter().copied().chain([node]).collect() });
+    }
+    let candidates: Vec<Member> = survivors().filter(|member| !health(member.id).has_lost_vote).cloned().collect();
+    if candidates.is_empty() && survivors().next().is_some() {
+        return Err(Rejection::NoVoterStays(survivors().map(|member| member.id).collect()));
+    }
+    Ok(TopologyRecord { epoch: record.epoch.next(), voters: founding_voters(&candidates), ..record.clone() })
+}
+
 impl Node {
     /// Like [`removal`], with the health of the members as this node knows it from gossip.
     pub fn removal(&self, now: &Now, leavers: &BTreeSet<NodeId>, forced: bool) -> Result<Change, Rejection> {
-        let (agent, membership) = (&self.agent, self.agent.membership());
-        let health = |node| MemberHealth {
+        let (committed, health) = (self.agent.election().committed(), |node| self.health_of(now, node));
+        removal(committed, leavers, forced, &health, || self.replica.store().stats().keys)
+    }
+
+    /// Like [`missing_voters`], as far as this node knows from gossip.
+    pub fn missing_voters(&self) -> BTreeSet<NodeId> {
+        let can_vote = |node| self.agent.membership().is_up(node) && !self.agent.has_lost_vote(node);
+        missing_voters(&self.agent.election().committed().record().voters, can_vote)
+    }
+
+    /// Prepares the forced removal of `leavers`. If most voters are missing, the node adopts the [`appointment`] of the
+    /// survivors. They hear of it by gossip and elect a leader, which can then remove the nodes.
+    ///
+    /// It does nothing during a ring change, or while a survivor is suspected or at another epoch: that survivor may be
+    /// dead, or know a newer topology. The caller tries again until there is a leader.
+    ///
+    /// # Errors
+    /// Those of [`removal`] and [`appointment`]. The voters are unchanged then.
+    pub fn appoint_voters(&mut self, now: &Now, leavers: &BTreeSet<NodeId>) -> Result<(), Rejection> {
+        let (election, health) = (self.agent.election(), |node| self.health_of(now, node));
+        let committed = election.committed();
+        let is_forced = matches!(self.removal(now, leavers, true)?, Change::ForceRemove(_));
+        if !is_forced || committed.stage().is_some() || self.missing_voters().is_empty() {
+            return Ok(());
+        }
+        let mut record = appointment(committed, leavers, &health)?;
+        let is_in_step =
+            |node| !health(node).is_suspect && self.agent.membership().self_report(node).epoch == committed.epoch();
+        if !record.members.iter().all(|member| leavers.contains(&member.id) || is_in_step(member.id)) {
+            return Ok(());
+        }
+        // The voters of a newer proposal would count instead of the appointed ones.
+        if let Some(accepted) = &election.hard_state().accepted {
+            record.epoch = record.epoch.max(accepted.topology.epoch().next());
+        }
+        self.adopt(now, &Arc::new(Topology::new(record)));
+        Ok(())
+    }
+
+    fn health_of(&self, now: &Now, node: NodeId) -> MemberHealth {
+        let membership = self.agent.membership();
+        MemberHealth {
             is_up: membership.is_up(node),
             is_suspect: membership.states(now.monotonic).any(|(id, _, is)| id == node && is == MemberState::Suspect),
-            has_lost_vote: agent.has_lost_vote(node),
-        };
-        removal(agent.election().committed(), leavers, forced, &health, || self.replica.store().stats().keys)
+            has_lost_vote: self.agent.has_lost_vote(node),
+        }
     }
 
     /// Starts a ring change at the leader. An [event](crate::protocol::agent::AgentEvent::ChangeEnded) reports its end.

@@ -31,7 +31,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use admin::{MemberHealth, Rejection, admission, removal};
+pub use admin::{MemberHealth, Rejection, admission, appointment, missing_voters, removal};
 pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
 pub use replica::{Durability, Replica, Staged};

@@ -105,11 +105,11 @@ pub struct QuorumInfo {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AdminChange {
-    /// Removes a node from the ring.
+    /// Removes nodes from the ring in one change.
     Remove {
-        /// Its name.
-        label: String,
-        /// Treats the node as dead, so that the others copy its data from each other.
+        /// The name of one node, or of several that are all down.
+        labels: Vec<String>,
+        /// Allows removing nodes that are down. The others copy their data from each other.
         force: bool,
     },
     /// Compares the replicas of every range, and makes them equal.

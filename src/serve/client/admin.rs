@@ -16,7 +16,7 @@ use crate::topology::{Topology, TopologyRecord};
 use crate::types::Time;
 
 impl LiveClient {
-    /// Removes nodes from the ring, one after the other. Several can be removed only if all of them are down.
+    /// Removes nodes from the ring in one change. Several can be removed only if all of them are down.
     pub(super) fn remove(&mut self, labels: Vec<String>, force: bool) -> Result<Response, Error> {
         let started = self.http.now();
         labels.iter().try_for_each(|label| self.select(Some(label)).map(drop))?;
@@ -26,14 +26,11 @@ impl LiveClient {
             return Err(Error::LeavingNodeUp { label: node.label });
         }
         // A failed count must not keep a node in the ring.
-        let (stored, mut pairs) = (self.stored_keys().ok(), Vec::new());
-        for (done, label) in labels.iter().enumerate() {
-            let path = format!("/members/{}/remove?force={force}", percent_encoded(label.as_bytes()));
-            pairs.extend(pairs_of(
-                &self.post_to_any(&path, Some(label)).map_err(|error| after(&labels[..done], error))?,
-            ));
-            self.refresh_at = Time(0);
-        }
+        let stored = self.stored_keys().ok();
+        let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
+        let path = format!("/members/{}/remove?force={force}", encoded.join(","));
+        let pairs = pairs_of(&self.post_to_any(&path, labels.first().map(String::as_str))?);
+        self.refresh_at = Time(0);
         let took = self.http.now().since(started);
         // The report compares what the nodes have moved with the ring and the keys before the removal.
         let (before, empty) = (self.routing.members.clone(), Topology::empty(self.routing.copies, self.config.vnodes));

@@ -118,8 +118,9 @@ async fn updates<S: Service>(app: App<S>) -> Result<Response, HttpError> {
 async fn remove<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     let query = Parameters::parse(&uri, &["force"])?;
     let part = uri.path().strip_prefix("/members/").unwrap_or_default();
-    let label = request::label(part.strip_suffix("/remove").unwrap_or(part))?;
-    Ok(json(app.service.change(AdminChange::Remove { label, force: query.force }).await?))
+    let labels =
+        part.strip_suffix("/remove").unwrap_or(part).split(',').map(request::label).collect::<Result<_, _>>()?;
+    Ok(json(app.service.change(AdminChange::Remove { labels, force: query.force }).await?))
 }
 
 async fn change<S: Service>(app: App<S>, uri: Uri, change: AdminChange) -> Result<Response, HttpError> {

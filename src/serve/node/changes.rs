@@ -1,4 +1,6 @@
 //! Answers RPCs. The leader runs joins and operators' commands as ring changes, one at a time.
+//!
+//! Only a forced removal works without a leader: the node that is asked appoints new voters, and waits for their election.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +31,7 @@ type RpcResponder = oneshot::Sender<Result<RpcReply, Error>>;
 pub struct PendingChanges {
     /// The RPCs whose ring changes have begun. The next may begin before the event that ends the last one is handled.
     running: BTreeMap<ChangeId, (ChangePurpose, RpcResponder)>,
-    /// The RPCs that wait for the leader to finish a task of its own, each with its deadline.
+    /// The RPCs that wait for an election, or for the leader to finish a task of its own, each with its deadline.
     pub queued: Vec<(RpcRequest, RpcResponder, Time)>,
 }
 
@@ -60,11 +62,15 @@ impl NodeLoop {
                 let member = agent.adopted().record().members.iter().find(|member| *member.label == **label);
                 return drop(reply.send(Ok(RpcReply::Done(member.map(|it| self.join_response(it.id)).into()))));
             }
+            RpcRequest::Change(AdminChange::Remove { labels, force: true }) if may_wait && agent.leader().is_none() => {
+                return match self.appoint_voters(labels) {
+                    Ok(()) => self.changes.queued.push((request, reply, deadline)),
+                    Err(error) => drop(reply.send(Err(error))),
+                };
+            }
             _ if !agent.election().is_leader() => {
                 let leader = agent.leader().and_then(|leader| self.addresses.get(leader)).cloned();
-                let remedy = "bring back a majority of the voters, or try again in a few seconds";
-                let unknown = || no_leader("nobody is elected, as far as this node knows", remedy);
-                return drop(reply.send(leader.map(RpcReply::Redirect).ok_or_else(unknown)));
+                return drop(reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless())));
             }
             RpcRequest::Join { label, address } => self.begin_join(label, address),
             RpcRequest::Change(command) => self.begin_admin(command),
@@ -97,18 +103,51 @@ impl NodeLoop {
     fn begin_admin(&mut self, command: &AdminChange) -> Result<(ChangeId, ChangePurpose), Error> {
         let now = self.now();
         let change = match command {
-            AdminChange::Remove { label, force } => {
-                let members = &self.node.agent().election().committed().record().members;
-                let known = members.iter().map(|member| member.label.to_string()).collect();
-                let member = members.iter().find(|member| *member.label == **label);
-                let leaving = BTreeSet::from([member.ok_or(Error::UnknownNode { label: label.clone(), known })?.id]);
-                self.node.removal(&now, &leaving, *force).map_err(|why| self.rejected(why))?
+            AdminChange::Remove { labels, force } => {
+                self.node.removal(&now, &self.members_named(labels)?, *force).map_err(|why| self.rejected(why))?
             }
             AdminChange::Repair => Change::Repair,
             AdminChange::Clear => Change::Clear(self.node.version(&now)),
         };
         let change = self.node.change_ring(&now, change).map_err(|why| self.rejected(why))?;
         Ok((change, ChangePurpose::Admin(command.clone())))
+    }
+
+    fn appoint_voters(&mut self, leavers: &[String]) -> Result<(), Error> {
+        let (now, leavers) = (self.now(), self.members_named(leavers)?);
+        self.node.appoint_voters(&now, &leavers).map_err(|why| self.rejected(why))
+    }
+
+    /// Returns the members with these names: at least one.
+    fn members_named(&self, labels: &[String]) -> Result<BTreeSet<NodeId>, Error> {
+        let members = &self.node.agent().election().committed().record().members;
+        let unknown = |label: &str| Error::UnknownNode {
+            label: label.to_owned(),
+            known: members.iter().map(|member| member.label.to_string()).collect(),
+        };
+        if labels.is_empty() {
+            return Err(unknown(""));
+        }
+        let find =
+            |label: &String| members.iter().find(|member| *member.label == **label).ok_or_else(|| unknown(label));
+        labels.iter().map(|label| Ok(find(label)?.id)).collect()
+    }
+
+    /// Returns the error for an RPC while this node knows no leader.
+    fn leaderless(&self) -> Error {
+        let (topology, missing) = (self.topology(), self.node.missing_voters());
+        let down = topology.record().members.iter().filter(|member| !self.is_alive(member.id));
+        let down: Vec<&str> = down.map(|member| &*member.label).collect();
+        if missing.is_empty() || down.is_empty() {
+            return no_leader("this node knows no leader", "try again in a few seconds");
+        }
+        let missing: Vec<String> = missing.into_iter().map(|voter| self.name(voter)).collect();
+        let mut remedy = format!("start {} again", down.join(", "));
+        // A removal cannot begin while another change is in progress.
+        if topology.stage().is_none() {
+            remedy += &format!(", or remove nodes that are gone for good: removenode {} --force", down.join(" "));
+        }
+        no_leader(&format!("{} cannot vote, and the other voters are no majority", missing.join(", ")), &remedy)
     }
 
     fn rejected(&self, rejection: Rejection) -> Error {
@@ -140,6 +179,13 @@ impl NodeLoop {
                 (ChangeOutcome::Aborted { silent }, ChangePurpose::Admin(AdminChange::Repair)) => {
                     Err(Error::NodeDown { label: self.name(*silent) })
                 }
+                (
+                    ChangeOutcome::Aborted { silent },
+                    ChangePurpose::Admin(AdminChange::Remove { labels, force: true }),
+                ) if !self.is_alive(*silent) && !labels.contains(&self.name(*silent)) => {
+                    let label = self.name(*silent);
+                    Err(Error::ReceiverDown { leavers: labels.iter().chain([&label]).cloned().collect(), label })
+                }
                 (ChangeOutcome::Aborted { silent }, _) => Err(Error::ChangeAborted { label: self.name(*silent) }),
             },
             (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => {
@@ -164,7 +210,7 @@ impl NodeLoop {
         let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
         let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
         match command {
-            AdminChange::Remove { label, .. } => json!({ "removed": label, "pairs": pairs }),
+            AdminChange::Remove { labels, .. } => json!({ "removed": labels.join(","), "pairs": pairs }),
             AdminChange::Repair => json!({
                 "pairs": pairs, "left_out": left_out, "digests": digests, "tombstones": tombstones, "dropped": dropped,
             }),
@@ -180,6 +226,6 @@ pub fn no_leader(why: &str, remedy: &str) -> Error {
 
 const STEPPED_DOWN: &str =
     "KV-E204 the leader has stepped down: the next one resumes the change, or rolls it back; look at /ring";
-/// The longest wait of an RPC for the leader's own task to end.
+/// The longest wait of an RPC for an election, or for the leader's own task to end.
 const QUEUE_TIMEOUT: Time = Time(10_000_000);
 const MAX_QUEUED: usize = 16;

@@ -104,9 +104,10 @@ impl Service for LoopHandle {
 
     async fn change(&self, change: AdminChange) -> Result<Json, Error> {
         match change {
-            AdminChange::Remove { label, force } => {
+            AdminChange::Remove { labels, force } => {
+                let labels: Vec<_> = labels.iter().map(|label| escape::word(label.as_bytes())).collect();
                 let force = if force { " --force" } else { "" };
-                self.execute(&format!("removenode {}{force}", escape::word(label.as_bytes()))).await
+                self.execute(&format!("removenode {}{force}", labels.join(" "))).await
             }
             AdminChange::Repair => self.execute("repair").await,
             AdminChange::Clear => self.execute("clear --data --yes").await,

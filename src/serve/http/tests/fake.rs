@@ -130,7 +130,8 @@ impl Service for Fake {
 
     async fn change(&self, change: AdminChange) -> Result<serde_json::Value, Error> {
         self.note(format!("{change:?}"));
-        let AdminChange::Remove { label, .. } = change else { return Ok(serde_json::json!({ "done": true })) };
+        let AdminChange::Remove { labels, .. } = change else { return Ok(serde_json::json!({ "done": true })) };
+        let label = labels[0].clone();
         match label.as_str() {
             "busy" => Err(Error::ChangeInProgress { percent: 3 }),
             "node1" => Ok(serde_json::json!({ "node": label })),
