@@ -322,7 +322,8 @@ impl Cluster {
                 let leader = ready!(self.poll_idle_leader(timer))?;
                 let member = self.joiner(label, *weight)?;
                 let contact = contact.filter(|contact| self.nodes.contains_key(contact));
-                let contact = contact.or_else(|| self.ids_where(|_, host| host.is_serving()).first().copied());
+                let serving = self.ids_where(|_, host| host.is_serving());
+                let contact = contact.or_else(|| serving.into_iter().find(|node| !self.is_known_to_hang(*node)));
                 self.create_node(&member, self.empty_topology(), contact)?;
                 (leader, ChangeKind::Add, Change::Add(member))
             }

@@ -106,6 +106,12 @@ impl Simulation {
         self.agent(observer).is_some_and(|agent| agent.membership().is_up(node))
     }
 
+    /// Returns true if `node` is paused, and all running nodes have declared it dead. Clients avoid it from then on.
+    pub(super) fn is_known_to_hang(&self, node: NodeId) -> bool {
+        let mut observers = self.nodes.keys().filter(|observer| self.is_responsive(**observer));
+        self.faults.is_paused(node) && observers.all(|observer| !self.is_believed_alive(*observer, node))
+    }
+
     /// Returns the topology that `node` has adopted.
     pub(super) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
         Some(self.process(node)?.replica().topology())

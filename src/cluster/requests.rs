@@ -164,7 +164,8 @@ impl Cluster {
         if has_failed { self.take_answer(id).transpose().map(drop) } else { Ok(()) }
     }
 
-    /// Returns the node named by `via`, or else the first replica in the preference list that serves.
+    /// Returns the node named by `via`, or else the first replica in the preference list that serves. A replica that is
+    /// known to hang comes last.
     fn choose_coordinator(&self, key: &Key, is_write: bool, level: Level, via: Option<&str>) -> Result<NodeId, Error> {
         if self.clients.open.len() >= MAX_IN_FLIGHT {
             return Err(Error::Busy { in_flight: self.clients.open.len() });
@@ -175,7 +176,8 @@ impl Cluster {
             return self.find_coordinator(label);
         }
         let replicas = self.topology.replicas(key.token()).as_slice();
-        match replicas.iter().find(|id| self.nodes.get(id).is_some_and(|host| host.is_serving())) {
+        let serving = || replicas.iter().filter(|id| self.nodes.get(id).is_some_and(|host| host.is_serving()));
+        match serving().find(|id| !self.is_known_to_hang(**id)).or_else(|| serving().next()) {
             Some(first) => Ok(*first),
             None if replicas.is_empty() => Err(Error::NoNodes),
             None => {

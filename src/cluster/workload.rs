@@ -166,7 +166,8 @@ impl Cluster {
         }
         let key = format!("client:{}", clients.rng.below(KEYS));
         let is_read = clients.rng.unit() < clients.options.reads;
-        let serving = self.simulation.ids_where(|_, host| host.is_serving() && !host.is_retiring);
+        let mut serving = self.simulation.ids_where(|_, host| host.is_serving() && !host.is_retiring);
+        serving.retain(|node| !self.simulation.is_known_to_hang(*node));
         let node = serving.get(clients.rng.below(serving.len().max(1) as u64) as usize).copied();
         let travel = node.map_or(Time(0), |node| self.simulation.network.round_trip(node, &mut clients.rng));
         let via = node.map(|node| self.simulation.label(node));
