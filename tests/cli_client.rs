@@ -28,6 +28,7 @@ fn client(nodes: &[Node], flags: &[&str]) -> Command {
         command.args(["--timeout", "10s"]);
     }
     command.current_dir(std::env::temp_dir()).env_remove("KVSIM_DATA_DIR");
+    world::with_dead_proxy(&mut command);
     command
 }
 

@@ -46,7 +46,7 @@ impl Server {
     }
 
     fn http(&self) -> Http {
-        let config = ureq::Agent::config_builder().timeout_recv_response(Some(PATIENCE));
+        let config = ureq::Agent::config_builder().proxy(None).timeout_recv_response(Some(PATIENCE));
         Http { agent: config.http_status_as_error(false).build().into(), url: format!("http://{}", self.http) }
     }
 

@@ -197,6 +197,7 @@ impl World {
         command.args(["node", &port.to_string()]).args(flags).current_dir(self.directory.path());
         // A machine with much else to do is slow, and that is no failure.
         command.args(["--timeout", "10s"]);
+        with_dead_proxy(&mut command);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
@@ -363,6 +364,12 @@ pub(crate) fn pause(milliseconds: u64) {
     thread::sleep(Duration::from_millis(milliseconds));
 }
 
+/// Names a proxy that does not answer, so that every test shows that kvsim uses none.
+pub(crate) fn with_dead_proxy(command: &mut Command) {
+    command.env_remove("no_proxy").env_remove("NO_PROXY");
+    command.envs(["http_proxy", "HTTP_PROXY", "ALL_PROXY"].map(|name| (name, "http://127.0.0.1:1")));
+}
+
 /// A port that nobody has, and that the system gives to no connection: it takes those from 32,768 on.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
@@ -385,6 +392,7 @@ impl Client {
     pub(crate) fn of(patience: Duration) -> Client {
         // A time for the whole would cost ureq a thread for each request.
         let config = ureq::Agent::config_builder()
+            .proxy(None)
             .timeout_connect(Some(patience))
             .timeout_recv_response(Some(patience))
             .timeout_recv_body(Some(patience));

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 use ureq::Agent;
+use ureq::config::ConfigBuilder;
 use ureq::http::{HeaderMap, Request};
+use ureq::typestate::AgentScope;
 
 use super::NodeAddr;
 use crate::clock::time::MonotonicClock;
@@ -177,8 +179,13 @@ fn send_with_retry(agent: &Agent, node: &NodeAddr, request: &NodeRequest) -> Res
 }
 
 fn new_agent() -> Agent {
-    let config = Agent::config_builder().timeout_global(Some(MAX_DURATION)).http_status_as_error(false);
-    config.max_redirects(0).proxy(None).build().into()
+    agent_config().timeout_global(Some(MAX_DURATION)).build().into()
+}
+
+/// Returns the settings of every HTTP client. It goes straight to the node: a proxy from the environment would not reach
+/// this machine's loopback, and must not see the data.
+pub fn agent_config() -> ConfigBuilder<AgentScope> {
+    Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None)
 }
 
 const TOO_LATE: &str = "no answer in time";

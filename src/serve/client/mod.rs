@@ -36,8 +36,8 @@ use std::sync::atomic::AtomicBool;
 use serde_json::Value as Json;
 
 pub use self::flags::ClientFlags;
-pub(super) use self::http::NodeRequest;
 use self::http::{HttpClient, NoResponse, NodeResponse};
+pub(super) use self::http::{NodeRequest, agent_config};
 use self::routing_table::RoutingTable;
 use crate::cluster::ClusterConfig;
 use crate::command::error::lines_are;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use ureq::Agent;
 
-use crate::serve::client::NodeRequest;
+use crate::serve::client::{NodeRequest, agent_config};
 use crate::serve::http::Identity;
 use crate::serve::service::AdminChange;
 use crate::wire::PeerAddr;
@@ -93,7 +93,7 @@ impl Rpc {
             RpcRequest::Join { .. } | RpcRequest::Identify { .. } => Duration::from_secs(20),
             RpcRequest::Change(_) => Duration::from_secs(120),
         });
-        let config = Agent::config_builder().http_status_as_error(false).max_redirects(0).timeout_connect(timeout);
+        let config = agent_config().timeout_connect(timeout);
         let config = config.timeout_send_request(timeout).timeout_send_body(timeout);
         config.timeout_recv_response(timeout).timeout_recv_body(timeout).build().into()
     }
