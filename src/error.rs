@@ -187,6 +187,9 @@ pub enum Error {
     /// E401: the path of the store's directory is empty.
     #[error("KV-E401 the path of the directory is empty; name a directory")]
     EmptyPath,
+    /// E401: a request to join names an address at which no node can listen.
+    #[error("KV-E401 the joining node's address is not on this machine; give it as 127.0.0.1:PORT")]
+    NoNodeAddress,
     /// E101 to E140: the storage layer failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -225,7 +228,7 @@ impl Error {
             | Error::ChangeHasNoLeader { .. } => "KV-E301",
             Error::LastCopy { .. } => "KV-E302",
             Error::Forked => "KV-E111",
-            Error::Setting { .. } | Error::TwoSides { .. } | Error::EmptyPath => "KV-E401",
+            Error::Setting { .. } | Error::TwoSides { .. } | Error::EmptyPath | Error::NoNodeAddress => "KV-E401",
             Error::Relayed { text } => relayed_code(text),
             Error::Storage(error) => error.code(),
         }

@@ -170,6 +170,19 @@ fn a_member_does_not_return_through_another_cluster() {
 }
 
 #[test]
+fn join_with_foreign_address_is_refused() {
+    let mut world = World::new();
+    let node = world.cluster(1)[0];
+    for address in ["127.9.9.9:7710", "example.org:80", "127.0.0.1:7710 1\n9 forged 127.0.0.1:7710"] {
+        let join = serde_json::json!({ "passed_on": 0, "wish": { "join": { "label": "x", "address": address } } });
+        let (status, body) = world::Client::new().ask(node, "POST", "/peer/join", join.to_string().as_bytes()).unwrap();
+        assert!(status == 400 && body.contains("127.0.0.1:PORT"), "{status} {body}");
+    }
+    let saved = std::fs::read_to_string(world.directory(node.port).join("PEERS")).unwrap();
+    assert_eq!(saved.lines().count(), 1, "{saved}");
+}
+
+#[test]
 fn a_graceful_end_is_told_and_synced() {
     let mut world = World::new();
     let nodes = world.cluster(2);

@@ -1,5 +1,7 @@
 //! The interface between the HTTP server and what it serves: one node, or a whole cluster in one process.
 
+use std::net::{Ipv4Addr, SocketAddrV4};
+
 use serde::{Deserialize, Serialize};
 
 use super::http::Identity;
@@ -52,6 +54,11 @@ pub trait PeerService: Service {
 
     /// Handles another process's request, such as one to join. Request and response are in the nodes' own encoding.
     fn admit(&self, joiner: Vec<u8>) -> impl Future<Output = Result<Vec<u8>, Error>> + Send;
+}
+
+/// Returns true if a node can listen at `address`: `127.0.0.1:PORT`. No other address that kvsim receives is used.
+pub fn is_node_address(address: &str) -> bool {
+    address.parse::<SocketAddrV4>().is_ok_and(|parsed| *parsed.ip() == Ipv4Addr::LOCALHOST && parsed.port() != 0)
 }
 
 /// The value of a key, if it has one, and the replicas that answered.

@@ -11,6 +11,7 @@ use super::NodeAddr;
 use crate::cluster::Placement;
 use crate::ring::{Member, Ring};
 use crate::serve::http::Identity;
+use crate::serve::service::is_node_address;
 use crate::types::{Epoch, Key, MAX_COPIES, MAX_NODES, MAX_VNODES, NodeId};
 
 #[derive(Debug)]
@@ -35,7 +36,8 @@ impl RoutingTable {
             let id = NodeId(u32::try_from(member["number"].as_u64()?).ok()?);
             let vnodes = u16::try_from(member["vnodes"].as_u64()?).ok().filter(|vnodes| *vnodes <= MAX_VNODES)?;
             members.push(Member { id, label: member["node"].as_str()?.into(), vnodes });
-            addresses.extend(member["address"].as_str().map(|address| (id, address.to_owned())));
+            let address = member["address"].as_str().filter(|address| is_node_address(address));
+            addresses.extend(address.map(|address| (id, address.to_owned())));
         }
         let (epoch, change) = (Epoch(page["epoch"].as_u64()?), page["ring_change"].as_str().map(str::to_owned));
         let ring = Ring::new(&members, copies);
@@ -126,6 +128,9 @@ mod tests {
         });
         let table = RoutingTable::read(&page).unwrap();
         assert_eq!((table.epoch, table.copies, table.labels()), (Epoch(5), 2, vec!["a".to_owned()]));
+        let mut elsewhere = page.clone();
+        elsewhere["members"][0]["address"] = "example.org:80".into();
+        assert_eq!((table.nodes().len(), RoutingTable::read(&elsewhere).unwrap().nodes().len()), (1, 0));
         for (field, wrong) in
             [("copies", 200.into()), ("members", Json::Array(Vec::new())), ("epoch", Json::Null), ("cluster", 5.into())]
         {

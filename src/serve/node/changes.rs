@@ -14,7 +14,7 @@ use crate::error::outcome::{self, NodeFacts};
 use crate::node::{Rejection, admission};
 use crate::protocol::agent::{AgentEvent, ChangeId};
 use crate::protocol::ring_change::{Change, ChangeOutcome, RepairStats, TransferStats};
-use crate::serve::service::AdminChange;
+use crate::serve::service::{AdminChange, is_node_address};
 use crate::types::{NodeId, Time, check_label};
 use crate::wire::PeerAddr;
 
@@ -58,6 +58,7 @@ impl NodeLoop {
             changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
         let begun = match &request {
             RpcRequest::Peers => return drop(reply.send(Ok(RpcReply::Done(json!(self.addresses.to_vec()))))),
+            RpcRequest::Join { address, .. } if !is_node_address(address) => Err(Error::NoNodeAddress),
             RpcRequest::Identify { label } => {
                 let member = agent.adopted().record().members.iter().find(|member| *member.label == **label);
                 return drop(reply.send(Ok(RpcReply::Done(member.map(|it| self.join_response(it.id)).into()))));
