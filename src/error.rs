@@ -26,7 +26,7 @@ use crate::types::LimitError;
 ///
 /// /// Returns true if a failed write must be read back to learn whether it happened.
 /// fn is_indeterminate(error: &Error) -> bool {
-///     matches!(error, Error::WriteTimeout { .. } | Error::WriteUnanswered { .. })
+///     matches!(error, Error::WriteTimeout { .. } | Error::WriteUnanswered { .. } | Error::ReplicaDisks { .. })
 /// }
 ///
 /// let error = Error::NodeDown { label: "node2".to_owned() };
@@ -90,6 +90,27 @@ pub enum Error {
     /// E120: the disks of all running nodes are full. The write was not sent; reads still work.
     #[error("KV-E120 the disk is full, and {} can only be read: nothing was changed; free some space, then open the directory again, or restart each node (at the prompt: kill {1}, then restart {1})", .nodes.join(", "), .nodes.first().map_or("", String::as_str))]
     DiskFull { nodes: Vec<String> },
+    /// E120 if `is_full`, otherwise E121: there is no quorum without the replicas `failed`, whose disks refuse. **A write
+    /// may still take effect**: another replica may have it, or a refusing disk a part of it.
+    ///
+    /// The other fields are as for [`Error::WriteTimeout`].
+    #[error(
+        "{}: got {} of the {needed} {} needed{}{}; {}, kill and restart {}, then {}",
+        if *.is_full { "KV-E120 the disk is full" } else { "KV-E121 writing to the disk failed" },
+        .acks.len(), answers(*.needed), reasons(.missing),
+        if *.is_write { ": the write may or may not take effect" } else { "" },
+        if *.is_full { "free some space" } else { "check the disk" },
+        .failed.join(", "),
+        if *.is_write { "write again" } else { "read again" }
+    )]
+    ReplicaDisks {
+        is_full: bool,
+        is_write: bool,
+        failed: Vec<String>,
+        needed: usize,
+        acks: Vec<String>,
+        missing: Vec<(String, Cow<'static, str>)>,
+    },
     /// E201: fewer replicas are reachable than the level needs. No replica has stored the write.
     ///
     /// `missing` lists each unreachable replica with the reason.
@@ -214,7 +235,8 @@ impl Error {
             | Error::ReceiverRecovering { .. }
             | Error::ReceiverDown { .. } => "KV-E136",
             Error::NotANumber { .. } | Error::Overflow { .. } => "KV-E137",
-            Error::DiskFull { .. } => "KV-E120",
+            Error::DiskFull { .. } | Error::ReplicaDisks { is_full: true, .. } => "KV-E120",
+            Error::ReplicaDisks { is_full: false, .. } => "KV-E121",
             Error::NoQuorum { .. } => "KV-E201",
             Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::WriteUnanswered { .. } => "KV-E202",
             Error::NoNodeAnswered { .. } => "KV-E145",

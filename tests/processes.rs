@@ -345,13 +345,13 @@ fn a_node_returns_on_a_full_disk_and_can_be_read() {
     world.await_ready(node);
     assert_eq!(put(node, "apple", "red"), 200);
     world.disks[&node.port].fill();
-    while put(node, "pear", "green") == 200 {}
+    assert_eq!(put(node, "pear", &"green".repeat(10_000)), 507);
     world.kill(node);
 
     world.start(node, &[]);
     world.says(node, "listening");
     assert_eq!(get(node, "apple").as_deref(), Some("red"));
-    assert_eq!(put(node, "apple", "green"), 504);
+    assert_eq!(put(node, "apple", "green"), 507);
     assert_eq!(world.page(node, "status")["state"], "read-only");
     world.kill(node);
 

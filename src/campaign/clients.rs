@@ -57,7 +57,9 @@ impl PlanClients {
                 _ if !request.is_in_history() => continue,
                 (PlanOp::Put(value, _), Ok(_)) => (HistoryAction::Write(value), Some(now.0)),
                 // It may have taken effect, or may do so later.
-                (PlanOp::Put(value, _), Err(Error::WriteTimeout { .. })) => (HistoryAction::Write(value), None),
+                (PlanOp::Put(value, _), Err(Error::WriteTimeout { .. } | Error::ReplicaDisks { .. })) => {
+                    (HistoryAction::Write(value), None)
+                }
                 (PlanOp::Get, Ok(OpReport::Read(read))) if !self.is_history_over => {
                     (HistoryAction::Read(read.value.map(number_of)), Some(now.0))
                 }

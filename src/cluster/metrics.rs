@@ -38,7 +38,9 @@ impl OpStatus {
     pub(super) fn of<T>(answer: &Result<T, Error>) -> OpStatus {
         match answer {
             Ok(_) => OpStatus::Ok,
-            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. }) => OpStatus::Indeterminate,
+            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::ReplicaDisks { .. }) => {
+                OpStatus::Indeterminate
+            }
             Err(_) => OpStatus::Failed,
         }
     }

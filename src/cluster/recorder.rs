@@ -251,7 +251,9 @@ impl Recorder {
         let (acks, version, value, missed) = match answer {
             Ok(OpReport::Written(write)) => (write.acks.clone(), Some(write.version), None, None),
             Ok(OpReport::Read(read)) => (read.acks.clone(), read.version, read.value.as_ref(), read.missed.as_ref()),
-            Err(Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. }) => (acks.clone(), None, None, None),
+            Err(
+                Error::WriteTimeout { acks, .. } | Error::ReadTimeout { acks, .. } | Error::ReplicaDisks { acks, .. },
+            ) => (acks.clone(), None, None, None),
             Err(_) => (Vec::new(), None, None, None),
         };
         let (value, error) = (value.map(ShortValue::text), answer.as_ref().err().map(Error::code));

@@ -462,7 +462,7 @@ pub struct OperationCounts {
     pub ok: u64,
     /// Failed without effect (E201).
     pub failed: u64,
-    /// Timed out with an unknown effect (E202).
+    /// Ended with an unknown effect: after a timeout (E202), or refused by disks (E120, E121).
     pub indeterminate: u64,
     /// Not answered yet.
     pub in_flight: u64,

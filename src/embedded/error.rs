@@ -134,6 +134,13 @@ fn library_text(error: &ClusterError) -> Option<String> {
             acks.len(),
             reasons(missing)
         ),
+        ClusterError::ReplicaDisks { is_full, is_write, needed, acks, missing, .. } => format!(
+            "the level needs {needed} servers, {} answered{}{}; {}, then open the store again",
+            acks.len(),
+            reasons(missing),
+            if *is_write { ": the write may or may not take effect" } else { "" },
+            if *is_full { "free some space" } else { "check the disk" }
+        ),
         ClusterError::ReadTimeout { needed, acks, missing } => format!(
             "the level needs {needed} servers, {} answered{}; check the disk, then open the store again",
             acks.len(),

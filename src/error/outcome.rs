@@ -52,6 +52,15 @@ pub(crate) fn error(
         Ok(Outcome::Indeterminate(votes)) => {
             let acks = votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect();
             let (needed, missing) = (votes.needed.into(), missing(votes, "no answer", facts));
+            // A read is refused by a full disk only if it finds a write that the disk did not take.
+            let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
+            let (refusing, others): (Vec<(NodeId, FailureReason)>, Vec<_>) =
+                votes.missing.iter().copied().partition(|(_, reason)| is_disk(*reason));
+            if !refusing.is_empty() && votes.acks.len() + others.len() < needed {
+                let is_full = refusing.iter().any(|(_, reason)| *reason == FailureReason::ReadOnly);
+                let failed = refusing.iter().map(|(node, _)| facts.name(*node)).collect();
+                return Error::ReplicaDisks { is_full, is_write, failed, needed, acks, missing };
+            }
             return match attempt {
                 ReadOrWrite::Write => Error::WriteTimeout { needed, acks, missing },
                 ReadOrWrite::Read => Error::ReadTimeout { needed, acks, missing },

@@ -29,10 +29,10 @@ fn a_full_disk_reads_and_takes_no_write_until_restarted() {
     disk.set_room(Some(0));
     let error = cluster.put(b"new", b"1", &PLAIN).unwrap_err();
     let text = error.to_string();
-    assert!(text.starts_with("KV-E202 ") && text.contains("KV-E120 disk full"), "{text}");
+    assert!(text.starts_with("KV-E120 ") && !text.contains("timeout"), "{text}");
     assert!(text.contains("; free some space, kill and restart node"), "{text}");
     match error {
-        Error::WriteTimeout { acks, missing, .. } => {
+        Error::ReplicaDisks { acks, missing, .. } => {
             assert_eq!(acks, Vec::<String>::new());
             // Two of three are enough to know.
             assert!(missing.iter().filter(|(_, why)| *why == "KV-E120 disk full").count() >= 2, "{missing:?}");

@@ -155,7 +155,9 @@ impl Workload {
             (written, Err(error)) => {
                 self.note_error(&error, level);
                 match (written, error) {
-                    (Some(value), Error::WriteTimeout { .. }) => (HistoryAction::Write(value), None),
+                    (Some(value), Error::WriteTimeout { .. } | Error::ReplicaDisks { .. }) => {
+                        (HistoryAction::Write(value), None)
+                    }
                     _ => return,
                 }
             }

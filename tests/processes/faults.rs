@@ -188,7 +188,9 @@ impl Clients {
         let (action, ending) = match &answer {
             Some((200, value)) => (action(Some(value)), Ending::Answered),
             Some((404, _)) => (action(None), Ending::Answered),
-            Some((_, error)) if !error.contains("KV-E202") => (action(None), Ending::Refused(error.clone())),
+            Some((_, error)) if !error.contains("KV-E202") && !error.contains("may or may not take effect") => {
+                (action(None), Ending::Refused(error.clone()))
+            }
             Some((_, error)) => (action(None), Ending::Unknown(error.clone())),
             None => (action(None), Ending::Unknown("no answer".to_owned())),
         };

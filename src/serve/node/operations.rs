@@ -69,7 +69,9 @@ impl NodeLoop {
         };
         match result {
             Ok(_) => self.operations.ok += 1,
-            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. }) => self.operations.indeterminate += 1,
+            Err(Error::WriteTimeout { .. } | Error::ReadTimeout { .. } | Error::ReplicaDisks { .. }) => {
+                self.operations.indeterminate += 1
+            }
             Err(_) => self.operations.failed += 1,
         }
         let names = |nodes: &[NodeId]| nodes.iter().map(|node| self.name(*node)).collect();
