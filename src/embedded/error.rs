@@ -51,7 +51,7 @@ pub enum ErrorKind {
     Forked,
     /// E120: the disk is full. A write may or may not take effect.
     DiskFull,
-    /// E121, E122: the system refuses to write or read. A write may or may not take effect.
+    /// E121, E122, E123: the system refuses to write or read. A write may or may not take effect.
     Io,
 }
 
@@ -70,7 +70,7 @@ impl Error {
             "KV-E110" => ErrorKind::InUse,
             "KV-E111" => ErrorKind::Forked,
             "KV-E120" => ErrorKind::DiskFull,
-            "KV-E121" | "KV-E122" => ErrorKind::Io,
+            "KV-E121" | "KV-E122" | "KV-E123" => ErrorKind::Io,
             code if code.starts_with("KV-E10") => ErrorKind::Damaged,
             _ => ErrorKind::ServerFailed,
         }
@@ -219,7 +219,10 @@ fn storage_text(error: &StorageError) -> Option<String> {
                 "{directory} was made with {setting}({kept}), not {given}; leave the setting out, or choose another directory"
             )
         }
-        StorageError::Newer { .. } | StorageError::SegmentReplaced { .. } | StorageError::RecordTooLarge { .. } => {
+        StorageError::Newer { .. }
+        | StorageError::Unreadable { .. }
+        | StorageError::SegmentReplaced { .. }
+        | StorageError::RecordTooLarge { .. } => {
             return None;
         }
     })

@@ -46,12 +46,12 @@ pub(crate) fn error(
     let (need, replicas) = match outcome {
         Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => unreachable!("the operation has succeeded"),
         Ok(Outcome::Failed(votes)) => {
-            let missing = missing(votes, "not waited for", facts);
+            let missing = missing(votes, attempt, "not waited for", facts);
             return Error::NoQuorum { is_write, needed: votes.needed.into(), reachable: votes.acks.len(), missing };
         }
         Ok(Outcome::Indeterminate(votes)) => {
             let acks = votes.acks.as_slice().iter().map(|node| facts.name(*node)).collect();
-            let (needed, missing) = (votes.needed.into(), missing(votes, "no answer", facts));
+            let (needed, missing) = (votes.needed.into(), missing(votes, attempt, "no answer", facts));
             // A read is refused by a full disk only if it finds a write that the disk did not take.
             let is_disk = |reason| reason == FailureReason::ReadOnly || (is_write && reason == FailureReason::Stopped);
             let (refusing, others): (Vec<(NodeId, FailureReason)>, Vec<_>) =
@@ -107,10 +107,16 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
 }
 
 /// Lists the replicas that did not count, each with the reason. `default` is the reason if nothing more is known.
-fn missing(votes: &MissingReplicas, default: &'static str, facts: &impl NodeFacts) -> Vec<(String, Cow<'static, str>)> {
+fn missing(
+    votes: &MissingReplicas,
+    attempt: ReadOrWrite,
+    default: &'static str,
+    facts: &impl NodeFacts,
+) -> Vec<(String, Cow<'static, str>)> {
     let known = |reason| match reason {
         FailureReason::NoAnswer => default,
         FailureReason::ReadOnly => DISK_FULL,
+        FailureReason::Stopped if attempt == ReadOrWrite::Read => "cannot read its log",
         FailureReason::Stopped => FLUSH_FAILED,
         FailureReason::Recovering => "recovering",
         FailureReason::Refused => "refused",

@@ -7,8 +7,7 @@ use std::io::{self, ErrorKind};
 /// A failed log returns its error to every later caller, so the error is `Clone` and keeps an I/O error as text.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StorageError {
-    /// Durable bytes are not what was written, or cannot be read. Nothing was changed. A retry helps only if the disk
-    /// has recovered. `file` is relative to the data directory.
+    /// Durable bytes are not what was written. Nothing was changed. `file` is relative to the data directory.
     #[error(
         "KV-E101 {file} is damaged at byte {offset} ({why}); keep what precedes the damage, and get the rest from the other replicas, with --recover prefix"
     )]
@@ -89,6 +88,10 @@ pub enum StorageError {
     /// A directory or file cannot be created, for a reason other than permission or space. Nothing was changed.
     #[error("KV-E122 {path} cannot be made ({why}); check the path, or choose another --data-dir")]
     NotMade { path: String, why: String },
+    /// The operating system failed to open or read a file, which may be intact. Nothing was changed, and a retry may
+    /// succeed.
+    #[error("KV-E123 the system cannot read {path} ({why}): nothing was changed; remove that cause, then try again")]
+    Unreadable { path: String, why: String },
     /// A record exceeds the limit of the format. Values are checked much earlier; this is the log's own guard.
     #[error("KV-E131 a record has at most {max} bytes, this one {len}; write less at once")]
     RecordTooLarge { len: usize, max: usize },
@@ -114,6 +117,7 @@ impl StorageError {
             Self::DiskFull { .. } | Self::NoRoom { .. } => "KV-E120",
             Self::FlushFailed { .. } => "KV-E121",
             Self::Permission { .. } | Self::NotMade { .. } => "KV-E122",
+            Self::Unreadable { .. } => "KV-E123",
             Self::RecordTooLarge { .. } => "KV-E131",
             Self::Contradiction { .. } => "KV-E140",
         }
@@ -129,11 +133,15 @@ impl StorageError {
         Self::Damaged { file: file.to_owned(), offset: offset.into(), why: why.to_string() }
     }
 
-    /// Converts a failed read. It counts as damage, never as the end of the log: the bytes may have been acknowledged.
+    /// Converts a failed read. It is never the end of the log: the bytes may have been acknowledged.
+    ///
+    /// Only a file that is too short or gone is damage. The advice for damage gives up data, which would be wrong for
+    /// a lack of file descriptors or of memory.
     pub(super) fn reading(file: &str, offset: u32, error: &io::Error) -> Self {
         match error.kind() {
             ErrorKind::PermissionDenied => Self::Permission { path: file.to_owned(), why: error.to_string() },
-            _ => Self::damaged(file, offset, error),
+            ErrorKind::UnexpectedEof | ErrorKind::NotFound => Self::damaged(file, offset, error),
+            _ => Self::Unreadable { path: file.to_owned(), why: error.to_string() },
         }
     }
 

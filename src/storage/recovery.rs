@@ -10,7 +10,7 @@
 //!   damage too. Otherwise it is the torn end of unsynced writes, and the log is truncated there.
 //! - Damage is refused. With `--recover prefix`, everything from it on is set aside instead, and a record says that
 //!   the node has lost data.
-//! - A read error is refused as damage. It is never taken for the end of the log.
+//! - A read error refuses the log. It is never taken for the end of the log, nor cut off by `--recover prefix`.
 //!
 //! Recovery syncs all that it keeps, so the node serves nothing that a power loss could still take. Every step can be
 //! repeated, so a crash during recovery is one more crash to recover from.

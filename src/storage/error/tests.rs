@@ -42,12 +42,12 @@ fn kinds_of_failure_are_told_apart() {
         let error = io::Error::from(kind);
         (StorageError::writing("f", &error).code(), StorageError::reading("f", 0, &error).code())
     };
-    assert_eq!(code(io::ErrorKind::StorageFull), ("KV-E120", "KV-E101"));
-    assert_eq!(code(io::ErrorKind::QuotaExceeded), ("KV-E120", "KV-E101"));
+    assert_eq!(code(io::ErrorKind::StorageFull), ("KV-E120", "KV-E123"));
+    assert_eq!(code(io::ErrorKind::QuotaExceeded), ("KV-E120", "KV-E123"));
     assert_eq!(code(io::ErrorKind::PermissionDenied), ("KV-E122", "KV-E122"));
-    assert_eq!(code(io::ErrorKind::ReadOnlyFilesystem), ("KV-E122", "KV-E101"));
+    assert_eq!(code(io::ErrorKind::ReadOnlyFilesystem), ("KV-E122", "KV-E123"));
     assert_eq!(code(io::ErrorKind::UnexpectedEof), ("KV-E121", "KV-E101"));
-    assert_eq!(code(io::ErrorKind::Other), ("KV-E121", "KV-E101"));
+    assert_eq!(code(io::ErrorKind::Other), ("KV-E121", "KV-E123"));
 }
 
 /// Where nothing is yet, no node can be read-only or have stopped.

@@ -234,13 +234,13 @@ fn reading_damage_names_file_and_offset() {
 }
 
 #[test]
-fn a_disk_that_does_not_read_is_damage_while_it_lasts() {
+fn read_error_passes_with_its_cause() {
     let faulty = Arc::new(FaultyDisk::new(Arc::new(written(5, 1 << 20, &[]))));
     let (log, _, replayed) =
         open_on(Arc::clone(&faulty) as Arc<dyn Disk>, options(SyncPolicy::Always, 1 << 20)).unwrap();
-    for fault in [ReadFault::Error, ReadFault::Short] {
+    for (fault, code) in [(ReadFault::Error, "KV-E123"), (ReadFault::Short, "KV-E101")] {
         faulty.fail_reads(fault);
-        assert_eq!(log.read(replayed[0].0).unwrap_err().code(), "KV-E101");
+        assert_eq!(log.read(replayed[0].0).unwrap_err().code(), code);
         faulty.fail_reads(ReadFault::None);
         assert_eq!(log.read(replayed[0].0).unwrap(), replayed[0].1);
     }

@@ -213,13 +213,13 @@ fn what_cannot_be_read_is_refused_and_kept() {
     let bytes = disk.dump()[&last].clone();
     disk.plant(&last, &bytes[..bytes.len() - 1]);
     let before = disk.dump();
-    for fault in [ReadFault::Error, ReadFault::Short] {
+    for (fault, code) in [(ReadFault::Error, "KV-E123"), (ReadFault::Short, "KV-E101")] {
         let faulty = Arc::new(FaultyDisk::new(Arc::new(disk.clone())));
         let mut refused = 0;
         loop {
             faulty.fail_reads_after(refused, fault);
             match open_on(Arc::clone(&faulty) as Arc<dyn Disk>, one_segment()) {
-                Err(error) => assert_eq!(error.code(), "KV-E101", "{error}"),
+                Err(error) => assert_eq!(error.code(), code, "{error}"),
                 Ok((.., replayed)) => {
                     assert_eq!(bodies(&replayed), all_bodies(19));
                     break;
