@@ -10,6 +10,7 @@ pub(crate) mod outcome;
 
 use std::borrow::{Borrow, Cow};
 
+use crate::node::Outage;
 use crate::storage::StorageError;
 use crate::types::LimitError;
 
@@ -52,6 +53,9 @@ pub enum Error {
     /// E136: the node is down.
     #[error("KV-E136 node '{label}' is down; restart it first (at the prompt: restart {label})")]
     NodeDown { label: String },
+    /// E136: no node is up.
+    #[error("KV-E136 all nodes are down; restart them (at the prompt: restart NODE)")]
+    AllDown,
     /// E136: the node to remove is down, so it cannot hand over its data.
     #[error(
         "KV-E136 node '{label}' is down; restart it first (at the prompt: restart {label}), or copy from the survivors (removenode {label} --force)"
@@ -139,6 +143,9 @@ pub enum Error {
     /// E203: a live node accepts no operations at the moment.
     #[error("KV-E203 the node takes no operation now: {why}; try again in a moment, or at another")]
     NotServing { why: &'static str },
+    /// E120, E121, E203: a live node cannot serve.
+    #[error(transparent)]
+    Outage(#[from] Outage),
     /// E203: too many operations are in flight.
     #[error(
         "KV-E203 busy: {in_flight} operations are in flight, the most there may be; try again when some have ended"
@@ -225,6 +232,7 @@ impl Error {
             Error::NodeExists { .. } => "KV-E134",
             Error::NoNodes => "KV-E135",
             Error::NodeDown { .. }
+            | Error::AllDown
             | Error::LeavingNodeDown { .. }
             | Error::LeavingNodeSuspect { .. }
             | Error::LeavingNodeUp { .. }
@@ -252,6 +260,7 @@ impl Error {
             Error::Forked => "KV-E111",
             Error::Setting { .. } | Error::TwoSides { .. } | Error::EmptyPath | Error::NoNodeAddress => "KV-E401",
             Error::Relayed { text } => relayed_code(text),
+            Error::Outage(outage) => outage.code(),
             Error::Storage(error) => error.code(),
         }
     }

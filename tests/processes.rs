@@ -225,6 +225,8 @@ fn what_cannot_start_says_why_and_changes_nothing() {
 fn who_has_left_is_not_taken_for_a_member() {
     let mut world = World::new();
     let nodes = world.cluster(2);
+    world.says(nodes[1], "not serving: KV-E203 the node is not in the ring yet");
+    world.says(nodes[1], "serving clients");
     world.remove(nodes[0], &nodes[1].port.to_string());
     world.await_exit(nodes[1]);
     let left = world.refused(nodes[1].port, &[]);
@@ -346,6 +348,9 @@ fn a_node_returns_on_a_full_disk_and_can_be_read() {
     assert_eq!(put(node, "apple", "red"), 200);
     world.disks[&node.port].fill();
     assert_eq!(put(node, "pear", &"green".repeat(10_000)), 507);
+    world.says(node, "not serving: KV-E120 the disk is full");
+    let (status, reason) = world::Client::new().ask(node, "GET", "/healthz", b"").unwrap();
+    assert!(status == 503 && reason.contains("KV-E120"), "{status} {reason}");
     world.kill(node);
 
     world.start(node, &[]);

@@ -24,6 +24,7 @@ mod commit;
 mod control_plane;
 mod coordinator;
 mod hinted_handoff;
+mod outage;
 mod replica;
 mod rollback;
 #[cfg(test)]
@@ -34,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use admin::{MemberHealth, Rejection, admission, appointment, missing_voters, removal};
 pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
+pub use outage::Outage;
 pub use replica::{Durability, Replica, Staged};
 
 use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, DurableState};

@@ -34,8 +34,8 @@ pub trait Service: Clone + Send + Sync + 'static {
     /// Returns the metrics in the text format of Prometheus.
     fn metrics(&self) -> impl Future<Output = String> + Send;
 
-    /// Returns true if clients can be served: a node is in a ring and its log works, or some node of a cluster is up.
-    fn is_ready(&self) -> impl Future<Output = bool> + Send;
+    /// Returns the reason why clients cannot be served, if there is one.
+    fn health(&self) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Lists at most `limit` keys behind `after`, from this node's own table or from all nodes of a cluster.
     fn keys(&self, after: Option<Key>, limit: usize) -> impl Future<Output = Result<ListedKeys, Error>> + Send;

@@ -145,11 +145,11 @@ fn key_json(listed: &KeyListing) -> serde_json::Value {
 
 async fn health<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    if app.service.is_ready().await {
-        return Ok("ok\n".into_response());
-    }
-    let text = "the node does not serve clients: it is in no ring that it knows, or its log has failed; see /status";
-    Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, None, text.to_owned()))
+    // Load balancers and scripts expect this status, whatever the reason.
+    let unavailable =
+        |error: Error| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, Some(error.code()), error.to_string());
+    app.service.health().await.map_err(unavailable)?;
+    Ok("ok\n".into_response())
 }
 
 async fn metrics<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {

@@ -201,7 +201,7 @@ fn pages_health_and_figures() {
     assert_eq!((healthy.status, healthy.body.as_slice()), (200, &b"ok\n"[..]));
     server.fake.ready.send_replace(false);
     let reply = server.ask("GET", "/healthz", "");
-    assert_eq!((reply.status, reply.code()), (503, None));
+    assert_eq!((reply.status, reply.code().as_deref()), (503, Some("KV-E135")));
     server.ask("PUT", "/elsewhere/%1b", "");
     let metrics = server.ask("GET", "/metrics", "");
     assert_eq!(metrics.field("content-type"), "text/plain; version=0.0.4; charset=utf-8");

@@ -21,13 +21,13 @@ use super::peers::{BATCH_BYTES, MAX_QUEUED_BYTES, Peers};
 use crate::clock::time::{MonotonicClock, ProcessClock};
 use crate::error::Error;
 use crate::error::outcome::NodeFacts;
-use crate::node::{Node, NodeEvent, NodeOutput, Now};
+use crate::node::{Node, NodeEvent, NodeOutput, Now, Outage};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, RequestId};
 use crate::serve::http::Identity;
 use crate::serve::limits::ByteBudget;
 use crate::sync::Arc;
-use crate::topology::{Stage, Topology};
+use crate::topology::Topology;
 use crate::types::{NodeId, Time};
 use crate::wire::{Envelope, Frame, PeerAddr, PeerList};
 
@@ -71,6 +71,7 @@ pub struct NodeLoop {
     removed: BTreeSet<NodeId>,
     /// The time at which this node saw that it is out of the ring.
     left_at: Option<Time>,
+    printed_outage: Option<Outage>,
 }
 
 impl NodeLoop {
@@ -106,6 +107,7 @@ impl NodeLoop {
             announce_at: Time(0),
             removed: BTreeSet::new(),
             left_at: None,
+            printed_outage: None,
         };
         event_loop.update_membership();
         Ok((event_loop, NodeHandle { identity, inputs: sender, budget: ByteBudget::new(MAX_QUEUED_BYTES) }))
@@ -129,8 +131,14 @@ impl NodeLoop {
         self.node.replica().topology()
     }
 
-    pub fn is_serving(&self) -> bool {
-        self.is_member && self.node.replica().store().failure().is_none()
+    /// Tells the user when the node stops serving, and why, and when it serves again.
+    fn print_outage(&mut self) {
+        let outage = self.node.outage();
+        if outage != self.printed_outage {
+            let line = outage.as_ref().map_or("serving clients".to_owned(), |outage| format!("not serving: {outage}"));
+            (self.dir.settings.print)(&line);
+            self.printed_outage = outage;
+        }
     }
 
     /// Runs until the node is stopped or is out of the ring, then syncs and closes its log.
@@ -149,6 +157,7 @@ impl NodeLoop {
             if !self.is_member {
                 self.update_membership();
             }
+            self.print_outage();
             self.retry_rpcs();
             if self.announce_at <= now.monotonic {
                 self.announce(now.monotonic);
@@ -202,10 +211,7 @@ impl NodeLoop {
 
     /// Records durably that the node is a member, once its join can no longer be aborted.
     pub fn update_membership(&mut self) {
-        let (topology, me) = (self.topology(), self.me());
-        let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
-        self.is_member |=
-            topology.record().members.iter().any(|it| it.id == me) || is_late && topology.label(me).is_some();
+        self.is_member |= self.node.is_member();
         if self.is_member {
             // After a failure the next topology tries again.
             let _ = self.dir.directory.set_has_nodes(true);

@@ -109,8 +109,8 @@ impl Service for NodeHandle {
         self.inspect(NodeLoop::metrics).await.unwrap_or_default()
     }
 
-    async fn is_ready(&self) -> bool {
-        self.inspect(NodeLoop::is_serving).await.unwrap_or_default()
+    async fn health(&self) -> Result<(), Error> {
+        self.inspect(|it| it.node.outage()).await?.map_or(Ok(()), |outage| Err(outage.into()))
     }
 
     async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {

@@ -94,8 +94,13 @@ impl Service for LoopHandle {
         .concat()
     }
 
-    async fn is_ready(&self) -> bool {
-        self.server_info().await.is_some_and(|server| server.engine.nodes_up > 0)
+    async fn health(&self) -> Result<(), Error> {
+        let engine = self.server_info().await.ok_or(ENDED)?.engine;
+        match (engine.nodes, engine.nodes_up) {
+            (0, _) => Err(Error::NoNodes),
+            (_, 0) => Err(Error::AllDown),
+            _ => Ok(()),
+        }
     }
 
     async fn keys(&self, after: Option<Key>, limit: usize) -> Result<ListedKeys, Error> {

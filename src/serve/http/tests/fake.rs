@@ -110,8 +110,8 @@ impl Service for Fake {
         "kvsim_fake 1".to_owned()
     }
 
-    async fn is_ready(&self) -> bool {
-        *self.ready.borrow()
+    async fn health(&self) -> Result<(), Error> {
+        if *self.ready.borrow() { Ok(()) } else { Err(Error::NoNodes) }
     }
 
     async fn keys(&self, after: Option<Key>, limit: usize) -> Result<(Vec<KeyListing>, bool), Error> {

@@ -1,0 +1,55 @@
+//! The reasons why a running node cannot serve clients. `kvsim node` prints them, and `/healthz` reports them.
+
+use super::Node;
+use crate::storage::StorageError;
+use crate::topology::Stage;
+
+/// The reason why a node cannot serve. Its text has a code, says what is wrong, and ends with what to do.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Outage {
+    /// Its log takes no more writes. It may still answer reads.
+    #[error(transparent)]
+    Log(StorageError),
+    /// Its join has not begun, or can still be aborted.
+    #[error("KV-E203 the node is not in the ring yet; wait until it has joined, or ask another node")]
+    Joining,
+    /// It was removed, or its join was aborted.
+    #[error("KV-E203 the node is no longer in the ring; ask another node")]
+    Removed,
+}
+
+impl Outage {
+    /// Returns the code that the text begins with.
+    pub fn code(&self) -> &'static str {
+        if let Outage::Log(error) = self { error.code() } else { "KV-E203" }
+    }
+}
+
+impl Node {
+    /// Returns the reason why this node cannot serve clients, or `None` if it can.
+    ///
+    /// Only the node's own state counts. Whether enough replicas are up depends on the key and the consistency level.
+    pub fn outage(&self) -> Option<Outage> {
+        if let Some(failure) = self.replica.store().failure() {
+            Some(Outage::Log(failure))
+        } else if self.is_member() {
+            None
+        } else if self.is_removed() {
+            Some(Outage::Removed)
+        } else {
+            Some(Outage::Joining)
+        }
+    }
+
+    /// Returns true if the node is in its ring, and its join can no longer be aborted.
+    pub fn is_member(&self) -> bool {
+        let (topology, me) = (self.replica.topology(), self.id());
+        let is_late = matches!(topology.stage(), Some(Stage::ReadBoth | Stage::Retiring));
+        topology.record().members.iter().any(|member| member.id == me) || (is_late && topology.label(me).is_some())
+    }
+
+    fn is_removed(&self) -> bool {
+        let topology = self.replica.topology();
+        self.id() < topology.record().next_node && topology.label(self.id()).is_none()
+    }
+}
