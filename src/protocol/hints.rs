@@ -3,7 +3,7 @@
 //!
 //! # Guarantees
 //! A hint never counts towards a quorum, and is never read. Every hint has exactly one [outcome](HintOutcome), which is
-//! counted (HINT-1). Hints are limited in number and in age. Per replica and key, only the newest entry is kept.
+//! counted (HINT-1). Hints are limited in number, in bytes and in age. Per replica and key, only the newest entry is kept.
 //!
 //! # Driving it
 //! Call [`Hints::keep`] when an operation asks for a hint. Call [`Hints::due`] when a member is back, when an answer
@@ -23,14 +23,23 @@ use crate::types::{Entry, Key, Limits, NodeId, Time, Version, named_enum};
 pub struct HintOptions {
     /// The most hints that a node keeps.
     pub capacity: usize,
+    /// The most bytes of keys and values in all its hints.
+    pub max_bytes: usize,
+    /// The same for one replica, so that one dead replica leaves room for the others.
+    pub max_bytes_per_target: usize,
     /// The time for which a hint is kept.
     pub ttl: Time,
 }
 
 impl Default for HintOptions {
-    /// 10,000 hints for ten minutes. Anti-entropy runs more often than that.
+    /// 10,000 hints for ten minutes. Anti-entropy runs more often than that. One replica's share holds the largest value.
     fn default() -> HintOptions {
-        HintOptions { capacity: 10_000, ttl: Time(600 * Time::SECOND.0) }
+        HintOptions {
+            capacity: 10_000,
+            max_bytes: 64 << 20,
+            max_bytes_per_target: 32 << 20,
+            ttl: Time(600 * Time::SECOND.0),
+        }
     }
 }
 
@@ -44,7 +53,7 @@ named_enum! {
         Expired = "expired",
         /// A hint with a newer entry for the same key and replica is kept instead.
         Superseded = "superseded",
-        /// The node already had as many hints as it may keep.
+        /// It would have exceeded a limit of [`HintOptions`].
         NoRoom = "no room",
         /// The replica's floor has refused it.
         TooOld = "too old",
@@ -86,6 +95,13 @@ pub struct Hint {
     expires: Time,
 }
 
+impl Hint {
+    /// Returns the size of its key and value.
+    fn bytes(&self) -> usize {
+        self.key.bytes().len() + self.entry.value.as_ref().map_or(0, |value| value.len())
+    }
+}
+
 /// The hints of one node. Each has an id; older hints have lower ids.
 #[derive(Debug)]
 pub struct Hints {
@@ -104,6 +120,8 @@ struct HintQueue {
     waiting: BTreeSet<u64>,
     /// The unanswered hints, with the time at which they were sent.
     in_flight: BTreeMap<u64, Time>,
+    /// The size of all these hints.
+    bytes: usize,
 }
 
 impl Hints {
@@ -115,7 +133,7 @@ impl Hints {
         Hints { window: Limits::DEFAULT.hint_window, options, by_id, by_key, queues, counts: HintCounts::default() }
     }
 
-    /// Keeps `entry` for `target`. Returns the hint's outcome if it ends at once. O(log hints).
+    /// Keeps `entry` for `target`. Returns the hint's outcome if it ends at once. O(log hints + replicas).
     pub fn keep(&mut self, target: NodeId, key: Key, entry: Entry, now: Time) -> Option<HintOutcome> {
         self.insert(Hint { target, key, entry, expires: now.plus(self.options.ttl) })
     }
@@ -123,16 +141,32 @@ impl Hints {
     fn insert(&mut self, hint: Hint) -> Option<HintOutcome> {
         self.counts.created += 1;
         let (id, place) = (self.counts.created, (hint.target, hint.key.clone()));
-        match self.by_key.get(&place).and_then(|old| self.by_id.get_key_value(old)) {
-            Some((&old_id, old)) if hint.entry.supersedes(&old.entry) => _ = self.end(old_id, HintOutcome::Superseded),
-            Some(_) => return Some(self.count(HintOutcome::Superseded)),
-            None if self.by_id.len() >= self.options.capacity => return Some(self.count(HintOutcome::NoRoom)),
-            None => {}
+        let old = self.by_key.get(&place).and_then(|old| self.by_id.get_key_value(old));
+        if old.is_some_and(|(_, old)| !hint.entry.supersedes(&old.entry)) {
+            return Some(self.count(HintOutcome::Superseded));
+        }
+        if !self.has_room(&hint, old.map(|(_, old)| old)) {
+            return Some(self.count(HintOutcome::NoRoom));
+        }
+        if let Some((&old_id, _)) = old {
+            self.end(old_id, HintOutcome::Superseded);
         }
         self.by_key.insert(place, id);
-        self.queues.entry(hint.target).or_default().waiting.insert(id);
+        let queue = self.queues.entry(hint.target).or_default();
+        queue.waiting.insert(id);
+        queue.bytes += hint.bytes();
         self.by_id.insert(id, hint);
         None
+    }
+
+    /// Returns true if all limits hold with `hint` in place of the one that it has `replaced`.
+    fn has_room(&self, hint: &Hint, replaced: Option<&Hint>) -> bool {
+        let with_hint = |bytes: usize| bytes - replaced.map_or(0, Hint::bytes) + hint.bytes();
+        let of_target = self.queues.get(&hint.target).map_or(0, |queue| queue.bytes);
+        let of_all = self.queues.values().map(|queue| queue.bytes).sum();
+        (replaced.is_some() || self.by_id.len() < self.options.capacity)
+            && with_hint(of_target) <= self.options.max_bytes_per_target
+            && with_hint(of_all) <= self.options.max_bytes
     }
 
     /// Returns the ids of the hints whose time is over. The caller ends them. O(hints).
@@ -172,6 +206,7 @@ impl Hints {
         let queue = self.queues.entry(hint.target).or_default();
         queue.waiting.remove(&id);
         queue.in_flight.remove(&id);
+        queue.bytes -= hint.bytes();
         if queue.waiting.is_empty() && queue.in_flight.is_empty() {
             self.queues.remove(&hint.target);
         }

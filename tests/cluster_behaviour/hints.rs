@@ -111,7 +111,7 @@ fn hints_for_a_node_that_left_go_to_the_current_replicas() {
 
 #[test]
 fn hints_are_bounded_and_expire() {
-    let options = HintOptions { capacity: 3, ttl: Time(20 * Time::SECOND.0) };
+    let options = HintOptions { capacity: 3, ttl: Time(20 * Time::SECOND.0), ..HintOptions::default() };
     let mut cluster = missed(ClusterConfig { hints: options, ..small(6) });
     assert_eq!((hints(&cluster).ended(HintOutcome::NoRoom), hints(&cluster).pending), (2, 3));
     cluster.put(b"key0", b"newer", &via("node1")).unwrap();

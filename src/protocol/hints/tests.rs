@@ -16,7 +16,7 @@ fn key(key: u8) -> Key {
 }
 
 fn hints(most: usize) -> Hints {
-    Hints::new(HintOptions { capacity: most, ttl: Time(100) })
+    Hints::new(HintOptions { capacity: most, ttl: Time(100), ..HintOptions::default() })
 }
 
 #[derive(Clone, Debug)]
@@ -98,4 +98,22 @@ fn a_ring_without_members_redirects_no_hint() {
     hints.keep(NodeId(1), key(0), entry(1), Time(0));
     hints.redirect(&Topology::empty(3, 8));
     assert_eq!(hints.iter().collect::<Vec<_>>(), [(NodeId(1), &key(0))]);
+}
+
+#[test]
+fn bytes_are_limited_per_target_and_in_sum() {
+    let mut hints = Hints::new(HintOptions { max_bytes: 300, max_bytes_per_target: 200, ..HintOptions::default() });
+    // With its key, such a hint has `bytes` bytes.
+    let sized = |time, bytes: usize| Entry { value: Some(vec![0; bytes - 2].into()), ..entry(time) };
+    let mut keep = |target, name, entry| hints.keep(NodeId(target), key(name), entry, Time(0));
+    let no_room = Some(HintOutcome::NoRoom);
+    assert_eq!([keep(1, 0, sized(1, 100)), keep(1, 1, sized(1, 100)), keep(1, 2, sized(1, 2))], [None, None, no_room]);
+    assert_eq!(
+        [keep(2, 0, sized(1, 101)), keep(2, 0, sized(1, 100)), keep(3, 0, sized(1, 2))],
+        [no_room, None, no_room]
+    );
+    // A newer entry may use the room of the one that it replaces, and no more.
+    assert_eq!([keep(1, 0, sized(2, 101)), keep(1, 0, sized(2, 50)), keep(3, 0, sized(1, 50))], [no_room, None, None]);
+    hints.end(2, HintOutcome::Delivered).unwrap();
+    assert_eq!(hints.keep(NodeId(1), key(2), sized(1, 100), Time(0)), None);
 }

@@ -37,7 +37,14 @@ struct Keeper {
 
 impl Default for Keeper {
     fn default() -> Keeper {
-        Keeper { hints: Hints::new(HintOptions { capacity: 1_000, ttl: Time(10 * Time::SECOND.0) }), now: Time(0) }
+        Keeper {
+            hints: Hints::new(HintOptions {
+                capacity: 1_000,
+                ttl: Time(10 * Time::SECOND.0),
+                ..HintOptions::default()
+            }),
+            now: Time(0),
+        }
     }
 }
 
