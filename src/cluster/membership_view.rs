@@ -72,7 +72,7 @@ impl Cluster {
         } else if let Some(first) = down.first() {
             let restart = advice("bring them back until a majority is up", &format!("restart {first}"));
             // A removal cannot begin while another change is in progress.
-            let remove = format!("; if they are gone for good: removenode {} --force", down.join(" "));
+            let remove = format!(", or if they are gone for good: removenode {} --force", down.join(" "));
             if self.ring_change().is_some() { restart } else { restart + &remove }
         } else if let Some(&id) = missing.iter().find(|id| self.has_lost_vote(**id)) {
             let commands = format!("kill {0}; removenode {0} --force", self.label(id));
@@ -80,7 +80,7 @@ impl Cluster {
         } else if let Some(&paused) = missing.first() {
             advice("let them go on", &format!("resume {}", self.label(paused)))
         } else if let Some(&id) = stopped {
-            let room = if self.check_room().is_err() { "free some space; " } else { "" };
+            let room = if self.check_room().is_err() { "free some space: " } else { "" };
             reopen(&format!("{room}logs have stopped, and vote when they are opened again"), &self.label(id))
         } else if self.faults().is_empty() {
             advice("advance until they have elected one", "advance 5s")

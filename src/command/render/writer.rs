@@ -129,9 +129,18 @@ impl TextWriter {
 /// The number of columns that a table keeps in the narrowest window.
 const MIN_COLUMNS: usize = 4;
 
-/// Splits an error message at its last semicolon, into what happened and what to do.
+/// The most semicolons that are tried as the start of a hint.
+const MAX_SEMICOLONS: usize = 16;
+
+/// Splits an error message at its last semicolon, into what happened and what to do. A semicolon in parentheses
+/// separates commands to type, and stays in the hint.
 pub fn split_hint(error: &str) -> (&str, Option<&str>) {
-    error.rsplit_once("; ").map_or((error, None), |(what, hint)| (what, Some(hint)))
+    let is_outside = |at: &usize| error[*at..].matches(')').count() <= error[*at..].matches('(').count();
+    let semicolons = || error.rmatch_indices("; ").map(|(at, _)| at).take(MAX_SEMICOLONS);
+    match semicolons().find(is_outside).or_else(|| semicolons().next()) {
+        Some(at) => (&error[..at], Some(&error[at + "; ".len()..])),
+        None => (error, None),
+    }
 }
 
 /// Breaks `text` between words into lines of at most `width` characters. Indents the lines after the first.
