@@ -2,7 +2,8 @@
 //!
 //! Nodes are killed and started again, also at other ports, stand still and go on, join and leave; links between them are cut, and
 //! disks run full. The seed draws the faults and the requests; how they meet is the machine's, so a seed need not find again what it
-//! found. In the end all nodes run, and have to agree.
+//! found. Some values are large, and at the start a node misses more of them than fit into a frame. In the end all nodes run, and
+//! have to agree.
 //!
 //! Caveat: only root can cut links and fill disks, and only on Linux with `nft`. Elsewhere the test says that it does not.
 
@@ -40,6 +41,7 @@ fn one_order_explains_what_clients_saw_through_faults() {
         println!("skipped: small disks cannot be mounted here");
     }
     let nodes = world.cluster(3);
+    miss_large_values(&mut world, &nodes);
     let clients = Clients::new(&nodes);
     let mut faults = Faults::new(&mut world, links, &nodes, &clients, streams.stream("faults"));
     let mut calls = thread::scope(|scope| {
@@ -68,6 +70,36 @@ fn one_order_explains_what_clients_saw_through_faults() {
         on_key.iter().for_each(|call| println!("{call}"));
     }
     assert!(violations.is_empty(), "{violations:?}");
+}
+
+/// The last node misses large values, and their hints die with the coordinator. Only a repair can bring them.
+fn miss_large_values(world: &mut World, nodes: &[Node]) {
+    let (coordinator, absent) = (nodes[0], nodes[2]);
+    world.kill(absent);
+    for key in 0..MISSED_VALUES {
+        assert_eq!(world::put(coordinator, &format!("missed{key}"), &"v".repeat(LARGE_BYTES)), 200);
+    }
+    world.kill(coordinator);
+    world.restart(coordinator);
+    world.restart(absent);
+    world.until("a repair has brought them", || {
+        Client::new().ask(coordinator, "POST", "/repair", b"")?;
+        (world::page(absent, "status")?["keys"] == MISSED_VALUES).then_some(())
+    });
+}
+
+/// Returns the value of the write with this number. A few are padded to a large size; only early ones, to spare the disks.
+fn value_of(number: u64) -> String {
+    let is_large = number.is_multiple_of(LARGE_EVERY) && number / LARGE_EVERY < LARGE_CALLS;
+    let (digits, size) = (number.to_string(), if is_large { LARGE_BYTES >> (number / LARGE_EVERY % 4) } else { 0 });
+    " ".repeat(size.saturating_sub(digits.len())) + &digits
+}
+
+/// Returns the number of the write whose whole value this is.
+fn number_of(value: &str) -> u64 {
+    let number = value.trim_start().parse().unwrap();
+    assert!(value == value_of(number), "the value of write {number} has {} bytes", value.len());
+    number
 }
 
 fn key_of(violation: &Anomaly<u64>) -> u64 {
@@ -164,13 +196,11 @@ impl Clients {
     }
 
     fn write(&self, client: &Client, through: Node, key: u64, value: u64) -> Call {
-        self.call(client, through, key, "PUT", &value.to_string(), |_| HistoryAction::Write(value))
+        self.call(client, through, key, "PUT", &value_of(value), |_| HistoryAction::Write(value))
     }
 
     fn read(&self, client: &Client, through: Node, key: u64) -> Call {
-        self.call(client, through, key, "GET", "", |value| {
-            HistoryAction::Read(value.map(|value| value.parse().unwrap()))
-        })
+        self.call(client, through, key, "GET", "", |value| HistoryAction::Read(value.map(number_of)))
     }
 
     fn call(
@@ -466,7 +496,14 @@ fn agree(nodes: &[Node]) -> Result<(), String> {
 }
 
 /// More than a node ever needs here.
-const DISK_MEBIBYTES: usize = 64;
+const DISK_MEBIBYTES: usize = 192;
+/// The largest value that a node takes by default.
+const LARGE_BYTES: usize = 1 << 20;
+/// Together they are larger than a frame.
+const MISSED_VALUES: usize = 20;
+/// One operation in so many has a large value if it writes, up to `LARGE_CALLS` of them: about 30 MiB are written.
+const LARGE_EVERY: u64 = 200;
+const LARGE_CALLS: u64 = 256;
 /// Clients at once.
 const CLIENTS: u64 = 32;
 /// How long a client waits for an answer, or for a part of it.
