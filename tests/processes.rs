@@ -356,7 +356,8 @@ fn a_node_returns_on_a_full_disk_and_can_be_read() {
     world.start(node, &[]);
     world.says(node, "listening");
     assert_eq!(get(node, "apple").as_deref(), Some("red"));
-    assert_eq!(put(node, "apple", "green"), 507);
+    // A small record may still fit into the last block.
+    assert_eq!(put(node, "apple", &"green".repeat(10_000)), 507);
     assert_eq!(world.page(node, "status")["state"], "read-only");
     world.kill(node);
 
