@@ -14,6 +14,7 @@ mod cli_directory;
 mod cli_exit;
 mod cli_files;
 mod cli_help;
+mod cli_hints;
 mod cli_interrupt;
 mod cli_json;
 mod cli_kill;

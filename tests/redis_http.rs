@@ -430,12 +430,14 @@ of_both! {
     no_client_opens_a_file_of_the_server
 }
 
+/// It is also the trial of this error's hint: see `tests/cli_hints.rs`.
 #[test]
-fn who_believes_what_of_whom_is_known_only_where_nodes_gossip() {
+fn e143_members_need_realtime_server() {
     let members = Server::start("--realtime").page("members");
     assert_eq!(members["members"].as_array().unwrap().len(), 25, "each tells of each: {members}");
     let refused = Server::start("--fast").http().ask("GET", "/members", b"");
     assert_eq!((refused.status, &refused.json()["code"]), (501, &json!("KV-E143")), "{}", refused.text());
+    assert!(refused.text().contains("kvsim serve --realtime"), "{}", refused.text());
 }
 
 #[test]

@@ -86,7 +86,7 @@ pub enum StorageError {
     )]
     Permission { path: String, why: String },
     /// A directory or file cannot be created, for a reason other than permission or space. Nothing was changed.
-    #[error("KV-E122 {path} cannot be made ({why}); check the path, or choose another --data-dir")]
+    #[error("KV-E122 {path} cannot be made ({why}); remove that cause, or choose another --data-dir")]
     NotMade { path: String, why: String },
     /// The operating system failed to open or read a file, which may be intact. Nothing was changed, and a retry may
     /// succeed.

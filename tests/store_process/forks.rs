@@ -32,10 +32,7 @@ pub(super) fn run() {
         let _ = directory.keep();
         refuses_every_call(&store);
         assert_eq!(code(KeyValueStore::builder().directory(&path).build()), "KV-E110", "the parent has it still");
-        let own = KeyValueStore::new();
-        super::fill(&own);
-        assert!(own.exists("apple").unwrap());
-        return;
+        return e111_child_opens_its_own_store(&store);
     };
     succeeds(child);
     store.set("pear", "green").unwrap();
@@ -44,6 +41,14 @@ pub(super) fn run() {
     assert_eq!(super::open(&path).len(), KEYS + 2);
     a_child_outlives_its_parent(&path);
     forks_beside_threads();
+}
+
+/// The trial of this error's hint: see `tests/cli_hints.rs`.
+fn e111_child_opens_its_own_store(inherited: &KeyValueStore) {
+    assert!(inherited.exists("apple").unwrap_err().to_string().contains("; open a store after the fork"));
+    let own = KeyValueStore::new();
+    super::fill(&own);
+    assert!(own.exists("apple").unwrap());
 }
 
 /// As a program that goes into the background does.

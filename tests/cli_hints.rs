@@ -1,0 +1,186 @@
+//! Hints work. Each trial provokes an error, checks the words of its hint, does what they say, and succeeds.
+//!
+//! A trial is named after its code, as `e133_..` for KV-E133. A code without a trial fails `every_code_has_a_trial`.
+
+#![cfg(all(unix, feature = "cli"))]
+#![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
+
+mod directories;
+mod nodes;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use crate::cli::{run, text};
+
+#[test]
+fn every_code_has_a_trial() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let (codes, trials) = (numbers_after("KV-E", &root.join("src")), numbers_after("fn e", &root.join("tests")));
+    assert!(codes.contains("133"), "{codes:?}");
+    assert_eq!(codes, trials);
+}
+
+/// Returns the numbers of three digits that follow `prefix` in the Rust files below `path`.
+fn numbers_after(prefix: &str, path: &Path) -> BTreeSet<String> {
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().flat_map(|entry| numbers_after(prefix, &entry.unwrap().path())).collect();
+    }
+    let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+    let source = if is_rust { fs::read_to_string(path).unwrap() } else { String::new() };
+    let numbers = source.split(prefix).skip(1).filter_map(|rest| rest.get(..3));
+    numbers.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit())).map(str::to_owned).collect()
+}
+
+/// Checks that `stderr` has exactly one error, with this `code`, and that its hint contains `advice`.
+#[track_caller]
+fn assert_advises(stderr: &str, code: &str, advice: &str) {
+    let errors: Vec<&str> = stderr.lines().filter(|line| line.starts_with("KV-E")).collect();
+    assert!(matches!(errors[..], [only] if only.starts_with(code)), "{stderr}");
+    assert!(stderr.lines().any(|line| line.starts_with("hint: ") && line.contains(advice)), "{stderr}");
+}
+
+/// Runs a session whose last command fails, and then the commands `next`, none of which may fail.
+#[track_caller]
+fn advised(failing: &str, code: &str, advice: &str, next: &str) {
+    assert_advises(&text(&run(&format!("{failing}\n{next}"), &[]).stderr), code, advice);
+    assert_advises(&text(&run(failing, &[]).stderr), code, advice);
+}
+
+/// Like [`advised`], for a hint that names `commands`. After them the last command of `failing` succeeds.
+#[track_caller]
+fn retried(failing: &str, code: &str, commands: &str) {
+    let last = failing.rsplit("; ").next().unwrap();
+    advised(failing, code, commands, &format!("{}; {last}", commands.replace(", ", "; ")));
+}
+
+#[test]
+fn e120_full_disks_take_writes_after_restart() {
+    let failing = "disk node1 full; disk node2 full; put a 1 --via node3 --consistency all";
+    advised(
+        failing,
+        "KV-E120",
+        "free some space, kill and restart node",
+        &format!("heal disk; {RESTART_TWO}; put a 1"),
+    );
+}
+
+#[test]
+fn e121_failed_disks_take_writes_after_restart() {
+    let failing = "disk node1 failing; disk node2 failing; put a 1 --via node3";
+    advised(failing, "KV-E121", "check the disk, kill and restart node", &format!("heal disk; {RESTART_TWO}; put a 1"));
+}
+
+#[test]
+fn e130_another_key_is_taken() {
+    advised("put '' 1", "KV-E130", "choose another key", "put a 1");
+}
+
+#[test]
+fn e131_higher_limit_admits_value() {
+    assert_advises(&text(&run("put a 123", &["--max-value", "2"]).stderr), "KV-E131", "raise --max-value");
+    assert!(run("put a 123", &["--max-value", "3"]).status.success());
+}
+
+#[test]
+fn e132_described_name_is_taken() {
+    advised("addnode ../x", "KV-E132", "1 to 63 of A-Z a-z 0-9 . _ -", &format!("addnode Az09._-{}", "x".repeat(56)));
+}
+
+#[test]
+fn e133_suggested_node_exists() {
+    advised("kill node9", "KV-E133", "did you mean node1?", "kill node1");
+}
+
+#[test]
+fn e134_another_name_is_free() {
+    advised("addnode NODE1", "KV-E134", "choose another name", "addnode node4");
+}
+
+#[test]
+fn e135_first_node_serves() {
+    retried("removenode node1; removenode node2; removenode node3; put a 1", "KV-E135", "addnode node1");
+}
+
+#[test]
+fn e136_named_command_changes_node_state() {
+    retried("kill node1; get a --via node1", "KV-E136", "restart node1");
+    retried("restart node1", "KV-E136", "kill node1");
+    retried("resume node1", "KV-E136", "pause node1");
+    retried("kill node3; removenode node3", "KV-E136", "restart node3");
+    for (failing, command) in [
+        ("kill node3; removenode node3", "removenode node3 --force"),
+        ("kill node1; kill node2; removenode node1 --force", "removenode node1 node2 --force"),
+        ("removenode node2 node3 --force", "removenode node2"),
+    ] {
+        advised(failing, "KV-E136", command, &format!("{command}; put a 1"));
+    }
+}
+
+#[test]
+fn e137_number_can_be_incremented() {
+    let store = kvsim::KeyValueStore::new();
+    store.add_server("a").unwrap();
+    store.set("visits", "many").unwrap();
+    let error = store.increment("visits", 1).unwrap_err().to_string();
+    assert!(error.starts_with("KV-E137") && error.contains("; set it to one"), "{error}");
+    store.set("visits", "1").unwrap();
+    assert_eq!(store.increment("visits", 1).unwrap(), 2);
+}
+
+#[test]
+fn e201_lower_level_or_more_nodes_answer() {
+    let failing = "kill node1; kill node2; advance 10s; put a 1";
+    advised(failing, "KV-E201", "lower the level", "put a 1 --consistency one");
+    advised(failing, "KV-E201", "bring nodes back", "restart node1; advance 5s; put a 1");
+}
+
+#[test]
+fn e202_key_can_be_read_afterwards() {
+    advised("kill node2; put a 1 --consistency all", "KV-E202", "read the key", "get a");
+    advised("kill node2; get a --consistency all", "KV-E202", "at a lower level", "get a --consistency quorum");
+}
+
+#[test]
+fn e203_clients_end_with_time() {
+    advised("clients 2 --for 1s; clients 2 --for 1s", "KV-E203", "advance until", "advance 3s; clients 2 --for 1s");
+}
+
+#[test]
+fn e204_named_commands_bring_leader() {
+    let majority_down = "kill node1; kill node2; advance 10s; repair";
+    retried(majority_down, "KV-E204", "restart node1");
+    retried(majority_down, "KV-E204", "removenode node1 node2 --force");
+    retried("pause node1; pause node2; advance 10s; repair", "KV-E204", "resume node1");
+    retried("partition node1 | node2 | node3; advance 10s; repair", "KV-E204", "heal; advance 5s");
+}
+
+#[test]
+fn e301_change_goes_on_when_nodes_return() {
+    let failing = "addnode node4; addnode node5; kill node3 --at reading; partition node1 -> node4; addnode node6";
+    advised(
+        failing,
+        "KV-E301",
+        "restart node3, heal network",
+        "restart node3; heal network; advance 10s; addnode node7",
+    );
+}
+
+#[test]
+fn e302_last_node_leaves_after_either_step() {
+    let failing = "put a 1; removenode node2; removenode node3; removenode node1";
+    advised(failing, "KV-E302", "add another node first", "addnode node4; removenode node1");
+    advised(failing, "KV-E302", "delete the keys", "del a; removenode node1");
+}
+
+#[test]
+fn e401_suggested_command_runs() {
+    for (failing, command) in
+        [("pt apple 2", "put apple 2"), ("clear --data", "clear --data --yes"), ("back", "goto 0s")]
+    {
+        advised(failing, "KV-E401", command, command);
+    }
+}
+
+const RESTART_TWO: &str = "kill node1; restart node1; kill node2; restart node2; advance 5s";

@@ -1,0 +1,210 @@
+//! The hints of errors about files.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+
+use super::assert_advises;
+use crate::cli::{kvsim, text};
+
+/// A working directory with the data directory `d`, in which three nodes hold `apple = red`.
+struct Workspace(TempDir);
+
+impl Workspace {
+    fn new() -> Workspace {
+        let workspace = Workspace(TempDir::new().unwrap());
+        // The second session proves that the first one's records were synced.
+        workspace.succeeds("put apple red --consistency all", &[]);
+        workspace.succeeds("put pear green --consistency all", &[]);
+        workspace
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Returns the first segment of a node.
+    fn segment(&self, node: &str) -> PathBuf {
+        let files = fs::read_dir(self.path("d").join(node)).unwrap().map(|entry| entry.unwrap().path());
+        files.filter(|file| file.extension().is_some_and(|extension| extension == "wal")).min().unwrap()
+    }
+
+    /// Flips a bit of the key `apple` in the log of node1.
+    fn damage(&self) {
+        let mut bytes = fs::read(self.segment("node1")).unwrap();
+        let at = bytes.windows(5).position(|window| window == b"apple").unwrap();
+        bytes[at] ^= 1;
+        fs::write(self.segment("node1"), bytes).unwrap();
+    }
+
+    fn run(&self, commands: &str, flags: &[&str]) -> std::process::Output {
+        let directory = if flags.contains(&"--data-dir") { &[][..] } else { &["--data-dir", "d"] };
+        kvsim(self.0.path()).args(["-c", commands]).args(directory).args(flags).output().unwrap()
+    }
+
+    #[track_caller]
+    fn succeeds(&self, commands: &str, flags: &[&str]) -> String {
+        let output = self.run(commands, flags);
+        assert!(output.status.success(), "{}", text(&output.stderr));
+        text(&output.stdout)
+    }
+
+    #[track_caller]
+    fn is_refused(&self, flags: &[&str], code: &str, advice: &str) {
+        assert_advises(&text(&self.run("count", flags).stderr), code, advice);
+    }
+
+    /// Checks that all three nodes answer with the value.
+    #[track_caller]
+    fn is_whole(&self, flags: &[&str]) {
+        assert_eq!(self.succeeds("get apple -q --consistency all", flags), "red\n");
+    }
+
+    /// Checks that a workspace that was harmed is whole again after `--recover prefix`, which the hint names.
+    #[track_caller]
+    fn recovers(harm: fn(&Workspace), code: &str) {
+        let workspace = Workspace::new();
+        harm(&workspace);
+        workspace.is_refused(&[], code, "--recover prefix");
+        workspace.is_whole(&["--recover", "prefix"]);
+        workspace.is_whole(&[]);
+    }
+
+    /// Makes every node merge its first segment, because most of its keys have expired.
+    fn merge(&self) {
+        let puts: String = (0..1_200).map(|number| format!("put k{number} x --ttl 1s; ")).collect();
+        self.succeeds(&format!("{puts}advance 2s; repair; advance 5s; put plum blue; advance 5s"), &[]);
+    }
+}
+
+#[test]
+fn e101_damaged_node_recovers() {
+    Workspace::recovers(Workspace::damage, "KV-E101");
+}
+
+#[test]
+fn e102_node_without_segment_recovers() {
+    let remove_first = |workspace: &Workspace| {
+        workspace.merge();
+        fs::remove_file(workspace.segment("node1")).unwrap();
+    };
+    Workspace::recovers(remove_first, "KV-E102");
+}
+
+#[test]
+fn e103_directory_opens_without_foreign_file() {
+    let workspace = Workspace::new();
+    fs::write(workspace.path("d/node1/notes.txt"), "mine").unwrap();
+    workspace.is_refused(&[], "KV-E103", "move it elsewhere");
+    fs::rename(workspace.path("d/node1/notes.txt"), workspace.path("notes.txt")).unwrap();
+    workspace.is_whole(&[]);
+}
+
+/// There is no newer kvsim to run. The refusal must leave the directory as it was for the kvsim that knows its format.
+#[test]
+fn e104_matching_version_opens_directory() {
+    let workspace = Workspace::new();
+    let format = fs::read_to_string(workspace.path("d/FORMAT")).unwrap();
+    fs::write(workspace.path("d/FORMAT"), format.replace("format: ", "format: 9")).unwrap();
+    workspace.is_refused(&[], "KV-E104", "use a newer kvsim");
+    fs::write(workspace.path("d/FORMAT"), format).unwrap();
+    workspace.is_whole(&[]);
+}
+
+#[test]
+fn e105_logs_open_in_their_places() {
+    let workspace = Workspace::new();
+    let swap = || {
+        for (from, to) in [("d/node1", "aside"), ("d/node2", "d/node1"), ("aside", "d/node2")] {
+            fs::rename(workspace.path(from), workspace.path(to)).unwrap();
+        }
+    };
+    swap();
+    workspace.is_refused(&[], "KV-E105", "back");
+    swap();
+    workspace.is_whole(&[]);
+}
+
+#[test]
+fn e106_another_directory_has_virtual_time() {
+    let workspace = Workspace::new();
+    drop(kvsim::KeyValueStore::builder().directory(workspace.path("library")).build().unwrap());
+    workspace.is_refused(&["--data-dir", "library"], "KV-E106", "choose another --data-dir");
+    workspace.succeeds("put a 1", &["--data-dir", "other"]);
+}
+
+#[test]
+fn e107_node_with_bad_merge_recovers() {
+    let damage_merged = |workspace: &Workspace| {
+        workspace.merge();
+        workspace.damage();
+    };
+    Workspace::recovers(damage_merged, "KV-E107");
+}
+
+#[test]
+fn e110_directory_opens_after_other_process() {
+    let workspace = Workspace::new();
+    let mut other = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+    other.args(["run", "-", "--data-dir"]).arg(workspace.path("d"));
+    let mut other = other.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    writeln!(other.stdin.as_ref().unwrap(), "count").unwrap();
+    BufReader::new(other.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+    workspace.is_refused(&[], "KV-E110", "end that one");
+    other.kill().unwrap();
+    other.wait().unwrap();
+    workspace.is_whole(&[]);
+}
+
+#[test]
+fn e122_another_directory_can_be_made() {
+    let workspace = Workspace::new();
+    std::os::unix::fs::symlink("nowhere", workspace.path("link")).unwrap();
+    workspace.is_refused(&["--data-dir", "link/d"], "KV-E122", "choose another --data-dir");
+    workspace.succeeds("put a 1", &["--data-dir", "other"]);
+}
+
+/// Wherever the descriptors run out, the log is neither called damaged nor cut.
+#[test]
+fn e123_log_opens_with_more_descriptors() {
+    let workspace = Workspace::new();
+    let with_limit = |descriptors| {
+        let script = format!("ulimit -n {descriptors}; exec \"$0\" -c count --data-dir d --recover prefix");
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &script, env!("CARGO_BIN_EXE_kvsim")]).current_dir(workspace.path(""));
+        text(&shell.output().unwrap().stderr)
+    };
+    let refusals: Vec<String> = (4..16).map(with_limit).collect();
+    assert!(refusals.iter().all(|stderr| !stderr.contains("damaged")), "{refusals:#?}");
+    assert_advises(refusals.iter().find(|stderr| stderr.contains("KV-E123")).unwrap(), "KV-E123", "remove that cause");
+    workspace.is_whole(&[]);
+}
+
+#[test]
+fn e140_directory_opens_without_flag() {
+    let workspace = Workspace::new();
+    workspace.is_refused(&["--replicas", "2"], "KV-E140", "leave the flag out");
+    workspace.is_whole(&[]);
+}
+
+#[test]
+fn e142_session_goes_back_before_load() {
+    let workspace = Workspace::new();
+    let mut session = kvsim(workspace.0.path());
+    let output =
+        session.args(["-c", "load /dev/stdin; put b 2; back; back 2; count"]).write_stdin("a\t1\n").output().unwrap();
+    assert_advises(&text(&output.stderr), "KV-E142", "go back to before the load");
+    assert!(text(&output.stdout).ends_with("0 keys\n"), "{output:?}");
+}
+
+#[test]
+fn e402_mended_file_loads() {
+    let workspace = Workspace::new();
+    fs::write(workspace.path("in.tsv"), "a 1\n").unwrap();
+    assert_advises(&text(&workspace.run("load in.tsv", &[]).stderr), "KV-E402", "mend the line and load again");
+    fs::write(workspace.path("in.tsv"), "a\t1\n").unwrap();
+    workspace.succeeds("load in.tsv", &[]);
+}
