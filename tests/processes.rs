@@ -5,6 +5,7 @@
 
 mod faults;
 mod load;
+mod rebuild;
 pub(crate) mod world;
 
 use world::{Node, SmallDisk, World, get, put};
@@ -311,7 +312,12 @@ fn a_node_that_is_alone_goes_on_with_what_is_left_of_its_log() {
     let refused = world.refused(node.port, &[]);
     assert!(refused.contains("KV-E101"), "{refused}");
     world.start(node, &["--recover", "prefix"]);
-    assert!(world.says(node, "records kept").contains("set the damaged file aside"));
+    // Its log cannot prove that no other node has joined since.
+    assert!(world.says(node, "--recover alone").contains("set the damaged file aside"));
+    assert!(!world::is_ready(node));
+    assert_ne!(put(node, "key17", "alone"), 200);
+    world.kill(node);
+    world.start(node, &["--recover", "alone"]);
     // It reads what it has, elects itself, and takes another into the ring.
     world.until("it serves", || get(node, "key3"));
     assert_eq!(get(node, "key17"), None);
@@ -330,8 +336,9 @@ fn a_log_that_has_lost_the_ring_is_not_that_of_who_has_left() {
     world.await_exit(node);
     // Its name stands first in the first topology.
     world.damage(node, node.port.to_string().as_bytes());
-    let refused = world.refused(node.port, &["--recover", "prefix"]);
-    assert!(refused.contains("KV-E102"), "{refused}");
+    world.start(node, &["--recover", "alone"]);
+    world.await_ready(node);
+    assert_eq!(put(node, "key", "again"), 200);
 }
 
 #[test]

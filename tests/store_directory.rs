@@ -274,3 +274,25 @@ fn opening_moves_a_leftover_aside() {
     assert!(store.recovery_notes().iter().any(|note| note.contains("_ASIDE.b.1")), "{:?}", store.recovery_notes());
     assert!(std::fs::read(path.join("_ASIDE.b.1").join(log)).unwrap().starts_with(&backup));
 }
+
+#[test]
+fn server_from_a_backup_is_rebuilt() {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("b/00000000000000000001.wal");
+    let store = open(directory.path());
+    ["a", "b", "c"].into_iter().for_each(|server| drop(store.add_server(server).unwrap()));
+    store.set("apple", "old").unwrap();
+    drop(store);
+    let backup = fs::read(&log).unwrap();
+    open(directory.path()).set("apple", "new").unwrap();
+    fs::write(&log, backup).unwrap();
+    let store = open(directory.path());
+    assert!(
+        store.recovery_notes().iter().any(|note| note.contains("b: its log is older")),
+        "{:?}",
+        store.recovery_notes()
+    );
+    drop(store);
+    assert!(fs::read(&log).unwrap().windows(3).any(|bytes| bytes == b"new"));
+    assert!(open(directory.path()).recovery_notes().is_empty());
+}

@@ -494,7 +494,7 @@ pub struct LeaderReport {
     pub epoch: Epoch,
     /// The voters, sorted by node id.
     pub voters: Vec<VoterReport>,
-    /// The members that no longer vote because their vote was lost with a damaged log.
+    /// The members that do not vote until they are restored, because they have lost synced records.
     pub lost_votes: Vec<String>,
     /// The nodes that know the leader, including itself.
     pub known_to: Vec<String>,

@@ -13,6 +13,11 @@ pub enum Outage {
     /// Its join has not begun, or can still be aborted.
     #[error("KV-E203 the node is not in the ring yet; wait until it has joined, or ask another node")]
     Joining,
+    /// It has lost synced records, and no leader has restored it yet.
+    #[error(
+        "KV-E203 the node has lost part of its log, and waits for the other nodes to restore it; start them, or restart this one with --recover alone if there are none"
+    )]
+    RolledBack,
     /// It was removed, or its join was aborted.
     #[error("KV-E203 the node is no longer in the ring; ask another node")]
     Removed,
@@ -32,6 +37,8 @@ impl Node {
     pub fn outage(&self) -> Option<Outage> {
         if let Some(failure) = self.replica.store().failure() {
             Some(Outage::Log(failure))
+        } else if self.agent.election().has_lost_vote() && !self.is_removed() {
+            Some(Outage::RolledBack)
         } else if self.is_member() {
             None
         } else if self.is_removed() {

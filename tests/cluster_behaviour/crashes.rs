@@ -315,39 +315,35 @@ fn a_log_that_is_gone_is_missed_at_a_restart_too() {
     }
 }
 
-/// A voter that lost what it promised, by `--recover prefix`, could vote twice in a term.
 #[test]
-fn who_lost_its_promises_votes_no_more() {
-    let (disk, config) = (MemoryDisk::new(), ClusterConfig { recover_prefix: true, ..small(9) });
-    let mut cluster = cluster_on(4, config.clone(), on(&disk));
-    assert_eq!(voters(&cluster), ["node1", "node2", "node3"]);
+fn log_from_a_backup_is_noticed_at_opening() {
+    let (disk, config) = (MemoryDisk::new(), small(9));
+    cluster_on(3, config.clone(), on(&disk)).close().unwrap();
+    let (name, backup) = disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();
+    let (mut cluster, _) = reopen(&config, &disk);
     fill(&mut cluster, 30);
-    let lose = |cluster: &mut Cluster, node: &str| {
+    drop(cluster);
+    disk.plant(&name, &backup);
+    let (cluster, opened) = reopen(&config, &disk);
+    assert!(opened.notes[0].starts_with("note: node2: its log is older"), "{:?}", opened.notes);
+    assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 30);
+    cluster.close().unwrap();
+    assert_eq!(reopen(&config, &disk).1.notes, [""; 0]);
+}
+
+/// A voter that has lost its log could vote twice in a term. Its restore makes that impossible.
+#[test]
+fn restored_voter_votes_again() {
+    let mut cluster = cluster_on(3, ClusterConfig { recover_prefix: true, ..small(9) }, on(&MemoryDisk::new()));
+    fill(&mut cluster, 30);
+    for node in ["node2", "node1", "node3"] {
         cluster.damage_disk(node, DiskCorruption::Wiped).unwrap();
         let report = cluster.restart(node).unwrap();
-        assert!(report.notes.iter().any(|note| note.contains("It votes no more")), "{:?}", report.notes);
+        assert!(report.notes.iter().any(|note| note.contains("neither votes nor serves")), "{:?}", report.notes);
         cluster.advance(Time(20_000_000));
-    };
-    lose(&mut cluster, "node2");
-    assert_eq!(voters(&cluster), ["node1", "node3", "node4"], "another votes in its place");
-    assert_eq!(cluster.leader().lost_votes, ["node2"]);
-    // That lasts: the log says so.
-    cluster.kill("node2").unwrap();
-    let report = cluster.restart("node2").unwrap();
-    assert!(report.notes.iter().any(|note| note.contains("It votes no more")), "{:?}", report.notes);
-    lose(&mut cluster, "node1");
-    assert_eq!(voters(&cluster), ["node3"], "two that may vote make one voter");
-    assert_filled(&mut cluster, 30);
-    assert_sound(&mut cluster);
-    cluster.remove_node("node3", false).unwrap();
-    let last = cluster.remove_node("node4", false).unwrap_err();
-    assert_eq!(last.code(), "KV-E204");
-    assert!(last.to_string().contains("(node1, node2) none votes any more"), "{last}");
-    cluster.close().unwrap();
-    // Where all begin together no vote is under way.
-    let (mut cluster, _) = Cluster::open(config, on(&disk)).unwrap();
-    cluster.advance(Time(20_000_000));
-    assert_eq!(voters(&cluster), ["node1", "node2", "node4"]);
+        assert_eq!(cluster.leader().lost_votes, [""; 0]);
+        assert_eq!(voters(&cluster), ["node1", "node2", "node3"]);
+    }
     assert_filled(&mut cluster, 30);
     assert_sound(&mut cluster);
 }

@@ -24,7 +24,7 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
     });
     out.line(&format!("voters: {}", Vec::from_iter(voters).join(", ")));
     for node in &report.lost_votes {
-        out.line(&format!("{node} votes no more: what it promised is lost with part of its log"));
+        out.line(&format!("{node} has lost its vote with part of its log, and waits to be restored"));
     }
     if report.leader.is_some() && report.others.is_empty() {
         out.line(&format!("known to every node that can be asked ({})", report.known_to.len()));

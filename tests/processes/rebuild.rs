@@ -1,0 +1,62 @@
+//! Nodes whose directories are damaged, old or gone are rebuilt from the others.
+
+use std::fs;
+use std::process::Command;
+
+use super::world::{Node, World, get, put};
+
+fn stop(world: &mut World, node: Node) {
+    world.terminate(node);
+    world.await_exit(node);
+}
+
+/// Waits until the node's own replica has `key` and answers for it.
+fn await_rebuilt(world: &World, node: Node, key: &str) {
+    world.until("it is rebuilt", || get(node, &format!("{key}?consistency=all")));
+    assert!(world.page(node, "keys").to_string().contains(key));
+}
+
+/// Each node loses its files in another way. All three in turn can only be rebuilt if each gets its vote back.
+#[test]
+fn all_nodes_are_rebuilt_in_turn() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    world.until("all vote", || (world.page(nodes[0], "status")["epoch"].as_u64() > Some(11)).then_some(()));
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+
+    // The first node keeps only the part of its log in which it was alone.
+    stop(&mut world, nodes[0]);
+    world.damage(nodes[0], nodes[1].port.to_string().as_bytes());
+    assert!(world.refused(nodes[0].port, &["--recover", "alone"]).contains("--recover prefix"));
+    world.start(nodes[0], &["--recover", "prefix"]);
+    await_rebuilt(&world, nodes[0], "apple");
+
+    world.kill(nodes[1]);
+    fs::remove_dir_all(world.directory(nodes[1].port).join(nodes[1].port.to_string())).unwrap();
+    assert!(world.refused(nodes[1].port, &[]).contains("--recover prefix"));
+    world.start(nodes[1], &["--recover", "prefix"]);
+    await_rebuilt(&world, nodes[1], "apple");
+
+    world.kill(nodes[2]);
+    fs::remove_dir_all(world.directory(nodes[2].port)).unwrap();
+    world.start(nodes[2], &["--recover", "prefix", "--join", &nodes[0].address()]);
+    await_rebuilt(&world, nodes[2], "apple");
+}
+
+/// All nodes stop before the backup is put back, so the others know of the newer log only from their files.
+#[test]
+fn directory_from_a_backup_is_noticed() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    let (directory, backup) = (world.directory(nodes[2].port), world.directory(0));
+    stop(&mut world, nodes[2]);
+    assert!(Command::new("cp").arg("-r").args([&directory, &backup]).status().unwrap().success());
+    world.restart(nodes[2]);
+    world.until("all store it", || (put(nodes[0], "apple?consistency=all", "red") == 200).then_some(()));
+    nodes.iter().for_each(|node| stop(&mut world, *node));
+    fs::remove_dir_all(&directory).unwrap();
+    fs::rename(&backup, &directory).unwrap();
+    nodes.iter().for_each(|node| world.start_again(*node));
+    world.says(nodes[2], "may be from a backup");
+    await_rebuilt(&world, nodes[2], "apple");
+}
