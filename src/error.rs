@@ -10,7 +10,7 @@ pub(crate) mod outcome;
 
 use std::borrow::{Borrow, Cow};
 
-use crate::node::Outage;
+use crate::node::NodeOutage;
 use crate::storage::StorageError;
 use crate::types::LimitError;
 
@@ -145,7 +145,7 @@ pub enum Error {
     NotServing { why: &'static str },
     /// E120, E121, E203: a live node cannot serve.
     #[error(transparent)]
-    Outage(#[from] Outage),
+    Outage(#[from] NodeOutage),
     /// E203: too many operations are in flight.
     #[error(
         "KV-E203 busy: {in_flight} operations are in flight, the most there may be; try again when some have ended"

@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use admin::{MemberHealth, Rejection, admission, appointment, missing_voters, removal};
 pub use commit::CommitResult;
 pub use coordinator::{ClientAnswer, ClientOp, ClientRequest, Task};
-pub use outage::Outage;
+pub use outage::NodeOutage;
 pub use replica::{Durability, Replica, Staged};
 
 use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, DurableState};

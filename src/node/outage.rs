@@ -6,7 +6,7 @@ use crate::topology::Stage;
 
 /// The reason why a node cannot serve. Its text has a code, says what is wrong, and ends with what to do.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Outage {
+pub enum NodeOutage {
     /// Its log takes no more writes. It may still answer reads.
     #[error(transparent)]
     Log(StorageError),
@@ -23,10 +23,10 @@ pub enum Outage {
     Removed,
 }
 
-impl Outage {
+impl NodeOutage {
     /// Returns the code that the text begins with.
     pub fn code(&self) -> &'static str {
-        if let Outage::Log(error) = self { error.code() } else { "KV-E203" }
+        if let NodeOutage::Log(error) = self { error.code() } else { "KV-E203" }
     }
 }
 
@@ -34,17 +34,17 @@ impl Node {
     /// Returns the reason why this node cannot serve clients, or `None` if it can.
     ///
     /// Only the node's own state counts. Whether enough replicas are up depends on the key and the consistency level.
-    pub fn outage(&self) -> Option<Outage> {
+    pub fn outage(&self) -> Option<NodeOutage> {
         if let Some(failure) = self.replica.store().failure() {
-            Some(Outage::Log(failure))
+            Some(NodeOutage::Log(failure))
         } else if self.agent.election().has_lost_vote() && !self.is_removed() {
-            Some(Outage::RolledBack)
+            Some(NodeOutage::RolledBack)
         } else if self.is_member() {
             None
         } else if self.is_removed() {
-            Some(Outage::Removed)
+            Some(NodeOutage::Removed)
         } else {
-            Some(Outage::Joining)
+            Some(NodeOutage::Joining)
         }
     }
 

@@ -21,7 +21,7 @@ use super::peers::{BATCH_BYTES, MAX_QUEUED_BYTES, Peers};
 use crate::clock::time::{MonotonicClock, ProcessClock};
 use crate::error::Error;
 use crate::error::outcome::NodeFacts;
-use crate::node::{Node, NodeEvent, NodeOutput, Now, Outage};
+use crate::node::{Node, NodeEvent, NodeOutage, NodeOutput, Now};
 use crate::protocol::agent::AgentMessage;
 use crate::protocol::envelope::{Body, RequestId};
 use crate::serve::http::Identity;
@@ -71,7 +71,7 @@ pub struct NodeLoop {
     removed: BTreeSet<NodeId>,
     /// The time at which this node saw that it is out of the ring.
     left_at: Option<Time>,
-    printed_outage: Option<Outage>,
+    printed_outage: Option<NodeOutage>,
 }
 
 impl NodeLoop {

@@ -9,7 +9,7 @@ use super::event_loop::NodeLoop;
 use crate::cluster::ClusterConfig;
 use crate::error::Error;
 use crate::error::outcome::{self, NodeFacts, ReadOrWrite};
-use crate::node::{ClientAnswer, ClientOp, ClientRequest, Outage};
+use crate::node::{ClientAnswer, ClientOp, ClientRequest, NodeOutage};
 use crate::protocol::envelope::OperationId;
 use crate::protocol::operation::Outcome;
 use crate::serve::service::{CallOptions, FoundValue, QuorumInfo, WriteResult};
@@ -41,7 +41,7 @@ impl NodeLoop {
     pub fn on_request(&mut self, KeyRequest { key, mut op, options, reply }: KeyRequest) {
         let refusal = match self.operations.waiting.len() {
             _ if self.is_stopping => Some(Error::NotServing { why: "it is stopping" }),
-            _ if !self.is_member => Some(Outage::Joining.into()),
+            _ if !self.is_member => Some(NodeOutage::Joining.into()),
             in_flight => (in_flight >= MAX_IN_FLIGHT).then_some(Error::Busy { in_flight }),
         };
         if let Some(error) = refusal {
