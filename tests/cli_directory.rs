@@ -240,6 +240,9 @@ fn a_log_from_a_backup_does_not_bring_a_deleted_key_back() {
     let (_, out, said) = on_directory(folder.path(), "del a; put c 3; run 1s; repair", &[]);
     assert!(out.contains("1 tombstone may go"), "{out}{said}");
     fs::write(&log, backup).expect("the backup");
+    // Without its marks the directory cannot tell that the log is old. The floors must protect the delete then.
+    let data = log.ancestors().nth(2).expect("the data directory");
+    fs::remove_file(data.join("_MARKS")).expect("the marks");
 
     let look = "check; get a --via node2 --consistency quorum; explain get a --via node2 --consistency quorum";
     let (code, out, said) = on_directory(folder.path(), look, &[]);

@@ -156,7 +156,8 @@ impl Work {
         }
         store.sync().unwrap();
         let start = disk.after_power_loss();
-        let logs: Vec<(String, Vec<u8>)> = start.dump().into_iter().collect();
+        let logs: Vec<(String, Vec<u8>)> =
+            start.dump().into_iter().filter(|(name, _)| name.ends_with(".wal")).collect();
         let damaged = match self.damage {
             Damage::None => None,
             Damage::Torn => {

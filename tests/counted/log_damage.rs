@@ -178,6 +178,7 @@ fn segments(disk: &MemoryDisk) -> (Vec<Record>, Vec<Segment>) {
     let files: Vec<(String, Vec<u8>, SegmentHeader)> = disk
         .dump()
         .into_iter()
+        .filter(|(name, _)| name.ends_with(".wal"))
         .map(|(name, bytes)| (name, bytes.clone(), SegmentHeader::decode(&bytes).unwrap()))
         .collect();
     let nexts = files.iter().skip(1).map(|(_, _, header)| header.first_sequence).chain([u64::MAX]);

@@ -120,7 +120,7 @@ fn damage(supply: &mut Supply<'_>) {
     let disk = MemoryDisk::new();
     write(&store(&disk), supply);
     let written = open(&disk.after_kill(), false).expect("its own log").1;
-    let files: Vec<(String, Vec<u8>)> = disk.dump().into_iter().collect();
+    let files: Vec<(String, Vec<u8>)> = disk.dump().into_iter().filter(|(name, _)| name.ends_with(".wal")).collect();
     let (name, bytes) = &files[supply.below(files.len())];
     disk.plant(name, &damaged(bytes, supply));
     let last = files.last().and_then(|(_, bytes)| SegmentHeader::decode(bytes).ok()).expect("a segment");

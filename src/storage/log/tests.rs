@@ -357,7 +357,8 @@ fn the_name_of_a_segment_has_digits_only() {
 #[test]
 fn a_segment_is_filled_to_its_last_byte() {
     let bytes = (record::HEADER_BYTES + all_bodies(2).iter().map(record::encoded_len).sum::<usize>()) as u32;
-    assert_eq!([bytes, bytes - 1].map(|bytes| written(2, bytes, &[]).dump().len()), [1, 2]);
+    let segments = |bytes| written(2, bytes, &[]).dump().keys().filter(|name| name.ends_with(".wal")).count();
+    assert_eq!([bytes, bytes - 1].map(segments), [1, 2]);
 }
 
 #[test]

@@ -23,6 +23,10 @@ fn segment(disk: &MemoryDisk, number: usize) -> String {
     disk.dump().into_keys().filter(|name| name.ends_with(".wal")).nth(number).unwrap()
 }
 
+fn last_segment(disk: &MemoryDisk) -> String {
+    disk.dump().into_keys().rfind(|name| name.ends_with(".wal")).unwrap()
+}
+
 /// A copy of `disk` in which a file holds `bytes`.
 fn with_file(disk: &MemoryDisk, name: &str, bytes: &[u8]) -> MemoryDisk {
     let copy = disk.after_kill();
@@ -184,7 +188,7 @@ fn a_hole_is_cut_only_if_nothing_behind_declares_it_synced() {
 fn recovery_can_die_at_any_step() {
     let torn = {
         let disk = written(30, 400, &[]);
-        let name = segment(&disk, disk.list("node1").unwrap().len() - 1);
+        let name = last_segment(&disk);
         let bytes = disk.dump()[&name].clone();
         with_file(&disk, &name, &bytes[..bytes.len() - 5])
     };
@@ -209,7 +213,7 @@ fn recovery_can_die_at_any_step() {
 #[test]
 fn what_cannot_be_read_is_refused_and_kept() {
     let disk = written(20, 400, &[]);
-    let last = segment(&disk, disk.list("node1").unwrap().len() - 1);
+    let last = last_segment(&disk);
     let bytes = disk.dump()[&last].clone();
     disk.plant(&last, &bytes[..bytes.len() - 1]);
     let before = disk.dump();
@@ -228,7 +232,8 @@ fn what_cannot_be_read_is_refused_and_kept() {
             assert_eq!(disk.dump(), before, "read {refused}");
             refused += 1;
         }
-        assert_eq!(refused, before.len() as u64 * 2 + 1, "headers, records, and the search behind the torn one");
+        let segments = before.keys().filter(|name| name.ends_with(".wal")).count() as u64;
+        assert_eq!(refused, segments * 2 + 1, "headers, records, and the search behind the torn one");
         disk.plant(&last, &before[&last]);
     }
 }

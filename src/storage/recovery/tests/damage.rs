@@ -37,7 +37,7 @@ fn damage_in_the_middle_names_file_and_offset() {
     bytes[ends[4].0 as usize + 30] ^= 1;
     is_refused("flipped", &with_file(&disk, &name, &bytes), "KV-E101");
     let shown = error(&with_file(&disk, &name, &bytes), one_segment());
-    insta::assert_snapshot!(shown, @"KV-E101 node1/00000000000000000001.wal is damaged at byte 385 (the record's checksum does not match; a record 206 bytes behind says that it was synced); restore the file from a backup, or keep what precedes the damage with --recover prefix");
+    insta::assert_snapshot!(shown, @"KV-E101 node1/00000000000000000001.wal is damaged at byte 385 (the record's checksum does not match; a record 206 bytes behind says that it was synced); keep what precedes the damage, and get the rest from the other replicas, with --recover prefix");
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_missing_segment_is_named_by_what_it_held() {
     for number in 0..3 {
         is_refused("removed", &without_file(&disk, &segment(&disk, number)), "KV-E102");
     }
-    insta::assert_snapshot!(error(&without_file(&disk, &segment(&disk, 1)), one_segment()), @"KV-E102 a segment of node1 is missing, the log goes from sequence number 5 to 11: nothing was changed; put the file back, or keep what precedes the gap with --recover prefix");
+    insta::assert_snapshot!(error(&without_file(&disk, &segment(&disk, 1)), one_segment()), @"KV-E102 the log of node1 lacks a segment after sequence number 5: nothing was changed; put the file back, or get its data from the other replicas with --recover prefix");
     let empty = without_file(&written(5, 1 << 20, &[]), "node1/00000000000000000001.wal");
     assert_eq!(open(&empty, one_segment()).unwrap().1.records, 0, "a log without a file is a new log");
 }
@@ -149,7 +149,11 @@ fn a_bad_merged_segment_is_refused_before_its_inputs_are_removed() {
     let (_, recovered, replayed) = open(&sound, one_segment()).unwrap();
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq([2, 3, 5, 6]));
     assert_eq!(recovered.last_sequence, 6);
-    assert_eq!(sound.list("node1").unwrap(), [FIRST, FIFTH], "the input that was left is removed");
+    assert_eq!(
+        sound.list("node1").unwrap(),
+        [FIRST, &FIFTH.replace(".wal", ".newest"), FIFTH],
+        "the input that was left is removed"
+    );
 
     let short = [(FIRST, made(header(1, Some(3)), [2])), (THIRD, made(header(3, None), [3]))];
     let (_, _, replayed) = open(&planted(&short), one_segment()).unwrap();
@@ -169,7 +173,7 @@ fn a_bad_merged_segment_is_refused_before_its_inputs_are_removed() {
     }
     let alone = planted(&[(FIRST, flipped)]);
     is_refused("nothing is torn off a merged segment", &alone, "KV-E107");
-    insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is bad at byte 126 (the record's checksum does not match): nothing was changed; restore the file from a backup, or keep what precedes the damage with --recover prefix");
+    insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is bad at byte 126 (the record's checksum does not match): nothing was changed; keep what precedes the damage, and get the rest from the other replicas, with --recover prefix");
 }
 
 #[test]
@@ -179,7 +183,7 @@ fn a_merged_segment_takes_no_appends_after_reopening() {
     assert_eq!(recovered.last_sequence, 4);
     let at = log.append(Epoch(0), &body(5)).unwrap();
     assert_eq!(log.read(at).unwrap().sequence, 5);
-    assert_eq!(disk.list("node1").unwrap(), [FIRST, FIFTH]);
+    assert_eq!(disk.list("node1").unwrap(), [FIRST, &FIFTH.replace(".wal", ".newest"), FIFTH]);
     let (_, _, replayed) = open(&disk, one_segment()).unwrap();
     assert!(replayed.iter().map(|(_, record)| record.sequence).eq([2, 3, 5]));
 }

@@ -46,7 +46,7 @@ fn the_good_prefix_is_kept_and_the_rest_set_aside() {
 
         assert_eq!(recovered.set_aside, Some(format!("{bad}.damaged-1")));
         let after = disk.dump();
-        for (name, bytes) in before.iter().skip(number) {
+        for (name, bytes) in before.iter().filter(|(name, _)| name.ends_with(".wal")).skip(number) {
             assert_eq!(after[&format!("{name}.damaged-1")], *bytes, "{name} is kept aside as it was");
         }
         assert_eq!(after.keys().filter(|name| name.ends_with(".wal")).count(), number + 1);
