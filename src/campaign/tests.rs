@@ -45,7 +45,7 @@ fn a_profile_turns_on_its_own_faults_and_each_seed_a_part_of_them() {
         steps.filter_map(of).collect::<std::collections::BTreeSet<_>>()
     };
     let all = names(Profile::Default, 1..200);
-    assert_eq!(all.len(), 26, "{all:?}");
+    assert_eq!(all.len(), 28, "{all:?}");
     assert!(names(Profile::Default, 3..4).len() < all.len());
     assert!(!names(Profile::Network, 1..100).iter().any(|name| name.contains("kill") || name.contains("disk")));
     assert!(names(Profile::Skew, 1..50).contains("skew"));
@@ -70,12 +70,12 @@ fn nothing_is_found_under_any_profile() {
     }
     // A store that refused everything would violate few invariants. Find out why these change before you accept it.
     insta::assert_snapshot!(shares, @"
-    default: 80 % ok, 9 % failed, 11 % indeterminate
+    default: 72 % ok, 16 % failed, 12 % indeterminate
     network: 97 % ok, 1 % failed, 2 % indeterminate
-    disk: 62 % ok, 16 % failed, 22 % indeterminate
-    membership: 83 % ok, 12 % failed, 5 % indeterminate
-    skew: 98 % ok, 1 % failed, 1 % indeterminate
-    beyond-budget: 65 % ok, 26 % failed, 9 % indeterminate
+    disk: 59 % ok, 27 % failed, 14 % indeterminate
+    membership: 88 % ok, 3 % failed, 9 % indeterminate
+    skew: 94 % ok, 3 % failed, 3 % indeterminate
+    beyond-budget: 67 % ok, 26 % failed, 7 % indeterminate
     ");
     // A stale leader takes more seeds than there is time for here.
     let wanted = Probe::ALL.into_iter().filter(|probe| *probe != Probe::StaleLeader).map(Probe::name);
@@ -107,16 +107,16 @@ fn ten_seeds_have_the_hashes_they_ever_had() {
 }
 
 const PINNED: [&str; 10] = [
-    "f6d25d9f0d5d0399",
-    "04c00326718e669f",
-    "eaeabe807b5b4f8c",
+    "7fadcd482e2c169d",
+    "676a74d86b95063d",
+    "d05b7cabd3af4e62",
     "6f3d0a544b0f77ec",
-    "46d983a3a3c55e61",
-    "3df95cb4194de6ef",
-    "ca51c6a84a5ddf54",
-    "c9dd329165faa12c",
-    "b29250880de5496a",
-    "0e36dcaef5c8a180",
+    "c7a6f568bd8da73e",
+    "3b6de6b23e993516",
+    "eec2d18694134a6a",
+    "a6ea0ed540d8ad94",
+    "0ad06b87c6df56bf",
+    "1290922f30ec3b6f",
 ];
 
 #[test]

@@ -91,8 +91,8 @@ fn the_bytes_are_pinned() {
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b565703010600000001ac020302020d1490f1e1781340");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"a5d307c3835150a7");
+    insta::assert_snapshot!(shown.concat(), @"4b5657040108000000010100ac02030202cbc47562f04c5e27");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"880f436480e3b05a");
 }
 
 #[test]

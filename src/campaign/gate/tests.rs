@@ -17,24 +17,24 @@ fn totals(ops: u64, faults: u64, probes: &[Probe]) -> Totals {
 
 #[test]
 fn a_campaign_that_did_enough_lacks_nothing() {
-    assert_eq!(CoverageGate::Ci.lacks(&totals(2_000_000, 300_000, &Probe::ALL[..25])), [""; 0]);
+    assert_eq!(CoverageGate::Ci.lacks(&totals(2_000_000, 300_000, &Probe::ALL[..27])), [""; 0]);
     assert_eq!(CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL)), [""; 0]);
 }
 
 #[test]
 fn each_floor_is_named() {
-    let lacks = CoverageGate::Ci.lacks(&totals(1_999_999, 299_999, &Probe::ALL[..24]));
+    let lacks = CoverageGate::Ci.lacks(&totals(1_999_999, 299_999, &Probe::ALL[..26]));
     assert_eq!(
         lacks,
         [
             "operations: 1999999 of 2000000",
             "faults: 299999 of 300000",
-            "probes: 24 of 25; never: expired value read, coordinator without a copy, data cleared, crash at a chosen message, \
+            "probes: 26 of 27; never: expired value read, coordinator without a copy, data cleared, crash at a chosen message, \
              chosen message lost, quorum recovered alone, all logs damaged"
         ]
     );
     let lacks = CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL[1..]));
-    assert_eq!(lacks, ["probes: 30 of 31; never: torn tail recovered"]);
+    assert_eq!(lacks, ["probes: 32 of 33; never: torn tail recovered"]);
 }
 
 #[test]
