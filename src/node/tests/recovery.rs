@@ -223,3 +223,10 @@ fn restarts_and_power_losses_are_no_rollback() {
         assert!(net.hold_until(is_accusation, |net| net.monotonic > until).is_empty());
     }
 }
+
+#[test]
+fn node_without_its_vote_is_not_appointed() {
+    let topology = Net::of(3, 1).node(1).replica().topology();
+    let health = |node| MemberHealth { is_up: node != NodeId(3), is_suspect: false, has_lost_vote: node == NodeId(1) };
+    assert_eq!(appointment(&topology, &[NodeId(3)].into(), &health).unwrap().voters, [NodeId(2)]);
+}
