@@ -280,7 +280,7 @@ fn server_from_a_backup_is_rebuilt() {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("b/00000000000000000001.wal");
     let store = open(directory.path());
-    ["a", "b", "c"].into_iter().for_each(|server| drop(store.add_server(server).unwrap()));
+    ["a", "b", "c"].into_iter().for_each(|server| _ = store.add_server(server).unwrap());
     store.set("apple", "old").unwrap();
     drop(store);
     let backup = fs::read(&log).unwrap();

@@ -162,8 +162,7 @@ fn e110_directory_opens_after_other_process() {
 #[test]
 fn e122_another_directory_can_be_made() {
     let workspace = Workspace::new();
-    std::os::unix::fs::symlink("nowhere", workspace.path("link")).unwrap();
-    workspace.is_refused(&["--data-dir", "link/d"], "KV-E122", "choose another --data-dir");
+    workspace.is_refused(&["--data-dir", &"too long".repeat(100)], "KV-E122", "choose another --data-dir");
     workspace.succeeds("put a 1", &["--data-dir", "other"]);
 }
 

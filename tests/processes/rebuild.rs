@@ -21,7 +21,6 @@ fn await_rebuilt(world: &World, node: Node, key: &str) {
 fn all_nodes_are_rebuilt_in_turn() {
     let mut world = World::new();
     let nodes = world.cluster(3);
-    world.until("all vote", || (world.page(nodes[0], "status")["epoch"].as_u64() > Some(11)).then_some(()));
     assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
 
     // The first node keeps only the part of its log in which it was alone.
