@@ -76,6 +76,7 @@ fn written(key: &[u8], value: &[u8]) -> PutResponse {
 
 fn node(id: &str, state: &'static str, keys: u64, primaries: u64, share: f64) -> NodeReport {
     NodeReport {
+        tombstones: 0,
         id: id.to_owned(),
         state,
         tokens: 128,

@@ -189,9 +189,9 @@ impl AckHistory {
     }
 
     /// KV-4: checks an entry that a read has returned.
-    pub fn on_read(&mut self, key: &Key, entry: &Entry) {
+    pub fn on_read(&mut self, key: &Key, entry: &Entry, now: Time) {
         self.reads += 1;
-        if !self.is_written(key, entry) && self.unwritten_reads.len() < MAX_FINDINGS {
+        if !self.is_written(key, entry, now) && self.unwritten_reads.len() < MAX_FINDINGS {
             let what = format!("KV-4 a read of {} returned version {}, which nobody wrote", shown(key), entry.version);
             self.unwritten_reads.push(what);
         }
@@ -308,9 +308,15 @@ impl AckHistory {
         live.filter_map(|(key, history)| Some((key, history.acked.as_ref()?)))
     }
 
-    /// Returns true if a client wrote exactly this entry, or if memory is limited.
-    pub fn is_written(&self, key: &Key, entry: &Entry) -> bool {
-        self.sweeps_at.is_some() || self.get(key).is_some_and(|key| key.written.binary_search(&hash(entry)).is_ok())
+    /// Returns true if a client wrote exactly this entry, or if memory is limited. A value that has expired by `now` may
+    /// have become a tombstone.
+    pub fn is_written(&self, key: &Key, entry: &Entry, now: Time) -> bool {
+        let has_expired = |&(version, expires): &(Version, Time)| version == entry.version && expires <= now;
+        let is_in = |history: &KeyHistory| {
+            history.written.binary_search(&hash(entry)).is_ok()
+                || (entry.value.is_none() && history.expiring.iter().any(has_expired))
+        };
+        self.sweeps_at.is_some() || self.get(key).is_some_and(is_in)
     }
 
     /// Returns the power losses that took this version from a node.

@@ -158,6 +158,7 @@ fn request_name(request: &Request) -> &'static str {
         Request::Digest { .. } => "digest",
         Request::Promise { .. } => "promise",
         Request::RaiseFloor { .. } => "raise floor",
+        Request::Expire { .. } => "expire",
         Request::Restored { .. } => "restored",
         Request::Discard { .. } => "discard",
     }
@@ -222,6 +223,7 @@ fn request_digest(request: &Request) -> Digest {
         Request::Entries { epoch, keys } => Digest(epoch.0).keys(keys),
         Request::Absorb { epoch, floors, entries } => Digest(epoch.0).floors(floors).entries(entries),
         Request::Confirm { epoch, versions } => Digest(epoch.0).versions(versions),
+        Request::Expire { epoch, by } => Digest(epoch.0 ^ by.0),
         Request::Drop { epoch, deleted } => Digest(epoch.0).versions(deleted),
         Request::Discard { epoch, ranges } => Digest(epoch.0).ranges(ranges),
     }

@@ -207,7 +207,11 @@ impl StatsReport {
         let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
         let (cv, max_over_mean) = balance(up.map(|node| (node.keys, node.tokens)));
         let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
-        let notes = down_note(&down, "its copies are not counted", "their copies are not counted");
+        let mut notes = down_note(&down, "its copies are not counted", "their copies are not counted");
+        if !down.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
+            let until = "none is purged until all nodes are up, or the dead are removed";
+            notes.push(format!("tombstones wait for {}: {until}", down.join(", ")));
+        }
         let copies = nodes.iter().map(|node| node.keys).sum();
         StatsReport { keys: all, copies, nodes, cv, max_over_mean, operations, notes }
     }
@@ -218,7 +222,16 @@ impl NodeReport {
     pub fn of(id: String, state: &'static str, tokens: u16, replica: Option<&Replica>) -> NodeReport {
         let stats = replica.map(|replica| replica.store().stats()).unwrap_or_default();
         let (cache_hits, cache_misses, log_bytes) = (stats.hits, stats.misses, stats.log_bytes);
-        NodeReport { id, state, tokens, cache_hits, cache_misses, log_bytes, ..NodeReport::default() }
+        NodeReport {
+            id,
+            state,
+            tokens,
+            cache_hits,
+            cache_misses,
+            log_bytes,
+            tombstones: stats.tombstones,
+            ..NodeReport::default()
+        }
     }
 }
 

@@ -432,6 +432,9 @@ pub struct NodeReport {
     pub cache_misses: u64,
     /// Bytes of its log.
     pub log_bytes: u64,
+    /// The number of its tombstones.
+    #[serde(skip)]
+    pub tombstones: u64,
 }
 
 /// The size and balance of a cluster.
@@ -449,7 +452,7 @@ pub struct StatsReport {
     pub max_over_mean: f64,
     /// The client operations so far.
     pub operations: OperationCounts,
-    /// A sentence that names the nodes which are down, and so not counted.
+    /// Sentences about the nodes that are down: they are not counted, and tombstones wait for them.
     pub notes: Vec<String>,
 }
 

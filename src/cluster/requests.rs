@@ -288,7 +288,7 @@ impl Cluster {
     fn read_report(&mut self, node: NodeId, answer: &ClientAnswer, started: Time) -> Option<OpReport> {
         let Ok(Outcome::Found { entry, acks, repaired }) = &answer.outcome else { return None };
         let (key, entry) = (&answer.key, entry.as_ref());
-        entry.inspect(|entry| self.checkers.acks.on_read(key, entry));
+        entry.inspect(|entry| self.checkers.acks.on_read(key, entry, self.simulation.latest_clock()));
         let version = entry.map(|entry| entry.version);
         self.checkers.on_found(&self.simulation, answer.operation, node, key, version);
         version.inspect(|version| self.checkers.on_returned(&self.simulation, node, answer, *version));

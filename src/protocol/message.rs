@@ -62,6 +62,9 @@ pub enum Request {
     /// From the leader to a replica that has handed `ranges` over: drop their data. A late duplicate is harmless,
     /// because its epoch no longer matches.
     Discard { epoch: Epoch, ranges: Arc<[TokenRange]> },
+    /// From the leader to every owner that answers, when a repair cannot raise floors: replace the values that have
+    /// expired `by` this time with tombstones of the same version. An owner that misses this gets the next one.
+    Expire { epoch: Epoch, by: Time },
 }
 
 impl Request {
@@ -81,6 +84,7 @@ impl Request {
             | Request::Digest { epoch, .. }
             | Request::Promise { epoch, .. }
             | Request::RaiseFloor { epoch, .. }
+            | Request::Expire { epoch, .. }
             | Request::Restored { epoch }
             | Request::Discard { epoch, .. } => *epoch,
         }
@@ -139,7 +143,7 @@ pub enum Reply {
     Dropped { dropped: u64 },
     /// To `Digest`: digests of committed data, in the order of the request, and the replica's wall clock.
     Digests { digests: Vec<RangeDigest>, now: Time },
-    /// To `Sync`, `Restored`, `Discard`, `Promise` and `RaiseFloor`: done, durably.
+    /// To `Sync`, `Restored`, `Discard`, `Expire`, `Promise` and `RaiseFloor`: done, durably.
     Done,
 }
 

@@ -91,6 +91,7 @@ fn is_valid_request(request: &Request) -> bool {
         | Request::Fence { .. }
         | Request::Entries { .. }
         | Request::Drop { .. }
+        | Request::Expire { .. }
         | Request::Confirm { .. }
         | Request::Restored { .. } => true,
     }

@@ -274,3 +274,47 @@ fn miss_large_values(cluster: &mut kvsim::cluster::Cluster) {
     cluster.restart("node1").unwrap();
     cluster.restart("node3").unwrap();
 }
+
+/// Returns three nodes with 40 values of 10 kB that expire after ten minutes. node3 has them, and is down.
+fn expiring_while_one_is_down() -> kvsim::cluster::Cluster {
+    let mut cluster = cluster_of(3, small(1));
+    let expiring = RequestOptions { ttl: Some(Time(600 * Time::SECOND.0)), ..at(Level::All) };
+    for key in 0..40 {
+        cluster.put(&[key], &[key; 10_000], &expiring).unwrap();
+    }
+    cluster.put(b"lasting", b"1", &at(Level::All)).unwrap();
+    cluster.kill("node3").unwrap();
+    cluster
+}
+
+#[test]
+fn expired_values_free_their_bytes_during_outage() {
+    let mut cluster = expiring_while_one_is_down();
+    cluster.advance(Time(700 * Time::SECOND.0));
+    let stats = cluster.stats();
+    assert!(stats.nodes.iter().all(|node| node.log_bytes < 40_000), "{stats:?}");
+    let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead are removed";
+    assert!(stats.notes.iter().any(|it| it == note), "{stats:?}");
+    assert_eq!(cluster.get(&[7], &PLAIN).unwrap().value, None);
+    assert_sound(&mut cluster);
+
+    cluster.restart("node3").unwrap();
+    cluster.advance(Time(5 * Time::SECOND.0));
+    cluster.repair().unwrap();
+    assert_eq!(cluster.get(&[7], &at(Level::All)).unwrap().value, None);
+    assert_eq!((cluster.count(), cluster.stats().notes), (1, Vec::new()));
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn one_fast_clock_expires_nothing() {
+    for (fast, also_down) in [("node1", None), ("node2", None), ("node1", Some("node2"))] {
+        let mut cluster = expiring_while_one_is_down();
+        cluster.skew(fast, 3_600_000_000).unwrap();
+        also_down.into_iter().for_each(|node| cluster.kill(node).unwrap());
+        // With two nodes down it runs only if node1 still leads.
+        let _ = cluster.repair();
+        cluster.skew(fast, 0).unwrap();
+        assert_eq!(cluster.keys(Some(fast)).unwrap().len(), 41, "{fast}");
+    }
+}

@@ -29,18 +29,18 @@ fn a_value_that_nobody_wrote_is_noticed_when_it_is_read() {
     let mut acks = AckHistory::default();
     acks.on_write(&key("a"), &entry(1, Some("1")));
     acks.on_write(&key("a"), &entry(2, Some("2")));
-    acks.on_read(&key("a"), &entry(1, Some("1")));
+    acks.on_read(&key("a"), &entry(1, Some("1")), Time(0));
     acks.on_write(&key("a"), &entry(3, None));
-    acks.on_read(&key("a"), &entry(3, None));
+    acks.on_read(&key("a"), &entry(3, None), Time(0));
     assert_eq!((acks.reads, acks.unwritten_reads.len()), (2, 0));
-    acks.on_read(&key("a"), &entry(2, Some("3")));
-    acks.on_read(&key("b"), &entry(1, Some("1")));
-    acks.on_read(&key("a"), &entry(1, Some("2")));
+    acks.on_read(&key("a"), &entry(2, Some("3")), Time(0));
+    acks.on_read(&key("b"), &entry(1, Some("1")), Time(0));
+    acks.on_read(&key("a"), &entry(1, Some("2")), Time(0));
     assert_eq!((acks.reads, acks.unwritten_reads.len()), (5, 3), "the last has the value of another version");
-    acks.on_read(&key("a"), &entry(1, None));
-    acks.on_read(&key("a"), &Entry { expires: Some(Time(9)), ..entry(1, Some("1")) });
+    acks.on_read(&key("a"), &entry(1, None), Time(0));
+    acks.on_read(&key("a"), &Entry { expires: Some(Time(9)), ..entry(1, Some("1")) }, Time(0));
     assert_eq!(acks.unwritten_reads.len(), 5, "a tombstone, and another expiry");
-    (0..100).for_each(|_| acks.on_read(&key("b"), &entry(1, Some("1"))));
+    (0..100).for_each(|_| acks.on_read(&key("b"), &entry(1, Some("1")), Time(0)));
     assert_eq!(acks.unwritten_reads.len(), MAX_FINDINGS);
 }
 

@@ -37,7 +37,7 @@ impl Cluster {
                 if entry.version <= cleared_before {
                     report.violations.push(format!("KV-7 {label} holds {} from before a clear", shown(&key)));
                 }
-                if !acks.is_written(&key, &entry) {
+                if !acks.is_written(&key, &entry, sim.latest_clock()) {
                     unwritten.push(format!("KV-4 {} with a value or expiry that nobody wrote", copy()));
                 }
                 census.held.entry(key).or_default().push((id, entry.version));

@@ -106,7 +106,7 @@ impl Checkers {
 
     /// KV-4: checks that an entry which `node` has sent has the value and the expiry that its client wrote.
     pub fn check_entry(&mut self, sim: &Simulation, node: NodeId, key: &Key, entry: &Entry) {
-        if self.observer.is_some() && !self.acks.is_written(key, entry) {
+        if self.observer.is_some() && !self.acks.is_written(key, entry, sim.latest_clock()) {
             let (key, version) = (shown(key), entry.version);
             let what = format!("sends version {version} of {key} with a value or expiry that nobody wrote");
             self.violations.report(sim, [Finding::new("KV-4", &[node], what)]);

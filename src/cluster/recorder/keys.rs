@@ -57,7 +57,7 @@ impl Recorder {
                 PendingWrite::Copy(entries.iter().filter(|(key, _)| self.follows(key)).cloned().collect())
             }
             Request::Discard { .. } => PendingWrite::Removal("handed over"),
-            Request::Drop { .. } | Request::Fence { .. } | Request::RaiseFloor { .. } => {
+            Request::Drop { .. } | Request::Expire { .. } | Request::Fence { .. } | Request::RaiseFloor { .. } => {
                 PendingWrite::Removal("deleted")
             }
             _ => return None,

@@ -34,6 +34,7 @@ impl Replica {
             Request::Digest { groups, .. } => {
                 return synced(Reply::Digests { digests: store.digests(groups, now), now });
             }
+            Request::Expire { by, .. } => store.expire(epoch, *by)?,
             Request::Promise { ranges, version, .. } => _ = store.promise(epoch, ranges, *version)?,
             Request::RaiseFloor { ranges, version, .. } => _ = store.raise_floor(epoch, ranges, *version)?,
             Request::Sync { floors, .. } => {

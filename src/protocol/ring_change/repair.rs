@@ -11,10 +11,13 @@
 //! owner has synced, a key that it lacks at or below the floor is known to be deleted, so tombstones need no grace
 //! period. If a member falls silent before that, the pass raises no floor; the promises stay, and are harmless.
 //!
+//! A pass without floors still frees the bytes of expired values: the owners replace them with tombstones. The slowest
+//! clock among at least two of them decides, so that one clock that is ahead destroys no value.
+//!
 //! Caveats: a digest is not a snapshot, so a write in flight may cause a needless stream. A put that meets the promise at
 //! only some replicas may end as indeterminate. The count of tombstones is that of the owner with the most.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::sync::Arc;
 
@@ -36,6 +39,8 @@ pub struct Repair {
     /// The time of the new floors, by the clock of versions.
     floor: Time,
     may_raise_floors: bool,
+    /// True if an owner has reported tombstones or expired values.
+    has_dead_entries: bool,
     /// True once the groups that get a floor are chosen, and their owners asked for the promise.
     has_promised: bool,
     /// True if the driver knows that a comparison would find no difference.
@@ -102,6 +107,10 @@ impl Repair {
                 let raises = self.floor_requests(|ranges| Request::RaiseFloor { epoch, ranges, version });
                 run.enter(ChangePhase::Finish, raises);
             }
+            ChangePhase::Sync if self.has_dead_entries && self.owners().len() > 1 => {
+                let expire = Request::Expire { epoch, by: self.floor };
+                run.enter(ChangePhase::Finish, self.owners().into_iter().map(|owner| (owner, expire.clone())));
+            }
             _ => run.complete(),
         }
         true
@@ -126,12 +135,18 @@ impl Repair {
         // The slowest clock decides, so that no owner sees a floor in its future.
         if !self.has_promised {
             self.floor = self.floor.min(now);
+            self.has_dead_entries |= digests.iter().any(|digest| digest.tombstones > 0);
         }
         for (ranges, digest) in groups.iter().zip(digests) {
             if let Some(part) = ranges.first().and_then(|range| self.parts.get_mut(&range.first)) {
                 part.digests.insert(from, digest);
             }
         }
+    }
+
+    /// Returns the owners that are not silent.
+    fn owners(&self) -> BTreeSet<NodeId> {
+        self.groups.iter().flat_map(|group| &group.owners).copied().collect()
     }
 
     fn start_comparing(&mut self, run: &mut ChangeRun) {
@@ -156,11 +171,9 @@ impl Repair {
     /// Requests digests of the whole of each group that `selects` accepts.
     fn compare_groups(&mut self, run: &mut ChangeRun, selects: impl Fn(&OwnerGroup) -> bool) {
         for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| selects(group)) {
-            // A single owner is equal to itself. Its digest only matters for the floor.
-            if group.owners.len() > 1 || self.may_raise_floors {
-                let chunks = group.ranges.chunks(run.limits.digest_ranges);
-                self.parts.extend(chunks.filter_map(|ranges| new_part(index, ranges.into())));
-            }
+            // A single owner is equal to itself, but its digest also reports its clock and its dead entries.
+            let chunks = group.ranges.chunks(run.limits.digest_ranges);
+            self.parts.extend(chunks.filter_map(|ranges| new_part(index, ranges.into())));
         }
         self.request_digests(run);
     }

@@ -32,7 +32,7 @@ pub enum ChangePhase {
     Stream,
     /// Receivers make what they got durable.
     Sync,
-    /// The last requests: discard ranges, end a recovery, or raise floors.
+    /// The last requests: discard ranges, end a recovery, raise floors, or expire values.
     Finish,
     /// The change has ended.
     Over(ChangeOutcome),

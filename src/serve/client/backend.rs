@@ -201,7 +201,8 @@ impl LiveClient {
         let Some(status) = status else { return self.bare_report(&node.label, "down") };
         let state =
             ["joining", "recovering", "read-only", "stopped"].into_iter().find(|state| status["state"] == *state);
-        NodeReport { log_bytes: number(status, "log_bytes"), ..self.bare_report(&node.label, state.unwrap_or("up")) }
+        let [log_bytes, tombstones] = ["log_bytes", "tombstones"].map(|name| number(status, name));
+        NodeReport { log_bytes, tombstones, ..self.bare_report(&node.label, state.unwrap_or("up")) }
     }
 
     fn bare_report(&self, label: &str, state: &'static str) -> NodeReport {

@@ -245,6 +245,14 @@ impl Store {
         self.log_if(RecordBody::Clock { time }, |latest| latest.time < time)
     }
 
+    /// Closes the open segment, and begins the next one with a record that changes nothing.
+    pub(super) fn begin_segment(&self) -> Result<(), StorageError> {
+        let mut control = self.control();
+        let unchanged = RecordBody::Clock { time: control.latest.time };
+        self.log.close_segment();
+        self.append(&mut control, self.epoch(), unchanged)
+    }
+
     pub(super) fn control(&self) -> MutexGuard<'_, ControlRecords> {
         lock(&self.control)
     }

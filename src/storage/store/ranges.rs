@@ -123,6 +123,30 @@ impl Store {
         deleted.map(|_| self.discard_upto(epoch, &[TokenRange::single(key.token())], floor)).transpose()
     }
 
+    /// Replaces each value that has expired `by` this time with a tombstone of its version, so that a merge frees its
+    /// bytes. Digests do not change. O(keys).
+    pub fn expire(&self, epoch: Epoch, by: Time) -> StoreResult<()> {
+        let (mut expired, mut freed) = (Vec::new(), 0);
+        for shard in self.table.lock_each() {
+            for (key, slot) in shard.current_within(TokenRange::ALL).filter(|(_, it)| !it.tombstone && it.is_dead(by)) {
+                expired.push((key.clone(), slot.version));
+                freed += u64::from(slot.at.length);
+            }
+        }
+        // A merge leaves the last two segments alone. If much is freed, two new ones begin, so that it need not wait.
+        let is_much = freed > self.log.bytes() / 2;
+        if is_much {
+            self.log.close_segment();
+        }
+        for (key, version) in expired {
+            self.absorb(epoch, &key, &Entry { value: None, version, expires: None })?;
+        }
+        if is_much {
+            self.begin_segment()?;
+        }
+        Ok(())
+    }
+
     fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<LogPosition> {
         let mut control = self.control_in(epoch)?;
         let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();

@@ -116,6 +116,7 @@ fn requests() -> Vec<Request> {
         Request::RaiseFloor { epoch, ranges: ranges(), version },
         Request::Restored { epoch },
         Request::Discard { epoch, ranges: ranges() },
+        Request::Expire { epoch, by: version.time },
     ]
 }
 

@@ -253,6 +253,7 @@ fn describe_request(request: &Request) -> String {
         Request::Digest { .. } => "digest".to_owned(),
         Request::Promise { version, .. } => format!("promise to refuse writes up to @{}, and sync", version.time.0),
         Request::RaiseFloor { version, .. } => format!("raise the floor to @{}", version.time.0),
+        Request::Expire { by, .. } => format!("free what has expired by @{}", by.0),
         Request::Restored { .. } => "answer reads again".to_owned(),
         Request::Discard { .. } => "discard lost ranges".to_owned(),
         _ => format!("{request:?}"),
