@@ -82,6 +82,17 @@ fn overlapping_repairs_get_their_own_answers() {
     });
 }
 
+/// A node that has just started knows no leader, and for a moment there is none.
+#[test]
+fn a_command_waits_for_an_election() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    nodes.iter().for_each(|node| world.kill(*node));
+    nodes.iter().for_each(|node| world.start_again(*node));
+    nodes.iter().for_each(|node| world.await_ready(*node));
+    world.until("it is repaired", || world::done(nodes[2], "/repair"));
+}
+
 /// Two of three come back at other ports, and nobody tells them where the other is.
 #[test]
 fn nodes_that_have_moved_find_each_other() {

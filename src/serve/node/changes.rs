@@ -69,6 +69,10 @@ impl NodeLoop {
                     Err(error) => drop(reply.send(Err(error))),
                 };
             }
+            // An election is under way, or this node has just started and has not heard from the leader yet.
+            _ if may_wait && agent.leader().is_none() && self.node.missing_voters().is_empty() => {
+                return self.changes.queued.push((request, reply, deadline));
+            }
             _ if !agent.election().is_leader() => {
                 let leader = agent.leader().and_then(|leader| self.addresses.get(leader)).cloned();
                 return drop(reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless())));
