@@ -394,6 +394,24 @@ fn recovery_moves_a_leftover_aside() {
 }
 
 #[test]
+fn directory_marked_as_removed_is_moved_aside() {
+    let folder = temporary();
+    on_directory(folder.path(), "put a 1 --consistency all", &[]);
+    fs::create_dir(folder.path().join("d/other")).expect("a directory");
+    for file in ["node2/REMOVED", "other/REMOVED", "other/mine"] {
+        fs::write(folder.path().join("d").join(file), "").expect("a file");
+    }
+    let bytes = fs::read(log_of(folder.path(), "node2")).expect("a log");
+    assert!(on_directory(folder.path(), "count", &[]).2.starts_with("KV-E102"));
+    let read = "get a -q --via node2 --consistency one";
+    let (code, out, said) = on_directory(folder.path(), read, &["--recover", "prefix"]);
+    assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
+    assert!(said.contains("note: the directory node2 is marked as removed, and was moved to d"), "{said}");
+    assert_eq!(fs::read(log_of(folder.path(), "_ASIDE.node2.1")).expect("the log"), bytes);
+    assert!(folder.path().join("d/_ASIDE.other.1/mine").exists());
+}
+
+#[test]
 fn files_of_the_system_are_ignored() {
     let folder = temporary();
     fs::create_dir_all(folder.path().join("d/lost+found")).expect("the root of a volume");

@@ -228,7 +228,7 @@ fn what_precedes_the_damage_is_kept_where_that_is_wanted() {
     let builder = || KeyValueStore::builder().directory(directory.path());
     assert_eq!(code(builder().recover_prefix(false).build()), "KV-E101");
     let store = builder().recover_prefix(true).build().unwrap();
-    let [aside, merged] = store.recovery_notes() else { panic!("{:?}", store.recovery_notes()) };
+    let [aside, merged] = &store.recovery_notes()[..] else { panic!("{:?}", store.recovery_notes()) };
     assert!(aside.contains("node2: set the damaged file aside"), "{aside}");
     assert_eq!(merged, "note: node2: merged what was lost from the other copies.");
     assert_eq!(store.keys_for_server("node2").unwrap().len(), 100);
@@ -273,6 +273,32 @@ fn opening_moves_a_leftover_aside() {
     assert_eq!(store.servers(), ["a"]);
     assert!(store.recovery_notes().iter().any(|note| note.contains("_ASIDE.b.1")), "{:?}", store.recovery_notes());
     assert!(std::fs::read(path.join("_ASIDE.b.1").join(log)).unwrap().starts_with(&backup));
+}
+
+#[test]
+fn new_server_moves_a_folder_of_its_name_aside() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path());
+    fs::create_dir(directory.path().join("a")).unwrap();
+    fs::write(directory.path().join("a/mine"), "text").unwrap();
+    store.add_server("a").unwrap();
+    assert!(store.recovery_notes().iter().any(|note| note.contains("_ASIDE.a.1")), "{:?}", store.recovery_notes());
+    assert_eq!(fs::read(directory.path().join("_ASIDE.a.1/mine")).unwrap(), b"text");
+}
+
+#[test]
+fn folder_marked_as_removed_is_moved_aside() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, log) = (directory.path(), "00000000000000000001.wal");
+    let store = open(path);
+    ["a", "b", "c"].into_iter().for_each(|server| _ = store.add_server(server).unwrap());
+    store.set("apple", "red").unwrap();
+    drop(store);
+    fs::write(path.join("b/REMOVED"), "").unwrap();
+    let bytes = fs::read(path.join("b").join(log)).unwrap();
+    drop(KeyValueStore::builder().directory(path).recover_prefix(true).build().unwrap());
+    assert_eq!(fs::read(path.join("_ASIDE.b.1").join(log)).unwrap(), bytes);
+    assert_eq!(open(path).servers(), ["a", "b", "c"]);
 }
 
 #[test]

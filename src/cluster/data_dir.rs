@@ -128,6 +128,14 @@ impl ClusterDir {
         self.directory.remove_node(label)
     }
 
+    /// Moves aside a directory that has the name of a new node.
+    pub(super) fn vacate(&mut self, label: &str) -> Result<(), StorageError> {
+        if self.directory.vacate(label)? {
+            self.disks.remove(label);
+        }
+        Ok(())
+    }
+
     /// Returns the number of bytes of a node's file that would survive a power loss.
     pub(super) fn synced(&self, label: &str, file: &str) -> Option<u64> {
         self.disks.get(label)?.synced(file).ok()
@@ -289,7 +297,9 @@ impl Cluster {
                     report.recovered.push((label.to_owned(), log.records));
                 }
                 // The old owners still hold all that a joiner may have acknowledged, and it is copied again.
-                None if is_joiner && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {}
+                None if is_joiner && matches!(newest.stage(), Some(Stage::Fencing | Stage::Copying)) => {
+                    self.dir.directory.vacate_if_removed(label)?;
+                }
                 None => report.notes.push(self.replace_log(label)?),
             }
             self.insert_host(&member);
@@ -347,6 +357,7 @@ impl Cluster {
         if !self.config.recover_prefix {
             return Err(missing_log(label).into());
         }
+        self.dir.directory.vacate_if_removed(label)?;
         Log::mark_lost(&*self.dir.disk(), label)?;
         Ok(format!("note: {label}: its log is gone. The node recovers from the others."))
     }

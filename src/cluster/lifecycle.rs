@@ -196,7 +196,8 @@ impl Cluster {
         self.note(TraceEvent { number: log.records, ..self.event_at(id, "restart") });
         let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
         let lost_vote = self.has_lost_vote(id).then(|| format!("note: {label}: {lost_vote}"));
-        let notes = [missing, log.note(label), lost_vote].into_iter().flatten().collect();
+        let mut notes = self.dir.directory.take_notes();
+        notes.extend([missing, log.note(label), lost_vote].into_iter().flatten());
         Ok((id, RestartReport { node: label.to_owned(), records: log.records, notes }))
     }
 
@@ -228,23 +229,12 @@ impl Cluster {
         contact: Option<NodeId>,
     ) -> Result<(), Error> {
         let id = member.id;
+        self.simulation.dir.vacate(&member.label)?;
         self.insert_host(member);
         self.checkers.on_created(id);
         self.checkers.on_faults_changed(&self.simulation);
-        let start = |cluster: &mut Cluster| {
-            let config = NodeConfig { topology: topology.clone(), contact, ..cluster.node_config(id, &member.label) };
-            cluster.start_process(config, &mut TopologyCache::default())
-        };
-        let started = start(self).and_then(|recovered| {
-            if recovered.log.records == 0 {
-                return Ok(recovered);
-            }
-            // An earlier node of this name left its directory behind.
-            self.stop_process(id);
-            self.simulation.dir.remove(&member.label)?;
-            start(self)
-        });
-        if let Err(error) = started {
+        let config = NodeConfig { topology, contact, ..self.node_config(id, &member.label) };
+        if let Err(error) = self.start_process(config, &mut TopologyCache::default()) {
             self.simulation.nodes.remove(&id);
             return Err(if let Error::Storage(error) = error { error.during_creation().into() } else { error });
         }

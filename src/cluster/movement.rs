@@ -212,7 +212,9 @@ impl Cluster {
         started: Time,
     ) -> RingChangeReport {
         let pairs = PairReport::all(moved, |node| self.label(node));
-        tracker.report(&self.topology, pairs, lost, &self.stored_keys(), self.now.since(started))
+        let mut report = tracker.report(&self.topology, pairs, lost, &self.stored_keys(), self.now.since(started));
+        report.notes.extend(self.dir.directory.take_notes());
+        report
     }
 }
 

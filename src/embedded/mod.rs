@@ -240,14 +240,17 @@ impl KeyValueStore {
     }
 
     /// Returns notes on what opening the store found and did, one sentence each: a torn last record that was dropped, a damaged
-    /// file that was set aside, data that may be lost. Empty after a clean recovery.
+    /// file that was set aside, data that may be lost. Empty after a clean recovery. A note is added when a new server has
+    /// moved aside a folder of its name.
     ///
     /// ```
     /// let store = kvsim::KeyValueStore::new();
     /// assert!(store.recovery_notes().is_empty());
     /// ```
-    pub fn recovery_notes(&self) -> &[String] {
-        &self.inner().notes
+    pub fn recovery_notes(&self) -> Vec<String> {
+        let inner = self.inner();
+        let later = inner.directory.iter().flat_map(|directory| directory.notes());
+        inner.notes.iter().cloned().chain(later).collect()
     }
 
     fn write(&self, key: &[u8], value: &[u8], ttl: Option<Time>) -> Result<(), Error> {

@@ -90,10 +90,16 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
 }
 
 impl StoreInner {
-    /// Creates the replica of a server that is about to join.
+    /// Moves aside a folder that has the name of a new server. In memory it can only be the store's own, and is deleted.
+    pub fn vacate(&self, label: &str) -> Result<(), StorageError> {
+        match &self.directory {
+            Some(directory) => directory.vacate(label).map(drop),
+            None => Log::remove(&*self.disk, label),
+        }
+    }
+
+    /// Creates the replica of a server that is about to join. No folder may have its name.
     pub fn open_joiner(&self, member: &Member) -> Result<Replica, StorageError> {
-        // An earlier server of that name may have left files that could not be removed.
-        Log::remove(&*self.disk, &member.label)?;
         let (replica, _) = self.open_replica(member.id, &member.label, &mut TopologyCache::default())?;
         self.begin_boot(&replica)?;
         Ok(replica)
@@ -260,6 +266,8 @@ impl StoreRecovery {
                 _ if !inner.settings.recover_prefix => return Err(missing_log(label)),
                 Some(replica) => replica.mark_recovering()?,
                 None => {
+                    inner.directory.iter().try_for_each(|directory| directory.vacate_if_removed(label))?;
+                    self.removed.retain(|removed| **removed != **label);
                     let (replica, _) = inner.open_replica(*id, label, &mut self.cache)?;
                     replica.mark_recovering()?;
                     self.opened.push((label.to_string(), replica));

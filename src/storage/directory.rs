@@ -9,7 +9,7 @@
 //! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
 //! | `_MARKS`, `_MARKS.tmp` | how far the log of each node is known to have been synced |
 //! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
-//! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery has moved aside |
+//! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery or a join has moved aside |
 //! | `<label>/` | the log of that node |
 //!
 //! A directory with any other file is refused, because it may be somebody else's. Files of the operating system, such as
@@ -46,6 +46,7 @@ use std::path::{Path, PathBuf};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use self::aside::AsideState;
 use self::locking::DirLock;
 use super::disk::{Disk, RealDisk, if_found};
 use super::log::files::LogFiles;
@@ -133,8 +134,7 @@ pub struct Directory {
     path: PathBuf,
     /// FORMAT's `nodes` line; `None` if it has none, or after a failed update.
     has_nodes: Mutex<Option<bool>>,
-    /// Notes on the directories that were moved aside; `None` once the recovery has finished.
-    recovery_notes: Mutex<Option<Vec<String>>>,
+    aside: Mutex<AsideState>,
     /// `None` on a disk that no other process can reach.
     lock: Option<Arc<DirLock>>,
 }
@@ -161,14 +161,13 @@ impl Directory {
         let LockedDir { disk, path, lock } = locked;
         let DirListing { has_format, has_temporary, mut labels } = DirListing::read(&*disk, &path)?;
         let (format, has_nodes) = if has_format { read_format(&*disk, FORMAT)? } else { (*fresh, Some(false)) };
-        let recovery_notes = Mutex::new(Some(Vec::new()));
         let directory = Directory {
             disk,
             format,
             is_new: !has_format,
             path,
             has_nodes: Mutex::new(has_nodes),
-            recovery_notes,
+            aside: Mutex::new(AsideState::default()),
             lock,
         };
         if !has_format {

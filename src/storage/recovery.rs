@@ -90,11 +90,8 @@ pub(super) fn recover(
     Ok((segments, end, report))
 }
 
-/// Finishes an interrupted removal, creates the directory if necessary, and lists it. Refuses a foreign file.
+/// Creates the directory if necessary, and lists it. Refuses a foreign file, and the marker of a removal.
 fn prepare_directory(disk: &dyn Disk, directory: &str) -> Result<LogFiles, StorageError> {
-    if Log::is_removed(disk, directory)? {
-        Log::remove(disk, directory)?;
-    }
     // Synced even if it exists: an earlier start may have been killed between these two calls.
     let created = disk.create_dir(directory).and_then(|()| disk.sync_dir(""));
     created.map_err(|error| StorageError::writing(directory, &error))?;

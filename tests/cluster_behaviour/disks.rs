@@ -128,6 +128,19 @@ fn files_of_a_node_that_left_may_remain_and_the_operator_is_told() {
     assert!(!disk.list("").unwrap().contains(&"node2/".to_owned()), "it goes once it can");
 }
 
+#[test]
+fn new_node_moves_a_directory_of_its_name_aside() {
+    let disk = MemoryDisk::new();
+    let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::new(disk.clone())));
+    disk.create_dir("x").unwrap();
+    disk.create("x/REMOVED").unwrap();
+    disk.create("x/mine").unwrap();
+    let notes = cluster.add_node("x", 1.0).unwrap().notes;
+    assert!(notes.iter().any(|note| note.contains("was moved to _ASIDE.x.1")), "{notes:?}");
+    assert!(disk.open("_ASIDE.x.1/mine").is_ok());
+    assert_sound(&mut cluster);
+}
+
 /// Whose log has failed is started again by `restart` alone, as its errors say.
 #[test]
 fn a_node_whose_log_has_failed_can_be_restarted() {

@@ -59,3 +59,17 @@ fn directory_from_a_backup_is_noticed() {
     world.says(nodes[2], "may be from a backup");
     await_rebuilt(&world, nodes[2], "apple");
 }
+
+#[test]
+fn directory_marked_as_removed_is_moved_aside() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+    stop(&mut world, nodes[1]);
+    let (directory, label) = (world.directory(nodes[1].port), nodes[1].port.to_string());
+    fs::write(directory.join(&label).join("REMOVED"), "").unwrap();
+    world.start(nodes[1], &["--recover", "prefix"]);
+    world.says(nodes[1], "is marked as removed, and was moved to");
+    await_rebuilt(&world, nodes[1], "apple");
+    assert!(directory.join(format!("_ASIDE.{label}.1/00000000000000000001.wal")).exists());
+}

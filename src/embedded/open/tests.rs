@@ -302,7 +302,7 @@ fn after_a_power_loss_all_copies_are_merged_and_the_possible_loss_is_told() {
     let image = half_lost();
     let store = reopen_with(Arc::new(image.clone()), in_boot(2)).unwrap();
     assert_eq!(holders(&store, "late"), ["a", "b", "c"]);
-    let [note] = store.recovery_notes() else { panic!("{:?}", store.recovery_notes()) };
+    let [note] = &store.recovery_notes()[..] else { panic!("{:?}", store.recovery_notes()) };
     assert!(note.starts_with("note: a, b, c: the last writes may be lost"), "{note}");
     drop(store);
     // It has ended well, so another boot is nothing to it.

@@ -71,10 +71,12 @@ impl NodeDir {
         let mut dir =
             NodeDir { directory, settings, label, number: None, has_log, has_lost_ring: false, recovery_note: None };
         let was_member = dir.directory.has_nodes();
-        if was_member && !has_log {
-            if !dir.settings.config.recover_prefix {
-                return Err(StorageError::MissingSegment { directory: dir.label.to_string(), after: 0 }.into());
-            }
+        let has_lost_log = was_member && !has_log;
+        if has_lost_log && !dir.settings.config.recover_prefix {
+            return Err(StorageError::MissingSegment { directory: dir.label.to_string(), after: 0 }.into());
+        }
+        dir.directory.vacate_if_removed(&dir.label)?;
+        if has_lost_log {
             Log::mark_lost(&*dir.directory.disk, &dir.label)?;
             dir.has_log = true;
         }

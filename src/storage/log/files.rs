@@ -132,7 +132,8 @@ impl LogFiles {
 impl Log {
     /// Returns `true` if `directory` holds a log, or anything else that [`Log::open`] has to judge.
     ///
-    /// Temporary files, files that were set aside and the remains of a removal are no log: opening begins a new one.
+    /// Temporary files and files that were set aside are no log: opening begins a new one. The remains of a removal are
+    /// no log either, but opening refuses them: move them aside first.
     pub fn exists(disk: &dyn Disk, directory: &str) -> Result<bool, StorageError> {
         let LogFiles { segments, newest, loss, unexpected, .. } = LogFiles::list(disk, directory)?;
         let is_empty = segments.is_empty() && newest.is_empty() && loss.is_none() && unexpected.is_empty();

@@ -14,9 +14,12 @@ impl StoreBackend {
         let topology = self.store.topology();
         via.map(|via| self.find(&topology, via)).transpose()?;
         let mut tracker = self.tracker(&topology, &self.addition(&topology, &label, weight)?);
+        let earlier_notes = self.store.recovery_notes().len();
         let moved = self.store.join(&label, weight, &mut |to, it| tracker.on_request(to, it, self.store.now()))?;
         let moved = moved.ok_or(Error::NodeExists { label })?;
-        Ok(Response::NodeAdded(self.report(&topology, &tracker, &moved)))
+        let mut report = self.report(&topology, &tracker, &moved);
+        report.notes.extend(self.store.recovery_notes().into_iter().skip(earlier_notes));
+        Ok(Response::NodeAdded(report))
     }
 
     pub fn remove(&self, labels: &[String]) -> Result<Response, Error> {
