@@ -366,6 +366,40 @@ fn node_of_another_cluster_is_refused() {
     assert_eq!(on_directory(mine.path(), "get a -q --consistency three", &[]).1, "1\n");
 }
 
+#[cfg(unix)]
+#[test]
+fn node_of_a_diverged_copy_is_refused() {
+    let clear = "clear --data --yes";
+    // A newer ring, another ring of the same epoch, a longer log, and a node that only the copy has.
+    for (here, there, node) in [
+        ("put b 2", clear, "node2"),
+        ("clear --data --yes; put a 1; put b 2; put c 3", "advance 5s; clear --data --yes", "node2"),
+        ("count", "put a 2; put a 3; put a 4; del a; run 1s; repair", "node1"),
+        ("count", "addnode x; clear --data --yes", "x"),
+    ] {
+        let (mine, copy) = (temporary(), temporary());
+        on_directory(mine.path(), "put a 1", &[]);
+        assert!(
+            Command::new("cp").arg("-r").arg(mine.path().join("d")).arg(copy.path()).status().expect("cp").success()
+        );
+        on_directory(mine.path(), here, &[]);
+        on_directory(copy.path(), there, &[]);
+        let place = mine.path().join("d").join(node);
+        let _ = fs::remove_dir_all(&place);
+        fs::rename(copy.path().join("d").join(node), &place).expect("a move");
+        let files = || image(mine.path()).into_iter().filter(|(path, _)| !path.ends_with("LOCK")).collect::<Vec<_>>();
+        let before = files();
+        for flags in [&[][..], &["--recover", "prefix"]] {
+            let (code, _, said) = on_directory(mine.path(), "count", flags);
+            assert!(code == Some(1) && said.starts_with(&format!("KV-E105 the log of {node} ")), "{there}: {said}");
+        }
+        assert!(files() == before, "{there}: nothing was changed");
+        fs::remove_dir_all(&place).expect("the hint");
+        let (_, out, said) = on_directory(mine.path(), "get a -q --consistency three", &["--recover", "prefix"]);
+        assert_eq!(out, "1\n", "{there}: {said}");
+    }
+}
+
 #[test]
 fn random_id_changes_no_answer() {
     let commands =

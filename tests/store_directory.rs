@@ -301,6 +301,32 @@ fn folder_marked_as_removed_is_moved_aside() {
     assert_eq!(open(path).servers(), ["a", "b", "c"]);
 }
 
+#[cfg(unix)]
+#[test]
+fn server_of_a_diverged_copy_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mine, copy) = (directory.path().join("mine"), directory.path().join("copy"));
+    let store = open(&mine);
+    ["a", "b", "c"].into_iter().for_each(|server| _ = store.add_server(server).unwrap());
+    store.set("apple", "red").unwrap();
+    drop(store);
+    assert!(std::process::Command::new("cp").arg("-r").args([&mine, &copy]).status().unwrap().success());
+    let store = open(&copy);
+    store.add_server("d").unwrap();
+    store.set("apple", "green").unwrap();
+    drop(store);
+    for server in ["d", "b"] {
+        let _ = fs::remove_dir_all(mine.join(server));
+        fs::rename(copy.join(server), mine.join(server)).unwrap();
+        let error = KeyValueStore::builder().directory(&mine).build().unwrap_err();
+        assert!(error.to_string().starts_with(&format!("KV-E105 the log of {server} ")), "{error}");
+        fs::remove_dir_all(mine.join(server)).unwrap();
+    }
+    let store = KeyValueStore::builder().directory(&mine).recover_prefix(true).build().unwrap();
+    assert_eq!(store.get("apple").unwrap().unwrap(), b"red");
+    assert!(!mine.join("_CLOSED").exists(), "after a crash the logs may be ahead");
+}
+
 #[test]
 fn server_from_a_backup_is_rebuilt() {
     let directory = tempfile::tempdir().unwrap();

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::admin::WaitTimer;
+use super::host::Host;
 use super::{Backing, Cluster, ClusterConfig, NodeId, OpenReport};
 use crate::error::Error;
 use crate::node::{Durability, NodeConfig};
@@ -19,7 +20,7 @@ use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
+use crate::storage::directory::{ClockKind, ClosedLogs, Directory, LogState, Manifest, Note, node_uid};
 use crate::storage::disk::{Disk, FaultyDisk, MemoryDisk};
 use crate::storage::log::{Log, LogIdentity, LogOptions, LogRecovery};
 use crate::storage::record::RecordBody;
@@ -48,6 +49,7 @@ struct ClusterScan {
     /// The newest time in any log.
     time: Time,
     cache: TopologyCache,
+    closed: ClosedLogs,
     logs: BTreeMap<String, LogRecovery>,
     /// Node directories that the newest topology does not name.
     leftovers: Vec<String>,
@@ -155,7 +157,8 @@ impl ClusterDir {
     /// Reads every log once. An incomplete log is an error, unless it is left over from a removal.
     fn scan(&self, labels: &[String], options: &LogOptions) -> Result<ClusterScan, StorageError> {
         use StorageError::{BadMerge, Damaged, MissingSegment};
-        let (mut scan, mut incomplete, mut empty) = (ClusterScan::default(), Vec::new(), Vec::new());
+        let mut scan = ClusterScan { closed: self.directory.closed_logs()?, ..ClusterScan::default() };
+        let (mut incomplete, mut empty) = (Vec::new(), Vec::new());
         for label in labels {
             // Opening a missing log would create a new one, which looks intact.
             if !Log::exists(&*self.disk(), label)? {
@@ -188,17 +191,22 @@ impl ClusterDir {
 
     /// Adds one log to `scan`, unless reading it fails.
     fn scan_log(&self, label: &str, options: LogOptions, scan: &mut ClusterScan) -> Result<(), StorageError> {
-        let (mut topology, mut vote, mut time) = (None, None, scan.time);
+        let (mut topology, mut vote, mut time, mut is_recovering) = (None, None, scan.time, false);
         let (_, recovery) =
             Log::open(self.disk(), self.identity(label), options, &mut |_, record| match record.body {
                 RecordBody::Topology { encoded } => topology = Some(encoded),
                 RecordBody::Ballot { encoded } => vote = HardState::decode(&encoded),
                 RecordBody::Version { entry, .. } => time = time.max(entry.version.time),
                 RecordBody::Clock { time: logged } => time = time.max(logged),
+                RecordBody::Recovering { recovering } => is_recovering = recovering,
                 _ => {}
             })?;
         (scan.time, scan.term) = (time, scan.term.max(vote.map_or(0, |vote| vote.term)));
         let topology = topology.and_then(|encoded| scan.cache.decode(&encoded));
+        if let Some(topology) = &topology {
+            let state = LogState::new(topology.epoch(), &topology.encode(), recovery.last_sequence);
+            scan.closed.check(label, state, is_recovering)?;
+        }
         if scan.newest.as_ref().map(|newest| newest.epoch()) < topology.as_ref().map(|topology| topology.epoch()) {
             scan.newest = topology;
         }
@@ -235,6 +243,8 @@ impl Cluster {
     /// Restarts the cluster from the node directories `labels`, and waits until it has settled.
     pub(super) fn recover(&mut self, labels: &[String], report: &mut OpenReport) -> Result<(), Error> {
         let mut scan = self.dir.scan(labels, &self.config.store_options().log)?;
+        self.find_logs(&scan, report)?;
+        self.dir.directory.forget_closed()?;
         self.start_recovered(&mut scan, report)?;
         // Leftovers go only now: the one log with the newest topology may belong to a node that has left.
         let has_nodes = scan.newest.as_ref().is_some_and(|newest| !newest.nodes().is_empty());
@@ -279,15 +289,15 @@ impl Cluster {
         let _ = directory.update_note(Note::Marks, &marks.to_text());
     }
 
-    /// Starts every node that the newest topology names, and brings it to that topology.
-    fn start_recovered(&mut self, scan: &mut ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
+    /// Notes where the logs end. The cluster must write nothing afterwards.
+    pub(super) fn note_closed(&self) {
+        let state = |host: &Host| Some((host.label.to_string(), host.process.as_ref()?.replica().synced_state()?));
+        self.dir.directory.note_closed(&self.nodes.values().filter_map(state).collect());
+    }
+
+    /// Reports the log of each node that the newest topology names. Refuses or replaces one that is missing.
+    fn find_logs(&self, scan: &ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
         let Some(newest) = &scan.newest else { return Ok(()) };
-        // Time resumes after the newest record, so that no version is issued twice.
-        self.simulation.now = self.now.max(scan.time.plus(Time(1)));
-        self.simulation.config.copies = newest.record().copies;
-        self.simulation.config.vnodes = newest.record().vnodes;
-        self.simulation.topology = Arc::clone(newest);
-        let marks = Witness::from_text(&self.dir.directory.read_note(Note::Marks)?);
         for member in newest.nodes() {
             let (label, is_joiner) = (&*member.label, !newest.record().members.contains(&member));
             // A member's log holds at least a topology, so an empty log is not the one that it left.
@@ -302,6 +312,21 @@ impl Cluster {
                 }
                 None => report.notes.push(self.replace_log(label)?),
             }
+        }
+        Ok(())
+    }
+
+    /// Starts every node that the newest topology names, and brings it to that topology.
+    fn start_recovered(&mut self, scan: &mut ClusterScan, report: &mut OpenReport) -> Result<(), Error> {
+        let Some(newest) = &scan.newest else { return Ok(()) };
+        // Time resumes after the newest record, so that no version is issued twice.
+        self.simulation.now = self.now.max(scan.time.plus(Time(1)));
+        self.simulation.config.copies = newest.record().copies;
+        self.simulation.config.vnodes = newest.record().vnodes;
+        self.simulation.topology = Arc::clone(newest);
+        let marks = Witness::from_text(&self.dir.directory.read_note(Note::Marks)?);
+        for member in newest.nodes() {
+            let label = &*member.label;
             self.insert_host(&member);
             // Each node checks its own log. It needs no marks of the others, which would take memory for every pair.
             let mut witness = marks.clone();

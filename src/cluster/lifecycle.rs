@@ -391,6 +391,7 @@ impl Cluster {
     pub fn close(self) -> Result<usize, Error> {
         let closed = self.seal_logs()?;
         self.save_marks();
+        self.note_closed();
         Ok(closed)
     }
 

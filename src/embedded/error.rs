@@ -191,6 +191,9 @@ fn storage_text(error: &StorageError) -> Option<String> {
                 "{file} is the log of another server or of another store; move it out of the directory, and put back the file that belongs there"
             )
         }
+        StorageError::FromCopy { label } => format!(
+            "the log of {label} has records that it lacked when the store was closed, so it comes from a copy or from another store; move {label} out of the directory, then put back the one that belongs there, or rebuild it by recover_prefix(true)"
+        ),
         StorageError::OtherClock { directory, .. } => {
             format!("{directory} holds a simulated cluster; choose another directory")
         }

@@ -201,6 +201,7 @@ impl Drop for StoreInner {
         // An opening that fails before it has compared all logs with their marks leaves no servers.
         if may_sync && self.driver.nodes().iter().next().is_some() {
             self.save_marks();
+            self.note_closed();
         }
     }
 }

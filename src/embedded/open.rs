@@ -17,7 +17,7 @@ use crate::protocol::ring_change::Change;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::storage::StorageError;
-use crate::storage::directory::{ClockKind, Directory, Manifest, Note, node_uid};
+use crate::storage::directory::{ClockKind, ClosedLogs, Directory, LogState, Manifest, Note, node_uid};
 use crate::storage::disk::MemoryDisk;
 use crate::storage::log::{Log, LogIdentity, SyncPolicy};
 use crate::storage::record::RecordBody;
@@ -55,7 +55,9 @@ pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u1
 fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error> {
     use StorageError::{BadMerge, Damaged, MissingSegment};
     let marks = inner.directory.as_ref().map(|directory| directory.read_note(Note::Marks)).transpose()?;
-    let mut found = StoreRecovery { marks: Witness::from_text(&marks.unwrap_or_default()), ..StoreRecovery::default() };
+    let marks = Witness::from_text(&marks.unwrap_or_default());
+    let closed = inner.directory.as_ref().map(Directory::closed_logs).transpose()?.unwrap_or_default();
+    let mut found = StoreRecovery { marks, closed, ..StoreRecovery::default() };
     for label in labels {
         match found.open(&mut inner, label) {
             Err(error @ (Damaged { .. } | MissingSegment { .. } | BadMerge { .. })) => {
@@ -68,6 +70,7 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
     let newest = newest.cloned().unwrap_or_else(|| inner.topology());
     found.refuse_incomplete(&inner, &newest)?;
     found.replace_missing(&mut inner, &newest)?;
+    inner.directory.iter().try_for_each(Directory::forget_closed)?;
     inner.driver.adopt(Arc::clone(&newest));
     for (label, replica) in found.opened {
         let node = replica.id();
@@ -120,6 +123,14 @@ impl StoreInner {
             replica.mark().inspect(|mark| marks.observe(replica.id(), RunId(0), *mark));
         }
         let _ = directory.update_note(Note::Marks, &marks.to_text());
+    }
+
+    /// Notes where the logs end. The store must write nothing afterwards.
+    pub fn note_closed(&self) {
+        let Some(directory) = &self.directory else { return };
+        let (topology, nodes) = (self.topology(), self.driver.nodes());
+        let logs = nodes.iter().filter_map(|it| Some((topology.label(it.id())?.to_string(), it.synced_state()?)));
+        directory.note_closed(&logs.collect());
     }
 
     /// Opens a replica at the store's topology. During recovery that is the empty one, which changes nothing.
@@ -178,6 +189,7 @@ struct StoreRecovery {
     cache: TopologyCache,
     /// The synced end that each log is known to have reached.
     marks: Witness,
+    closed: ClosedLogs,
     opened: Vec<(String, Replica)>,
     /// Folders of servers that no topology names. They never joined.
     orphans: Vec<String>,
@@ -200,6 +212,7 @@ impl StoreRecovery {
             return Ok(());
         };
         let (replica, mut recovered) = inner.open_replica(node, label, &mut self.cache)?;
+        self.check_origin(label, &replica.topology(), recovered.log.last_sequence, replica.is_recovering())?;
         replica.check_mark(&self.marks, &mut recovered)?;
         inner.notes.extend(recovered.log.note(label).into_iter().chain(recovered.rollback_note(label)));
         let clock = Version { time: recovered.clock, ..Version::ZERO };
@@ -224,12 +237,26 @@ impl StoreRecovery {
         })?;
         // The second opening finds the log already repaired, and has no note.
         inner.notes.extend(recovered.note(label));
-        self.topologies.extend(last.and_then(|encoded| self.cache.decode(&encoded)));
+        if let Some(topology) = last.and_then(|encoded| self.cache.decode(&encoded)) {
+            self.check_origin(label, &topology, recovered.last_sequence, has_lost_data)?;
+            self.topologies.push(topology);
+        }
         match self.find(label) {
             // It may have been a member, whose only data was set aside. It must not be taken for an orphan.
             None if has_lost_data => Err(missing_log(label)),
             found => Ok(found),
         }
+    }
+
+    /// Fails if a log that ends with `topology` and `sequence` comes from a copy of the directory.
+    fn check_origin(
+        &self,
+        label: &str,
+        topology: &Topology,
+        sequence: u64,
+        is_recovering: bool,
+    ) -> Result<(), StorageError> {
+        self.closed.check(label, LogState::new(topology.epoch(), &topology.encode(), sequence), is_recovering)
     }
 
     fn find(&self, label: &str) -> Option<NodeId> {

@@ -20,6 +20,7 @@
 //! `tests/cluster_behaviour/` and the campaigns run nodes in the simulator, `tests/shuttle/` a replica under threads.
 
 mod admin;
+mod closing;
 mod commit;
 mod control_plane;
 mod coordinator;

@@ -8,6 +8,7 @@
 //! | `PEERS`, `PEERS.tmp` | for `kvsim node`: the last known addresses of the other nodes |
 //! | `_BOOTS`, `_BOOTS.tmp` | for simulated nodes: how often each has lost power |
 //! | `_MARKS`, `_MARKS.tmp` | how far the log of each node is known to have been synced |
+//! | `_CLOSED`, `_CLOSED.tmp` | from a clean close until the next opening: where each log ends |
 //! | `_UNDO/`, `_UNDO.*` | the old files while `back` or `goto` runs: see [`rewrite`] |
 //! | `_ASIDE.<label>.<number>/` | a node's directory that a recovery or a join has moved aside |
 //! | `<label>/` | the log of that node |
@@ -37,6 +38,7 @@
 //! out. A directory with a link or a special file among its own files is refused before anything in it is changed.
 
 mod aside;
+mod closing;
 mod locking;
 pub mod rewrite;
 
@@ -47,6 +49,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::aside::AsideState;
+pub use self::closing::{ClosedLogs, LogState};
 use self::locking::DirLock;
 use super::disk::{Disk, RealDisk, if_found};
 use super::log::files::LogFiles;
@@ -88,6 +91,8 @@ named_enum! {
         Boots = "_BOOTS",
         /// How far the log of each node was synced. A log that ends earlier was put back from a backup.
         Marks = "_MARKS",
+        /// Where the log of each node ended at a clean close. A log that has more comes from a copy of the directory.
+        Closed = "_CLOSED",
     }
 }
 

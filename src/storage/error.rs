@@ -51,6 +51,11 @@ pub enum StorageError {
         "KV-E105 {file} is the log of another node or of another cluster (uid {found:016x}, here {expected:016x}); move it out of the data directory, and put back the file that belongs there"
     )]
     OtherNode { file: String, found: u64, expected: u64 },
+    /// A node's log holds more than it did when the data directory was closed. Nothing was changed.
+    #[error(
+        "KV-E105 the log of {label} has records that it lacked when the data directory was closed, so it comes from a copy or from another cluster: nothing was changed; move {label} out of the data directory, then put back the one that belongs there, or rebuild it with --recover prefix"
+    )]
+    FromCopy { label: String },
     /// The directory was created with the other kind of clock. Nothing was changed.
     #[error("KV-E106 {directory} holds data in {found} time, not in {asked} time; choose another --data-dir")]
     OtherClock { directory: String, found: &'static str, asked: &'static str },
@@ -110,7 +115,7 @@ impl StorageError {
             Self::MissingSegment { .. } | Self::AllLogsGone { .. } | Self::SegmentReplaced { .. } => "KV-E102",
             Self::Foreign { .. } | Self::NotPlain { .. } | Self::NoFormat { .. } => "KV-E103",
             Self::Newer { .. } => "KV-E104",
-            Self::OtherNode { .. } => "KV-E105",
+            Self::OtherNode { .. } | Self::FromCopy { .. } => "KV-E105",
             Self::OtherClock { .. } => "KV-E106",
             Self::BadMerge { .. } => "KV-E107",
             Self::InUse { .. } => "KV-E110",

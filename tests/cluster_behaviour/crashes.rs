@@ -558,7 +558,8 @@ fn a_clearing_that_some_logs_know_of_is_complete_at_the_next_start() {
     for knowing in [&["node1/"][..], &["node3/"], &["node1/", "node2/"]] {
         let disk = MemoryDisk::new();
         let knows = |name: &str| knowing.iter().any(|node| name.starts_with(node));
-        copy(&written, &disk, |name| !knows(name));
+        // A crash leaves no note of a clean close.
+        copy(&written, &disk, |name| !knows(name) && name != "_CLOSED");
         copy(&cleared, &disk, knows);
         let (mut cluster, _) = reopen(&config, &disk);
         assert_eq!(cluster.count(), 0, "{knowing:?}");

@@ -152,6 +152,7 @@ fn others() -> Vec<Error> {
         StorageError::Newer { file: file(), found: 2, known: 1 }.into(),
         StorageError::BadMerge { file: file(), offset: 64, why: why() }.into(),
         StorageError::Permission { path: file(), why: why() }.into(),
+        StorageError::FromCopy { label: "ann".to_owned() }.into(),
         ClusterError::Forked.into(),
         ClusterError::ChangeAborted { label: "ann".to_owned() }.into(),
         ClusterError::ReadTimeout { needed: 2, acks: Vec::new(), missing: vec![("ann".to_owned(), why().into())] }

@@ -1,0 +1,143 @@
+//! Notices a node's directory that comes from a copy of the data directory.
+//!
+//! A copy has the cluster's id, and so has an old directory that was made with the same seed. The newest topology in
+//! any log wins, so a single foreign log could clear all keys. But a log cannot grow while its data directory is closed.
+//! So a clean close notes where each log ends, and the next opening refuses a log that has more. It removes the note
+//! before it appends anything.
+//!
+//! # Caveats
+//! - There is no note after a crash, or if a node was down or had a failed log. Any log may then be ahead by right.
+//! - A foreign log that is shorter, and has no newer or other topology, looks like a backup.
+
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{DirListing, Directory, Note};
+use crate::storage::StorageError;
+use crate::types::Epoch;
+
+/// The state of a log: its last topology and its length.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogState {
+    epoch: Epoch,
+    sequence: u64,
+    /// A hash of the topology, because two copies can reach the same epoch by different changes.
+    topology: u64,
+}
+
+impl LogState {
+    /// Describes a log whose last record has the number `sequence`, and whose last `topology` has this `epoch`.
+    pub fn new(epoch: Epoch, topology: &[u8], sequence: u64) -> LogState {
+        LogState { epoch, sequence, topology: xxh3_64(topology) }
+    }
+}
+
+/// The state of each node's log at the last clean close. It is empty if that is unknown.
+#[derive(Debug, Default)]
+pub struct ClosedLogs(BTreeMap<String, LogState>);
+
+impl ClosedLogs {
+    /// Fails with E105 if the log of `label` holds what it cannot have held at the close.
+    ///
+    /// The length of a log that `is_recovering` does not count: opening it may just have appended the record of a loss.
+    pub fn check(&self, label: &str, found: LogState, is_recovering: bool) -> Result<(), StorageError> {
+        let explains = |closed: &LogState| closed.epoch > found.epoch || closed.topology == found.topology;
+        let has_foreign_topology = !self.0.is_empty() && !self.0.values().any(explains);
+        let has_grown = self.0.get(label).is_some_and(|own| (found.epoch, found.sequence) > (own.epoch, own.sequence));
+        if has_foreign_topology || has_grown && !is_recovering {
+            return Err(StorageError::FromCopy { label: label.to_owned() });
+        }
+        Ok(())
+    }
+}
+
+impl Directory {
+    /// Notes the state of the `logs`, which are synced and get no more records.
+    ///
+    /// It does nothing if some node's directory is not among them, because that log may hold anything. A failure is no
+    /// error: without the note, the next opening only checks less.
+    pub fn note_closed(&self, logs: &BTreeMap<String, LogState>) {
+        let listing = DirListing::read(&*self.disk, &self.path);
+        if !logs.is_empty() && listing.is_ok_and(|listing| listing.labels.iter().all(|label| logs.contains_key(label)))
+        {
+            let line = |(label, log): (&String, &LogState)| {
+                format!("{label} {} {} {}\n", log.epoch.0, log.sequence, log.topology)
+            };
+            let lines: String = logs.iter().map(line).collect();
+            let _ = self.write_note(Note::Closed, &format!("{}\n{lines}", checksum(&lines)));
+        }
+    }
+
+    /// Reads what [`Directory::note_closed`] has written. A damaged note counts as none: it would accuse a sound log.
+    pub fn closed_logs(&self) -> Result<ClosedLogs, StorageError> {
+        let parse = |line: &str| {
+            let (label, numbers) = line.split_once(' ')?;
+            let numbers: Vec<u64> = numbers.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
+            let [epoch, sequence, topology] = numbers[..] else { return None };
+            Some((label.to_owned(), LogState { epoch: Epoch(epoch), sequence, topology }))
+        };
+        let text = self.read_note(Note::Closed)?;
+        let intact = text.split_once('\n').filter(|(first, lines)| *first == checksum(lines));
+        let logs = intact.and_then(|(_, lines)| lines.lines().map(parse).collect());
+        Ok(ClosedLogs(logs.unwrap_or_default()))
+    }
+
+    /// Removes the note of the last close, durably. Call it before any log grows, or a crash would make that log foreign.
+    pub fn forget_closed(&self) -> Result<(), StorageError> {
+        let name = Note::Closed.name();
+        self.update(name, |disk| {
+            if disk.contains(name)? {
+                disk.remove(name)?;
+                disk.sync_dir("")?;
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Returns the first line of the note.
+fn checksum(lines: &str) -> String {
+    format!("check: {:016x}", xxh3_64(lines.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::directory::{ClockKind, Manifest};
+    use crate::storage::disk::MemoryDisk;
+    use crate::sync::Arc;
+
+    fn log(epoch: u64, topology: &str, sequence: u64) -> LogState {
+        LogState::new(Epoch(epoch), topology.as_bytes(), sequence)
+    }
+
+    #[test]
+    fn incomplete_or_damaged_note_counts_as_none() {
+        let fresh = Manifest { clock: ClockKind::Virtual, copies: 3, vnodes: 8, cluster_uid: 1 };
+        let (directory, _) = Directory::on_disk(Arc::new(MemoryDisk::new()), &fresh).unwrap();
+        let logs = BTreeMap::from([("a".to_owned(), log(5, "five", 50))]);
+        directory.note_closed(&logs);
+        assert_eq!(directory.closed_logs().unwrap().0, logs);
+        let damaged = directory.read_note(Note::Closed).unwrap().replace(" 50 ", " 40 ");
+        directory.write_note(Note::Closed, &damaged).unwrap();
+        assert!(directory.closed_logs().unwrap().0.is_empty());
+        directory.disk.create_dir("down").unwrap();
+        directory.note_closed(&logs);
+        assert!(directory.closed_logs().unwrap().0.is_empty());
+    }
+
+    #[test]
+    fn only_what_the_close_explains_is_accepted() {
+        let closed = ClosedLogs([("a".to_owned(), log(5, "five", 50)), ("b".to_owned(), log(4, "four", 40))].into());
+        let accepts = |label, found| closed.check(label, found, false).is_ok();
+        assert!(accepts("a", log(5, "five", 50)) && accepts("b", log(4, "four", 40)));
+        assert!(accepts("a", log(5, "five", 49)) && accepts("a", log(3, "three", 90)), "backups");
+        assert!(accepts("left", log(3, "three", 90)), "a backup of a node that has left");
+        assert!(!accepts("a", log(5, "five", 51)) && !accepts("b", log(5, "five", 1)), "it has grown");
+        assert!(!accepts("a", log(5, "other", 1)) && !accepts("new", log(6, "six", 1)), "a foreign topology");
+        assert!(closed.check("a", log(5, "five", 51), true).is_ok());
+        assert!(closed.check("a", log(6, "six", 1), true).is_err());
+        assert!(ClosedLogs::default().check("a", log(6, "six", 1), false).is_ok());
+    }
+}
