@@ -426,10 +426,17 @@ fn forced_removal_replaces_lost_majority() {
     assert!(refused.contains("KV-E136") && refused.contains(&both), "{refused}");
     let removed = run(survivor, &both, &[]);
     assert!(removed.status.success(), "{removed:?}");
+    assert!(String::from_utf8_lossy(&removed.stdout).contains("never start a removed node again"), "{removed:?}");
     assert_eq!(world::get(nodes[2], "apple").as_deref(), Some("red"));
 
+    // The removed nodes run as a second cluster, but only until the survivor is back.
     world.kill(nodes[2]);
+    nodes[..2].iter().for_each(|node| world.restart(*node));
     world.restart(nodes[2]);
+    for node in &nodes[..2] {
+        world.says(*node, "the node has left its cluster and ends");
+        world.await_exit(*node);
+    }
     let joiner = world.join(nodes[2]);
     assert_eq!(world::get(joiner, "apple").as_deref(), Some("red"));
 }

@@ -397,7 +397,15 @@ fn live_answers() -> Vec<(&'static str, Response)> {
                 took: Time(6_512),
             }),
         ),
-        ("removenode", Response::Removed { nodes: labels("8083"), pairs: ring_change().pairs, took: Time(6_512) }),
+        (
+            "removenode",
+            Response::Removed {
+                nodes: labels("8083"),
+                pairs: ring_change().pairs,
+                notes: Vec::new(),
+                took: Time(6_512),
+            },
+        ),
         ("repair", Response::Repaired(repair)),
         ("stats", Response::Stats(stats())),
         (

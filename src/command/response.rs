@@ -22,7 +22,7 @@ pub enum Response {
     /// `compare`, `balance` and the other queries
     Findings(Box<super::findings::Findings>),
     /// `removenode` on live nodes whose keys could not be counted
-    Removed { nodes: Vec<String>, pairs: Vec<PairReport>, took: Time },
+    Removed { nodes: Vec<String>, pairs: Vec<PairReport>, notes: Vec<String>, took: Time },
     /// `repair`
     Repaired(RepairReport),
     /// `explain`. `put` is the value, if the operation was a put.
@@ -192,6 +192,7 @@ impl Response {
             Response::Checked { report, .. } => &report.notes,
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
+            Response::Removed { notes, .. } => notes,
             Response::Keys { notes, .. } | Response::Count { notes, .. } | Response::Saved { notes, .. } => notes,
             Response::Live(answer) => answer.notes(),
             _ => &[],

@@ -77,7 +77,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::NodeAdded(report) => ring_change(report),
         Response::NodeRemoved(report) => removal(report),
         Response::Planned(plan) => ring_plan(plan),
-        Response::Removed { nodes, pairs, took } => json!({ "nodes": nodes, "pairs": pairs, base.field(): took }),
+        Response::Removed { nodes, pairs, took, .. } => json!({ "nodes": nodes, "pairs": pairs, base.field(): took }),
         Response::Repaired(report) => repair(report, base),
         Response::Explained { key, put, explanation } => explained(key, put.as_deref(), explanation),
         Response::Put(put) => write(&put.report, Some(&put.value), base),

@@ -68,7 +68,7 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::NodeAdded(report) => ring_change::added(out, report),
         Response::NodeRemoved(report) => ring_change::removed(out, report),
         Response::Planned(plan) => ring_change::planned(out, plan),
-        Response::Removed { nodes, pairs, took } => ring_change::handed_over(out, nodes, pairs, *took),
+        Response::Removed { nodes, pairs, took, .. } => ring_change::handed_over(out, nodes, pairs, *took),
         Response::Repaired(report) => ring_change::repaired(out, report),
         Response::Explained { key, put, explanation } => explain::explained(out, key, put.as_deref(), explanation),
         Response::Put(response) => put(out, response),

@@ -29,7 +29,8 @@ impl LiveClient {
         let stored = self.stored_keys().ok();
         let encoded: Vec<String> = labels.iter().map(|label| percent_encoded(label.as_bytes())).collect();
         let path = format!("/members/{}/remove?force={force}", encoded.join(","));
-        let pairs = pairs_of(&self.post_to_any(&path, labels.first().map(String::as_str))?);
+        let result = self.post_to_any(&path, labels.first().map(String::as_str))?;
+        let (pairs, notes) = (pairs_of(&result), strings(&result, "notes"));
         self.refresh_at = Time(0);
         let took = self.http.now().since(started);
         // The report compares what the nodes have moved with the ring and the keys before the removal.
@@ -39,12 +40,11 @@ impl LiveClient {
         let change = Change::ForceRemove(left.iter().map(|member| member.id).collect());
         let tracker = stored.as_ref().and_then(|stored| MoveTracker::open(&topology(before), &change, stored));
         let Some((tracker, stored)) = tracker.zip(stored) else {
-            return Ok(Response::Removed { nodes: labels, pairs, took });
+            return Ok(Response::Removed { nodes: labels, pairs, notes, took });
         };
         let mut report =
             RingChangeReport { is_remote: true, ..tracker.report(&topology(rest), pairs, &[], &stored, took) };
-        let warning = "writes that only a dead node still had are lost; no other node can list them";
-        report.notes.extend(force.then(|| warning.to_owned()));
+        report.notes.extend(notes);
         Ok(Response::NodeRemoved(report))
     }
 
@@ -52,7 +52,7 @@ impl LiveClient {
     pub(super) fn repair(&mut self) -> Result<Response, Error> {
         let (started, result) = (self.http.now(), self.post_to_any("/repair", None)?);
         let [digests, tombstones, dropped] = ["digests", "tombstones", "dropped"].map(|name| number(&result, name));
-        let left_out = items(&result, "left_out").filter_map(Json::as_str).map(str::to_owned).collect();
+        let left_out = strings(&result, "left_out");
         let (compared, took) =
             (RepairStats { groups: 0, digests, tombstones, dropped }, self.http.now().since(started));
         Ok(Response::Repaired(RepairReport { pairs: pairs_of(&result), left_out, compared, took }))
@@ -104,6 +104,10 @@ fn after(done: &[String], error: Error) -> Error {
 
 fn pairs_of(result: &Json) -> Vec<PairReport> {
     serde_json::from_value(result["pairs"].clone()).unwrap_or_default()
+}
+
+fn strings(result: &Json, name: &str) -> Vec<String> {
+    items(result, name).filter_map(Json::as_str).map(str::to_owned).collect()
 }
 
 /// The longest wait for a ring change.

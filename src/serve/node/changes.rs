@@ -215,7 +215,10 @@ impl NodeLoop {
         let left_out: Vec<String> = moved.left_out.iter().map(|node| self.name(*node)).collect();
         let RepairStats { digests, tombstones, dropped, .. } = moved.compared;
         match command {
-            AdminChange::Remove { labels, .. } => json!({ "removed": labels.join(","), "pairs": pairs }),
+            AdminChange::Remove { labels, force: false } => json!({ "removed": labels.join(","), "pairs": pairs }),
+            AdminChange::Remove { labels, force: true } => {
+                json!({ "removed": labels.join(","), "pairs": pairs, "notes": FORCED_REMOVAL_NOTES })
+            }
             AdminChange::Repair => json!({
                 "pairs": pairs, "left_out": left_out, "digests": digests, "tombstones": tombstones, "dropped": dropped,
             }),
@@ -229,6 +232,11 @@ pub fn no_leader(why: &str, remedy: &str) -> Error {
     Error::NoLeader { why: why.to_owned(), remedy: remedy.to_owned() }
 }
 
+/// The warnings in the answer to a forced removal.
+const FORCED_REMOVAL_NOTES: [&str; 2] = [
+    "writes that only a dead node still had are lost; no other node can list them",
+    "never start a removed node again: until it reaches a member, it may acknowledge writes that are then lost",
+];
 const STEPPED_DOWN: &str =
     "KV-E204 the leader has stepped down: the next one resumes the change, or rolls it back; look at /ring";
 /// The longest wait of an RPC for an election, or for the leader's own task to end.
