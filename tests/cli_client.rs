@@ -407,6 +407,24 @@ fn what_cannot_be_done_to_all_is_done_to_none() {
     assert_eq!(left(&peers), before);
 }
 
+#[test]
+fn repair_without_a_node_is_no_full_success() {
+    let mut world = World::new();
+    let nodes = world.cluster(3);
+    world.until("all three vote", || {
+        let members = world::page(nodes[0], "members")?;
+        members["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
+    });
+    world.kill(nodes[2]);
+    let without = format!("without {}: did not answer, or cannot write", nodes[2].port);
+    let repair = || world::Client::new().ask(nodes[1], "POST", "/repair", b"");
+    let (status, body) = world.until("it has run", || repair().filter(|(_, body)| body.contains("left_out")));
+    assert!(status == 503 && body.contains(&without), "{status} {body}");
+    world.until("the prompt shows the report", || {
+        cli::text(&run(&nodes[..1], "repair", &[]).stdout).contains(&without).then_some(())
+    });
+}
+
 /// Two of three voters are dead, so no leader can be elected until the operator names both.
 #[test]
 fn forced_removal_replaces_lost_majority() {

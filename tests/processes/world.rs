@@ -437,11 +437,11 @@ pub(crate) fn delete(node: Node, path: &str) -> (u16, String) {
     ask(node, "DELETE", path, b"").unwrap_or_default()
 }
 
-/// What is done, unless it is refused because the leader has something in hand.
+/// What is done, unless it is refused because the leader has something in hand, or is a repair that left nodes out.
 pub(crate) fn done(node: Node, path: &str) -> Option<Json> {
     let (_, body) = ask(node, "POST", path, b"")?;
     let answer: Json = serde_json::from_str(&body).unwrap();
-    assert!(answer["code"].is_null() || answer["code"] == "KV-E301", "{answer}");
+    assert!(answer["code"].is_null() || answer["code"] == "KV-E301" || answer["left_out"].is_array(), "{answer}");
     Some(answer).filter(|answer| answer["code"].is_null())
 }
 

@@ -87,6 +87,8 @@ impl LiveClient {
 
     fn post(&self, node: &NodeAddr, path: &str) -> Result<Json, Error> {
         match self.http.send(node, NodeRequest::new("POST", path), CHANGE_TIMEOUT) {
+            // A repair that left nodes out has a report beside its error. Every prompt shows that, and names the nodes.
+            Ok(response) if response.json()["left_out"].is_array() => Ok(response.json()),
             Ok(response) => response.into_json(),
             Err(it @ NoResponse::Unreached(_)) => {
                 Err(unanswered(it.describe(node) + ": nothing was changed", "try again"))

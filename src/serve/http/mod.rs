@@ -11,7 +11,8 @@
 //! | `GET /metrics` | 200, for Prometheus |
 //! | `DELETE /members/NODE?force=true`, `POST /members/NODE/remove?force=true` | 200 with JSON |
 //! | `GET /keys?after=KEY&limit=N` | 200 with JSON: a page of the node's own table |
-//! | `POST /repair`, `POST /clear` | 200 with JSON |
+//! | `POST /repair` | 200 with JSON; 503 with the same and an error, if it has left nodes out |
+//! | `POST /clear` | 200 with JSON |
 //! | `POST /peer/frames`, `POST /peer/join` | 204, 200: from nodes alone, at a node alone |
 //!
 //! A key is everything behind `/kv/`, including slashes, with `%XX` for any byte. An error has the same JSON as at the prompt;

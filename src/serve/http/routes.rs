@@ -65,8 +65,8 @@ pub fn for_clients<S: Service>() -> Router<Arc<AppState<S>>> {
         .route("/members/{label}", delete(remove))
         .route("/members/{label}/remove", post(remove))
         .route("/keys", get(keys))
-        .route("/repair", post(|app, uri| change(app, uri, AdminChange::Repair)))
-        .route("/clear", post(|app, uri| change(app, uri, AdminChange::Clear)))
+        .route("/repair", post(repair))
+        .route("/clear", post(clear))
         .route("/healthz", get(health))
         .route("/metrics", get(metrics))
 }
@@ -123,9 +123,26 @@ async fn remove<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError
     Ok(json(app.service.change(AdminChange::Remove { labels, force: query.force }).await?))
 }
 
-async fn change<S: Service>(app: App<S>, uri: Uri, change: AdminChange) -> Result<Response, HttpError> {
+/// Answers with the report. If the repair has left nodes out, it is an error too: scripts look only at the status.
+async fn repair<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
-    Ok(json(app.service.change(change).await?))
+    let report = app.service.change(AdminChange::Repair).await?;
+    let left_out: Vec<&str> =
+        report["left_out"].as_array().into_iter().flatten().filter_map(|it| it.as_str()).collect();
+    if left_out.is_empty() {
+        return Ok(json(report));
+    }
+    let message = format!(
+        "repaired without {}: did not answer, or cannot write; bring all nodes back, then repair again",
+        left_out.join(" ")
+    );
+    let error = json!({ "ok": false, "code": "KV-E136", "message": message });
+    Ok((StatusCode::SERVICE_UNAVAILABLE, json(json::merge([report, error]))).into_response())
+}
+
+async fn clear<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
+    Parameters::parse(&uri, &[])?;
+    Ok(json(app.service.change(AdminChange::Clear).await?))
 }
 
 async fn keys<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError> {
