@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use super::assert_advises;
 use crate::cli::{kvsim, text};
-use crate::processes::world::{Node, World};
+use crate::processes::world::{Node, World, get, put};
 
 fn client(node: Node, commands: &str, flags: &[&str]) -> Output {
     let mut client = kvsim(&std::env::temp_dir());
@@ -15,6 +15,20 @@ fn client(node: Node, commands: &str, flags: &[&str]) -> Output {
         .args(flags)
         .output()
         .unwrap()
+}
+
+#[test]
+fn e134_member_with_empty_directory_is_rebuilt() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+    world.kill(nodes[1]);
+    fs::remove_dir_all(world.directory(nodes[1].port)).unwrap();
+    fs::create_dir(world.directory(nodes[1].port)).unwrap();
+    let flags = ["--recover", "prefix", "--join", &nodes[0].address()];
+    assert_advises(&world.refused(nodes[1].port, &flags[2..]), "KV-E134", &flags.join(" "));
+    world.start(nodes[1], &flags);
+    assert_eq!(world.until("it is rebuilt", || get(nodes[1], "apple?consistency=all")), "red");
 }
 
 #[test]

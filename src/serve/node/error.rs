@@ -20,6 +20,11 @@ pub enum NodeError {
     /// The cluster refuses the join. The text is that of its error, with the code.
     #[error("{0}")]
     Refused(String),
+    /// A process without files has the name of a member. It may be that member, after the loss of its directory.
+    #[error(
+        "KV-E134 the cluster has a node '{label}' already; choose another name with --id, or, if that node has lost its files, rebuild it with --recover prefix --join {address}"
+    )]
+    NameTaken { label: String, address: String },
     /// The directory belongs to a node that was removed.
     #[error("KV-E146 '{label}' has left its cluster; remove {directory} to use it for a new node")]
     HasLeft { label: String, directory: String },

@@ -126,7 +126,7 @@ fn join(
     address: &str,
 ) -> Result<JoinResponse, NodeError> {
     let label = dir.map_or_else(|| settings.label(), |dir| dir.label.to_string());
-    let rpc = Rpc::new(RpcRequest::Join { label, address: address.to_owned() });
+    let rpc = Rpc::new(RpcRequest::Join { label: label.clone(), address: address.to_owned() });
     let (cluster, clock) = (dir.map(|dir| Identity { cluster: dir.cluster(), node: None }), MonotonicClock::start());
     loop {
         let mut last_error = None;
@@ -140,6 +140,11 @@ fn join(
                 Err(RpcError::Refused(text)) => {
                     // A joining node has no data that could have changed.
                     let text = text.replace(unchanged(true), "");
+                    // Only a new directory can become that of a member, and only under the member's exact name.
+                    let can_rebuild = dir.is_none() && settings.data_dir.is_some();
+                    if can_rebuild && text.starts_with(&format!("KV-E134 node '{label}'")) {
+                        return Err(NodeError::NameTaken { label, address });
+                    }
                     if !TRANSIENT_CODES.iter().any(|code| text.starts_with(code)) || clock.now() >= JOIN_TIMEOUT {
                         return Err(NodeError::Refused(text));
                     }
