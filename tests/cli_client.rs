@@ -447,9 +447,16 @@ fn forced_removal_replaces_lost_majority() {
     assert!(String::from_utf8_lossy(&removed.stdout).contains("never start a removed node again"), "{removed:?}");
     assert_eq!(world::get(nodes[2], "apple").as_deref(), Some("red"));
 
-    // The removed nodes run as a second cluster, but only until the survivor is back.
+    // The removed nodes run as a second cluster, but only until the survivor is back. Their newer topology,
+    // which has cleared all keys, must not reach it.
+    let epoch = |node| world::page(node, "ring").and_then(|ring| ring["epoch"].as_u64());
+    let survivors_epoch = epoch(nodes[2]).unwrap();
     world.kill(nodes[2]);
     nodes[..2].iter().for_each(|node| world.restart(*node));
+    world.until("the second cluster is ahead", || {
+        world::Client::new().ask(nodes[0], "POST", "/clear", b"")?;
+        (epoch(nodes[0])? > survivors_epoch + 2).then_some(())
+    });
     world.restart(nodes[2]);
     for node in &nodes[..2] {
         world.says(*node, "the node has left its cluster and ends");

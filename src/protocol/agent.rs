@@ -224,6 +224,19 @@ impl Agent {
         }
     }
 
+    /// Handles a message from a node that was removed, and believes none of it. The answers tell that node of its removal.
+    pub fn turn_away(&mut self, now: Time, from: NodeId, msg: AgentMessage, out: &mut AgentOutbox) {
+        match msg {
+            AgentMessage::Gossip { bytes, .. } => self.gossip(out, |membership, gossip| {
+                // After a restart only the topology knows of the removal.
+                membership.remove(from, now, gossip);
+                membership.on_gossip(now, from, &bytes, gossip);
+            }),
+            AgentMessage::Fetch => out.messages.push((from, AgentMessage::Topology(Arc::clone(&self.adopted)))),
+            AgentMessage::Election(_) | AgentMessage::Topology(_) => {}
+        }
+    }
+
     /// Reports that `write`, and all writes before it, are synced.
     pub fn on_durable(&mut self, now: Time, write: &DurableWrite, out: &mut AgentOutbox) {
         match *write {

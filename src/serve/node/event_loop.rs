@@ -69,6 +69,8 @@ pub struct NodeLoop {
     announce_at: Time,
     /// The nodes that were out of the ring at the last announcement.
     removed: BTreeSet<NodeId>,
+    /// The time of each node's last message from within the ring. It is forgotten after [`MAX_LINGER`].
+    heard_at: BTreeMap<NodeId, Time>,
     /// The time at which this node saw that it is out of the ring.
     left_at: Option<Time>,
     printed_outage: Option<NodeOutage>,
@@ -106,6 +108,7 @@ impl NodeLoop {
             inputs,
             announce_at: Time(0),
             removed: BTreeSet::new(),
+            heard_at: BTreeMap::new(),
             left_at: None,
             printed_outage: None,
         };
@@ -236,12 +239,26 @@ impl NodeLoop {
     fn on_input(&mut self, input: NodeInput) {
         match input {
             NodeInput::Frames(frames, _permit) => frames.into_iter().for_each(|frame| match frame {
-                Frame::Envelope(envelope) => self.node.receive(&self.now(), envelope),
+                Frame::Envelope(envelope) => self.on_envelope(envelope),
                 Frame::Peers(PeerList(heard)) => self.merge_addresses(&heard),
             }),
             NodeInput::Request(request, _permit) => self.on_request(request),
             NodeInput::Run(task) => task(self),
         }
+    }
+
+    /// Passes on a message of another node, unless that node was removed and has had its time to finish.
+    ///
+    /// Nodes that were removed by force and started again may have formed a second cluster. Its epoch can be the
+    /// higher one, so its topology would replace the true one, and could clear all keys.
+    fn on_envelope(&mut self, envelope: Envelope) {
+        let (now, from) = (self.now(), envelope.from);
+        if !self.is_removed(from) {
+            self.heard_at.insert(from, now.monotonic);
+        } else if !self.heard_at.contains_key(&from) {
+            return self.node.turn_away(&now, envelope);
+        }
+        self.node.receive(&now, envelope);
     }
 
     pub fn merge_addresses(&mut self, heard: &[PeerAddr]) {
@@ -263,6 +280,7 @@ impl NodeLoop {
     fn announce(&mut self, now: Time) {
         self.announce_at = now.plus(ANNOUNCE_INTERVAL);
         self.dir.save_marks(&self.node);
+        self.heard_at.retain(|_, heard_at| now.since(*heard_at) < MAX_LINGER);
         // A removed node is forgotten one announcement later: it has to hear of its removal first.
         for node in mem::take(&mut self.removed) {
             if self.is_removed(node) {
