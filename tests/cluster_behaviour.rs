@@ -9,6 +9,7 @@ mod beliefs;
 mod bounds;
 mod campaigns;
 mod clients;
+mod clocks;
 mod crashes;
 mod deaths;
 mod disks;

@@ -142,6 +142,7 @@ fn search(bug: Bug) -> Search {
         Bug::L14 => scene(scenes::late_commit),
         Bug::L15 | Bug::L16 | Bug::L19 | Bug::L20 | Bug::L25 => runs(Profile::Network, 200, 400),
         Bug::L17 | Bug::L18 | Bug::L22 | Bug::L24 => runs(Profile::Disk, 300, 400),
+        Bug::L41 | Bug::L42 => runs(Profile::Skew, 300, 400),
         Bug::L40 => runs(Profile::Network, 300, 400),
         Bug::L21 => runs(Profile::Skew, 1_000, 100),
         Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_the_others"),

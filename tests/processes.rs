@@ -3,6 +3,7 @@
 #![cfg(all(unix, feature = "cli"))]
 #![expect(clippy::unwrap_used, reason = "a test that cannot run the program must say so")]
 
+mod clock;
 mod faults;
 mod load;
 mod rebuild;

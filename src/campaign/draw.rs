@@ -93,6 +93,14 @@ fn draw_size(rng: &mut Rng, config: &mut ClusterConfig) -> usize {
     joins
 }
 
+/// Makes a clock wrong by `small` microseconds; or with `rng`, mostly by seconds or hours, and perhaps all clocks.
+fn skew(node: String, small: i64, rng: Option<&mut Rng>) -> NemesisOp {
+    let Some(rng) = rng else { return NemesisOp::Fault(Fault::Skew { node, us: small }) };
+    // No clock goes below zero. So a step back by hours is mostly the end of an error forward.
+    let us = small + pick(rng, &[0, 0, -4, -1, 1, 4, -3_600, 3_600, 3_600, 7_200]) * 1_000_000;
+    if rng.below(2) == 0 { NemesisOp::SkewAll(us) } else { NemesisOp::Fault(Fault::Skew { node, us }) }
+}
+
 fn outage(rng: &mut Rng) -> Option<Outage> {
     (rng.below(4) == 0).then(|| pick(rng, &[Outage::Dead, Outage::Dead, Outage::Deaf, Outage::Mute]))
 }
@@ -139,11 +147,15 @@ struct PlanGenerator {
     backed_up: Option<String>,
     /// The remaining steps of a fault that has several.
     pending: VecDeque<NemesisOp>,
+    /// Draws clock errors of seconds and hours, in the seeds that have them.
+    clocks: Option<Rng>,
+    /// True if admin commands come several at a time.
+    has_several_operators: bool,
 }
 
 impl PlanGenerator {
     fn new(mut rng: Rng, profile: Profile, config: &ClusterConfig, joins: usize) -> PlanGenerator {
-        let kinds = profile.swarm(&mut rng);
+        let (kinds, streams) = (profile.swarm(&mut rng), RngStreams::new(config.seed));
         let ring_changes = [NemesisKind::Join, NemesisKind::Leave, NemesisKind::ForcedRemoval];
         PlanGenerator {
             calm: pick(&mut rng, &[4, 8, 16]),
@@ -165,6 +177,8 @@ impl PlanGenerator {
             joins,
             backed_up: None,
             pending: VecDeque::new(),
+            clocks: Some(streams.stream("clocks")).take_if(|rng| rng.below(3) > 0),
+            has_several_operators: streams.stream("operators").below(4) == 0,
             kinds,
             rng,
         }
@@ -245,7 +259,7 @@ impl PlanGenerator {
             NemesisKind::Duplicate => NemesisOp::Fault(Fault::Duplicate { percent: 1.0 + rng.below(25) as f64 }),
             NemesisKind::Latency => NemesisOp::Fault(Fault::Latency(Latency::parse(pick(rng, &LATENCIES)).ok()?)),
             NemesisKind::Slow => NemesisOp::Fault(Fault::Slow { node, factor: 2.0 + rng.below(50) as f64 }),
-            NemesisKind::Skew => NemesisOp::Fault(Fault::Skew { node, us: rng.below(800_000) as i64 - 400_000 }),
+            NemesisKind::Skew => skew(node, rng.below(800_000) as i64 - 400_000, self.clocks.as_mut()),
             NemesisKind::DiskFull => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Full) }),
             NemesisKind::DiskFailing => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Failing) }),
             NemesisKind::DiskSlow => NemesisOp::Fault(Fault::Disk { node, fault: Some(DiskFault::Slow) }),

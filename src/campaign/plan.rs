@@ -97,6 +97,8 @@ pub fn value_of(number: u64) -> String {
 pub enum NemesisOp {
     /// Turns a fault on.
     Fault(Fault),
+    /// Sets the clocks of all nodes this many microseconds ahead of virtual time.
+    SkewAll(i64),
     /// Flips a bit in this percentage of gossip messages.
     Corrupt(f64),
     /// Kills the process of `node`. A `power_loss` also takes what its disk had not synced.
@@ -141,6 +143,7 @@ impl NemesisOp {
                 Fault::Disk { fault: Some(DiskFault::Slow), .. } => "disk slow",
                 Fault::Disk { .. } => "disk failing",
             },
+            NemesisOp::SkewAll(_) => "skew of all nodes",
             NemesisOp::Corrupt(_) => "corrupt gossip",
             NemesisOp::Kill { power_loss: true, .. } => "power loss",
             NemesisOp::Kill { .. } => "kill",
@@ -172,6 +175,7 @@ impl NemesisOp {
                 _ = cluster.kill_at(node, *at, *power_loss)?
             }
             NemesisOp::Fault(Fault::Disk { node, fault }) => _ = cluster.set_disk(node, *fault)?,
+            NemesisOp::SkewAll(us) => cluster.skew_all(*us),
             NemesisOp::Corrupt(percent) => cluster.corrupt_gossip(*percent),
             NemesisOp::Kill { node, power_loss: false } => cluster.kill(node)?,
             NemesisOp::Kill { node, power_loss: true } => _ = cluster.power_loss(node)?,
@@ -198,6 +202,7 @@ impl fmt::Display for NemesisOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             NemesisOp::Fault(fault) => write!(f, "{fault}"),
+            NemesisOp::SkewAll(us) => write!(f, "skew every node {us:+}us"),
             NemesisOp::Corrupt(percent) => write!(f, "flip a bit in {percent}% of gossip"),
             NemesisOp::Kill { node, power_loss: true } => write!(f, "kill {node} --power-loss"),
             NemesisOp::Kill { node, .. } => write!(f, "kill {node}"),

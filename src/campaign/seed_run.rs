@@ -209,14 +209,17 @@ impl<'a> SeedRun<'a> {
     fn inject(&mut self, op: &NemesisOp) {
         // KV-5 is promised only without skew, and only for data that was neither cleared nor destroyed.
         self.clients.is_history_over |= match op {
-            NemesisOp::Fault(Fault::Skew { .. }) | NemesisOp::Damage { .. } | NemesisOp::Clear => true,
+            NemesisOp::Fault(Fault::Skew { .. })
+            | NemesisOp::SkewAll(_)
+            | NemesisOp::Damage { .. }
+            | NemesisOp::Clear => true,
             NemesisOp::Kill { power_loss: true, .. }
             | NemesisOp::Fault(Fault::ScheduledKill { power_loss: true, .. })
             | NemesisOp::Trap(Trap { effect: TrapEffect::Kill { power_loss: true, .. }, .. })
             | NemesisOp::Leave { force: true, .. } => self.plan.config.sync != SyncPolicy::Always,
             _ => false,
         };
-        if let NemesisOp::Fault(Fault::Skew { us, .. }) = op {
+        if let NemesisOp::Fault(Fault::Skew { us, .. }) | NemesisOp::SkewAll(us) = op {
             self.clients.max_skew = self.clients.max_skew.max(Time(us.unsigned_abs()));
         }
         // A command that was only interrupted goes on by itself.

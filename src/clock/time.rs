@@ -1,8 +1,6 @@
 //! A wall clock that never runs backwards and gives the versions of writes, and a monotonic clock for timeouts.
 
-#[cfg(feature = "cli")]
-use std::time::Instant;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::types::{NodeId, Time, Version};
@@ -10,12 +8,23 @@ use crate::types::{NodeId, Time, Version};
 /// The clock of a process: the hybrid logical clock of `protocol::hlc` in one atomic word, so that no thread waits.
 ///
 /// All coordinators of a process share it. A write that began after another was answered therefore has the greater
-/// version, on any thread. If the machine's clock is set back, time stands still here until it has caught up, and versions
-/// go on in the counter. The word is full in the year 2112.
-#[derive(Debug, Default)]
+/// version, on any thread. If the machine's clock is set back, time goes on here at the pace of the monotonic clock, so
+/// values still expire when their TTL is over. The word is full in the year 2112, so a machine that believes
+/// it is later than 2100 is not followed further.
+#[derive(Debug)]
 pub struct ProcessClock {
     /// The last version given or seen: microseconds since 1970, then [`COUNTER_BITS`] of counter.
     last: AtomicU64,
+    monotonic: MonotonicClock,
+    /// The latest time known to have been at the start of `monotonic`, in microseconds since 1970.
+    started: AtomicU64,
+}
+
+impl Default for ProcessClock {
+    fn default() -> ProcessClock {
+        let (monotonic, started) = (MonotonicClock::start(), wall_clock());
+        ProcessClock { last: AtomicU64::new(0), monotonic, started: AtomicU64::new(started.0) }
+    }
 }
 
 impl ProcessClock {
@@ -24,15 +33,16 @@ impl ProcessClock {
         ProcessClock::default()
     }
 
-    /// Returns the machine's time, or that of the newest version if that is later.
+    /// Returns the machine's time, or a later one if that was set back or is behind a version.
     pub fn now(&self) -> Time {
-        let last = self.last.load(Ordering::Relaxed) >> COUNTER_BITS;
-        Time(wall_clock().0.max(last))
+        self.now_at(wall_clock(), self.elapsed())
     }
 
     /// Returns a version above every version given or observed before this call, on any thread.
     pub fn version(&self) -> Version {
-        self.version_at(wall_clock())
+        let wall = wall_clock();
+        // The second clock is read only if the first was set back: this is the path of every write.
+        self.version_at(if self.last_time().since(wall) > JITTER { self.now() } else { wall })
     }
 
     /// Takes note of a version from a log or a reply, so that later versions are above it.
@@ -45,10 +55,31 @@ impl ProcessClock {
             version.time.0.saturating_add(1).min(TIME_MAX) << COUNTER_BITS
         };
         self.last.fetch_max(seen, Ordering::Relaxed);
+        // Time goes on from there.
+        self.now();
+    }
+
+    fn now_at(&self, wall: Time, elapsed: Time) -> Time {
+        let wall = wall.min(LATEST);
+        let known = wall.max(self.last_time());
+        let steady = Time(self.started.load(Ordering::Relaxed)).plus(elapsed);
+        if known.since(steady) > JITTER {
+            self.started.fetch_max(known.since(elapsed).0, Ordering::Relaxed);
+        }
+        if steady.since(wall) > JITTER { known.max(steady) } else { known }
+    }
+
+    fn last_time(&self) -> Time {
+        Time(self.last.load(Ordering::Relaxed) >> COUNTER_BITS)
+    }
+
+    /// Returns the monotonic time; 0 under shuttle, whose schedules must repeat.
+    fn elapsed(&self) -> Time {
+        if cfg!(shuttle) { Time(0) } else { self.monotonic.now() }
     }
 
     fn version_at(&self, wall: Time) -> Version {
-        let wall = wall.0.min(TIME_MAX) << COUNTER_BITS;
+        let wall = wall.min(LATEST).0 << COUNTER_BITS;
         let after = |last: u64| wall.max(last.saturating_add(1));
         // Relaxed is enough: all updates of one word have one order, and a thread that hears of another's write has
         // synchronised with it by other means.
@@ -59,21 +90,23 @@ impl ProcessClock {
     }
 }
 
+/// Two clocks that differ by no more than this were just read at different moments.
+const JITTER: Time = Time::MILLISECOND;
 /// Versions of one process need no coordinator's number to be told apart.
 const COORDINATOR: NodeId = NodeId(0);
 /// 4,096 versions a microsecond; more spill into the next one.
 const COUNTER_BITS: u32 = 12;
 const COUNTER_MAX: u64 = (1 << COUNTER_BITS) - 1;
 const TIME_MAX: u64 = u64::MAX >> COUNTER_BITS;
+/// The start of the year 2100. From there, versions can rise for twelve more years.
+const LATEST: Time = Time(4_102_444_800_000_000);
 
 /// Measures the time since its start, by a clock that nobody sets.
 #[derive(Clone, Copy, Debug)]
-#[cfg(feature = "cli")]
 pub struct MonotonicClock {
     started: Instant,
 }
 
-#[cfg(feature = "cli")]
 impl MonotonicClock {
     /// Starts the clock.
     #[expect(clippy::disallowed_methods, reason = "where a driver asks the machine for the time")]
@@ -91,7 +124,7 @@ impl MonotonicClock {
 /// Returns the microseconds since 1970. Returns 0 on a machine that believes it is earlier, and under shuttle, whose
 /// schedules must repeat.
 #[expect(clippy::disallowed_methods, reason = "the one place where a driver asks the machine for the time")]
-fn wall_clock() -> Time {
+pub fn wall_clock() -> Time {
     if cfg!(shuttle) {
         return Time(0);
     }

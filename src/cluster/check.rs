@@ -120,7 +120,7 @@ impl Cluster {
         let lost = acks.lost_to_skew.count;
         let what = || format!("KV-10 {lost} acknowledged writes are hidden by older ones, and no clock was ever wrong");
         report.add("KV-3", values.reads, None);
-        report.add("KV-10", acks.writes, (lost > 0 && !self.faults.were_clocks_wrong).then(what));
+        report.add("KV-10", acks.writes, (lost > 0 && !self.faults.were_clocks_wrong()).then(what));
         report.add("KV-11", values.answers, None);
     }
 }

@@ -16,6 +16,7 @@ pub(super) const NO_OPERATION: u64 = 1 << 63;
 
 /// An entry of the event queue.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most events are messages, and a box would cost each an allocation")]
 pub(super) enum SimEvent {
     /// A message reaches its receiver, which is not told if it `is_damaged`. `number` identifies it in the recording.
     Arrive { envelope: Envelope, is_damaged: bool, number: u32 },
@@ -105,7 +106,6 @@ impl Envelope {
             Body::Answer(Ok(reply)) => reply_digest(reply),
             Body::Answer(Err(Refusal::Stale { topology })) => Digest(topology.epoch().0),
             Body::Answer(Err(Refusal::Behind { epoch })) => Digest(epoch.0),
-            Body::Answer(Err(Refusal::FutureVersion { ahead_us })) => Digest(*ahead_us),
             Body::Answer(Err(Refusal::BelowFloor { floor })) => Digest(0).version(floor),
             Body::Answer(Err(_)) | Body::RolledBack { .. } => Digest(0),
         };
@@ -185,7 +185,6 @@ fn refusal_name(refusal: &Refusal) -> &'static str {
         Refusal::Stale { .. } => "refused: knows a newer ring",
         Refusal::Behind { .. } => "refused: knows an older ring",
         Refusal::NotReplica => "refused: not a replica",
-        Refusal::FutureVersion { .. } => "refused: stamp of the future",
         Refusal::BelowFloor { .. } => "refused: cleared since",
         Refusal::Recovering => "refused: has lost data",
         Refusal::Restarted => "refused: has restarted",

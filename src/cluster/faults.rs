@@ -17,8 +17,7 @@
 //! and outlive its process; a pause ends with the process.
 //!
 //! Caveats: a log that a disk fault has stopped stays stopped until its node restarts, because a later success proves
-//! nothing. A node whose clock is far ahead stores versions from the future. Clearing all data deletes those too, and
-//! then writes fail until the other clocks have caught up.
+//! nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,7 +26,6 @@ use super::report::{DiskFault, Fault, FaultReport, HealReport, HealScope, KillSt
 use super::{Cluster, NodeId, Probe, SimEvent, Simulation};
 use crate::error::Error;
 use crate::protocol::envelope::Envelope;
-use crate::protocol::hlc::MAX_AHEAD;
 use crate::sim::latency::Latency;
 use crate::sim::trace::TraceEvent;
 use crate::storage::disk::SyncFault;
@@ -49,8 +47,10 @@ pub(super) struct Faults {
     slow: BTreeMap<NodeId, f64>,
     /// Clock offsets in microseconds.
     skew: BTreeMap<NodeId, i64>,
-    /// True if any clock was ever skewed.
-    pub(super) were_clocks_wrong: bool,
+    /// The lowest and the highest offset that any clock has had. Versions and floors outlive the fault.
+    pub(super) skew_range: (i64, i64),
+    /// The last time at which a clock was set back.
+    pub(super) clock_set_back: Time,
     disks: BTreeMap<NodeId, DiskFault>,
     paused: BTreeMap<NodeId, PausedInbox>,
     /// The stage at which each node dies, and true if it loses power.
@@ -132,6 +132,11 @@ impl Faults {
     /// Returns how far the clock of a node is ahead, in microseconds.
     pub(super) fn skew(&self, node: NodeId) -> i64 {
         self.skew.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Returns true if any clock was ever skewed.
+    pub(super) fn were_clocks_wrong(&self) -> bool {
+        self.skew_range != (0, 0)
     }
 
     /// Returns the factor by which a node's commits are slower.
@@ -234,11 +239,25 @@ impl Cluster {
     pub fn skew(&mut self, label: &str, us: i64) -> Result<FaultReport, Error> {
         let is_on = us != 0;
         let id = if is_on { self.find_running(label) } else { self.find(label) }?;
-        set_or_remove(&mut self.simulation.faults.skew, id, is_on.then_some(us));
-        self.simulation.faults.were_clocks_wrong |= is_on;
+        self.set_clock(id, us);
+        Ok(self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on))
+    }
+
+    /// Sets the clocks of all hosts at once, as if they shared a machine. See [`Cluster::skew`].
+    pub fn skew_all(&mut self, us: i64) {
+        self.ids_where(|_, _| true).into_iter().for_each(|id| self.set_clock(id, us));
+    }
+
+    fn set_clock(&mut self, id: NodeId, us: i64) {
+        let (faults, is_on) = (&mut self.simulation.faults, us != 0);
+        if us < faults.skew(id) {
+            faults.clock_set_back = self.simulation.now;
+            self.checkers.values.on_clock_set_back(id);
+        }
+        set_or_remove(&mut faults.skew, id, is_on.then_some(us));
+        faults.skew_range = (faults.skew_range.0.min(us), faults.skew_range.1.max(us));
         let what = if us < 0 { "clock behind" } else { "clock ahead" };
         self.note_fault(Some(id), if is_on { what } else { "clock" }, us.unsigned_abs(), is_on);
-        Ok(self.fault_report(Fault::Skew { node: label.to_owned(), us }, is_on))
     }
 
     /// Sets or ends the fault of a node's disk. A log that has failed stays stopped until the node restarts.
@@ -514,9 +533,9 @@ impl Simulation {
         is_sound.then_some(self.faults.changed.max(self.faults.slow_until))
     }
 
-    /// Returns an upper bound of all clocks whose versions other nodes accept.
+    /// Returns an upper bound of all times that a clock has shown so far.
     pub(super) fn latest_clock(&self) -> Time {
-        if self.faults.were_clocks_wrong { self.now.plus(MAX_AHEAD) } else { self.now }
+        self.now.plus(Time(self.faults.skew_range.1.unsigned_abs()))
     }
 
     fn partition_fault(&self, Partition { sides, is_one_way }: &Partition) -> Fault {

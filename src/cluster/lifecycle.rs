@@ -21,6 +21,7 @@ use super::{Cluster, NodeId, Probe};
 use crate::error::Error;
 use crate::node::{Durability, Node, NodeConfig};
 use crate::protocol::agent::Agent;
+use crate::protocol::hlc::is_from_future;
 use crate::protocol::witness::Witness;
 use crate::ring::Member;
 use crate::sim::trace::TraceEvent;
@@ -287,7 +288,9 @@ impl Cluster {
         node.set_asks_all_once(self.config.asks_all_once);
         let newest = recovered.newest.unwrap_or(Version::ZERO);
         self.simulation.newest = self.newest.max(newest).max(node.replica().topology().record().cleared_before);
-        self.checkers.values.on_started(id, newest);
+        // The node's clock follows no version from the future.
+        let is_followed = !is_from_future(newest, self.clients_now_at(id));
+        self.checkers.values.on_started(id, if is_followed { newest } else { Version::ZERO });
         self.simulation.faults.last_disruption = now;
         if let Some(host) = self.simulation.nodes.get_mut(&id) {
             host.start(node, now);

@@ -12,8 +12,7 @@ use crate::error::Error;
 use crate::error::outcome::{self, FLUSH_FAILED, NodeFacts, ReadOrWrite};
 use crate::node::{ClientAnswer, ClientOp, ClientRequest};
 use crate::protocol::hints::HintCounts;
-use crate::protocol::hlc::MAX_AHEAD;
-use crate::protocol::operation::{FailureReason, NodeList, Outcome};
+use crate::protocol::operation::{NodeList, Outcome};
 use crate::sim::trace::TraceEvent;
 use crate::types::{Entry, Epoch, Key, Level, LimitError, Time, Value};
 
@@ -238,6 +237,7 @@ impl Cluster {
         let Some(client) = self.clients.open.get(&answer.operation) else { return };
         let started = client.started;
         self.checkers.check_available(&self.simulation, node, answer, (started, client.epoch));
+        self.checkers.check_not_hidden(&self.simulation, node, answer, started);
         let report = match &answer.outcome {
             Ok(Outcome::Stored { version, acks, newer }) => {
                 let replicas = answer.planned.replicas.as_slice();
@@ -401,11 +401,7 @@ impl NodeFacts for CoordinatorFacts<'_> {
         self.cluster.is_believed_alive(self.coordinator, node)
     }
 
-    fn why(&self, node: NodeId, reason: FailureReason, mut known: Cow<'static, str>) -> Cow<'static, str> {
-        let ahead = self.cluster.now_at(self.coordinator).since(self.cluster.now_at(node));
-        if matches!(reason, FailureReason::Future) && ahead > MAX_AHEAD {
-            known = format!("refused, its clock is {} ms behind", ahead.0 / 1_000).into();
-        }
+    fn why(&self, node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
         self.cluster.why_silent(node, Some(self.coordinator), known)
     }
 }

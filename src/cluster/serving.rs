@@ -3,7 +3,7 @@
 //! # Guarantees
 //! - All versions come from one clock. Each is above all earlier ones, whichever node coordinates, and even if the
 //!   previous put failed or timed out. So quorum reads and writes under a lock on the key are linearizable. Clock skew
-//!   only changes which versions a replica refuses as coming from the future. Expiry uses the same clock.
+//!   changes no version. Expiry uses the same clock.
 //! - Memory grows with the number of keys that have a value, and not with the number of operations.
 //!
 //! # Caveats

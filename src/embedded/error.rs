@@ -197,6 +197,11 @@ fn storage_text(error: &StorageError) -> Option<String> {
         StorageError::OtherClock { directory, .. } => {
             format!("{directory} holds a simulated cluster; choose another directory")
         }
+        StorageError::OfLiveNode { directory } => {
+            format!(
+                "{directory} belongs to one live node of a cluster; start it with kvsim node, or choose another directory"
+            )
+        }
         StorageError::InUse { directory, pid } => format!(
             "{directory} is in use{}; close the store that has it, or choose another directory",
             pid.map_or(String::new(), |pid| format!(" (pid {pid})"))

@@ -20,7 +20,7 @@ pub(crate) trait NodeFacts {
 
     /// Returns the reason why a replica did not count.
     /// `known` is all that the coordinator knows; the caller may know more.
-    fn why(&self, _node: NodeId, _reason: FailureReason, known: Cow<'static, str>) -> Cow<'static, str> {
+    fn why(&self, _node: NodeId, known: Cow<'static, str>) -> Cow<'static, str> {
         known
     }
 }
@@ -73,7 +73,7 @@ pub(crate) fn error(
     // Too few replicas are alive, so nothing was sent.
     let (alive, dead): (Vec<NodeId>, Vec<NodeId>) = replicas.iter().partition(|node| facts.is_alive(**node));
     let belief = format!("{} believes it is down", facts.name(coordinator));
-    let why = |node| (facts.name(node), facts.why(node, FailureReason::NoAnswer, belief.clone().into()));
+    let why = |node| (facts.name(node), facts.why(node, belief.clone().into()));
     let missing = dead.into_iter().map(why).collect();
     Error::NoQuorum { is_write, needed: need.into(), reachable: alive.len(), missing }
 }
@@ -120,9 +120,8 @@ fn missing(
         FailureReason::Stopped => FLUSH_FAILED,
         FailureReason::Recovering => "recovering",
         FailureReason::Refused => "refused",
-        FailureReason::Future => "refused, the version is of the future by its clock",
     };
-    let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, reason, known(reason).into()));
+    let why = |&(node, reason): &(NodeId, _)| (facts.name(node), facts.why(node, known(reason).into()));
     votes.missing.iter().map(why).collect()
 }
 

@@ -142,6 +142,7 @@ impl Task {
 impl Node {
     /// Starts a client's request. Exactly one [`NodeOutput::Answer`] follows.
     pub fn request(&mut self, now: &Now, operation: OperationId, request: ClientRequest) {
+        self.watch_clock(now);
         self.start_task(now, operation, request, false);
     }
 
@@ -190,7 +191,7 @@ impl Node {
             let plan = topology.write_plan(key.token(), level)?;
             let absent = self.absent(&plan.current, plan.next.as_ref())?;
             task.planned = PlanSummary::new(plan.epoch, &plan.current, plan.next.as_ref());
-            let entry = self.assign_version(now, task, value, expires);
+            let entry = self.assign_version(now, task, value, expires, topology.record().cleared_before);
             return Ok(Box::new(Operation::put(plan, key, entry, absent, now.monotonic, deadline)));
         }
         let (plan, repair) = topology.read_and_repair_plans(key.token(), level)?;
@@ -211,14 +212,21 @@ impl Node {
         Ok(absent)
     }
 
-    /// Gives the task's write a new version, and returns its entry.
-    fn assign_version(&mut self, now: &Now, task: &mut Task, value: Option<Value>, expires: Option<Time>) -> Entry {
+    /// Gives the task's write a new version that is `above` another, and returns its entry.
+    fn assign_version(
+        &mut self,
+        now: &Now,
+        task: &mut Task,
+        value: Option<Value>,
+        expires: Option<Time>,
+        above: Version,
+    ) -> Entry {
         // The clock may not have seen the node's own version of the key: copied entries do not pass through it.
         let store = self.replica.store();
         if let Some(own) = store.version(store.epoch(), task.key()).ok().and_then(|lookup| lookup.found) {
-            self.clock.observe_near(now.shared, own);
+            self.clock.observe(now.shared, own);
         }
-        let entry = Entry { value, version: self.version(now), expires };
+        let entry = Entry { value, version: self.clock.next_above(now.shared, above.max(now.newest)), expires };
         if self.is_observed {
             let (operation, key, replicas) = (task.operation, task.key().clone(), task.planned.all_replicas);
             self.emit(NodeEvent::Versioned { operation, key, entry: entry.clone(), replicas });
@@ -239,9 +247,8 @@ impl Node {
                 }
                 Step::NewVersion { above } => {
                     let Some(Entry { value, expires, .. }) = task.written.take() else { continue };
-                    self.clock.observe(above);
-                    operation.set_version(self.assign_version(now, &mut task, value, expires).version);
-                    task.attempt = task.attempt.wrapping_add(1);
+                    operation.set_version(self.assign_version(now, &mut task, value, expires, above).version);
+                    (task.attempt, task.confirmed) = (task.attempt.wrapping_add(1), NodeList::NONE);
                 }
                 Step::Hint { target } => {
                     task.hinted.push(target);
@@ -298,6 +305,9 @@ impl Node {
             let (mut task, mut operation) = slot.remove();
             if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
                 task.confirmed.push(from);
+            }
+            if task.written.is_some() && !planted!(L42) {
+                operation.set_horizon(if self.shares_clock { now.shared } else { self.clock.horizon(now.shared) });
             }
             operation.on_reply(from, answer);
             self.drive(now, task, operation);

@@ -30,6 +30,7 @@ mod replica;
 mod rollback;
 #[cfg(test)]
 mod tests;
+mod wall_clock;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +44,7 @@ use crate::protocol::agent::{Agent, AgentEvent, AgentOptions, DurableState};
 use crate::protocol::election::HardState;
 use crate::protocol::envelope::{Body, Envelope, OperationId, RequestId, RunId, TaskId};
 use crate::protocol::hints::{HintCounts, HintOptions, HintOutcome, Hints};
-use crate::protocol::hlc::HybridClock;
+use crate::protocol::hlc::{HybridClock, MAX_AHEAD, is_from_future};
 use crate::protocol::message::{Refusal, Reply, Request};
 use crate::protocol::operation::{NodeList, Operation};
 use crate::protocol::witness::{LogClaim, Witness};
@@ -56,13 +57,14 @@ use crate::topology::{Topology, TopologyCache};
 use crate::types::rng::Rng;
 use crate::types::{Entry, Epoch, Key, Limits, NodeId, Time, Version};
 use commit::{Deferred, GroupCommit};
+use wall_clock::ClockWatch;
 
 /// The current time at a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Now {
     /// The monotonic clock, for timers and deadlines.
     pub monotonic: Time,
-    /// The machine's wall clock, which may jump. It decides which versions are in the future.
+    /// The machine's wall clock, which may jump. It decides when replicas may drop expired values.
     pub wall: Time,
     /// The clock for new versions and for expiry. It equals `wall`, unless all clients enter through one process: then
     /// all nodes share that process's clock.
@@ -94,7 +96,7 @@ pub enum NodeOutput {
 pub enum NodeEvent {
     /// An event of the control plane.
     Agent(AgentEvent),
-    /// A client's write has taken a version: its first, or a higher one after a floor refused it. During a ring change
+    /// A client's write has taken a version: its first, or a higher one after replicas refused it. During a ring change
     /// `replicas` has the replicas of both rings. Emitted only after [`Node::observe`].
     Versioned { operation: OperationId, key: Key, entry: Entry, replicas: NodeList },
     /// The replica has adopted a topology.
@@ -149,6 +151,7 @@ pub struct Node {
     /// The state of the log that the node's messages name.
     claim: Option<LogClaim>,
     clock: HybridClock,
+    clock_watch: ClockWatch,
     hints: Hints,
     rng: Rng,
     /// Boxed, because a map moves its entries and an operation has about a kilobyte.
@@ -167,6 +170,7 @@ pub struct Node {
     is_observed: bool,
     takes_rare_branches: bool,
     asks_all_once: bool,
+    shares_clock: bool,
     outputs: Vec<NodeOutput>,
 }
 
@@ -204,10 +208,10 @@ impl Node {
         }
         let run = RunId(rng.next_u64());
         let mut clock = HybridClock::new(id);
-        clock.observe(adopted.record().cleared_before);
+        clock.observe(now.shared, adopted.record().cleared_before);
         if !planted!(B12) {
-            clock.observe(recovered.newest.unwrap_or(Version::ZERO));
-            clock.observe(Version { time: recovered.clock, ..Version::ZERO });
+            clock.observe(now.shared, recovered.newest.unwrap_or(Version::ZERO));
+            clock.observe(now.shared, Version { time: recovered.clock, ..Version::ZERO });
         }
         if !config.is_first {
             clock.restart(run.0 as u16);
@@ -224,6 +228,7 @@ impl Node {
             witness,
             claim: None,
             clock,
+            clock_watch: ClockWatch::new(now),
             hints: Hints::new(config.hints),
             rng,
             tasks: BTreeMap::new(),
@@ -236,9 +241,13 @@ impl Node {
             is_observed: false,
             takes_rare_branches: false,
             asks_all_once: false,
+            shares_clock: false,
             outputs: Vec::new(),
         };
         node.update_claim();
+        if recovered.newest.is_some_and(|newest| is_from_future(newest, now.shared)) {
+            node.watch_recovered_values(now);
+        }
         Ok((node, recovered))
     }
 
@@ -264,6 +273,12 @@ impl Node {
     /// the first replies without waiting for a repair, and repeats no request. KV-5 does not hold then.
     pub fn set_asks_all_once(&mut self, on: bool) {
         self.asks_all_once = on;
+    }
+
+    /// Tells the node that all nodes read the same clock. Then a version that is ahead by any amount is from before a step
+    /// back, and must not hide a write.
+    pub fn share_clock(&mut self) {
+        self.shares_clock = true;
     }
 
     /// Replaces the random generator, for a replay with other random numbers.
@@ -307,10 +322,12 @@ impl Node {
         self.late_answers
     }
 
-    /// Issues a version above all that the node has issued or seen.
+    /// Issues the version of a clear: above all that the node has issued or heard of, also those from the future.
     pub fn version(&mut self, now: &Now) -> Version {
-        self.clock.observe(now.newest);
-        self.clock.next(now.shared)
+        self.watch_clock(now);
+        // Other coordinators may just have gone above the latest one.
+        let future = self.clock.future().map(|time| Version { time: time.plus(MAX_AHEAD), ..Version::ZERO });
+        self.clock.next_above(now.shared, future.map_or(now.newest, |future| future.max(now.newest)))
     }
 
     /// Exchanges the node's pending outputs for `outputs`, which should be empty.
@@ -326,11 +343,13 @@ impl Node {
     /// Returns the monotonic time at which [`Node::on_time`] is due.
     pub fn wake_at(&self) -> Time {
         let task_at = self.timers.first().map_or(Time::NEVER, |(at, _)| *at);
-        self.agent_at.min(task_at).min(self.hint_check_at).min(self.maintenance_at)
+        self.agent_at.min(task_at).min(self.hint_check_at).min(self.maintenance_at).min(self.clock_watch.wake_at())
     }
 
     /// Runs the timers that are due.
     pub fn on_time(&mut self, now: &Now) {
+        self.watch_clock(now);
+        self.expire_overdue(now);
         if self.agent_at <= now.monotonic {
             if self.takes_rare_branch(50) && !self.agent.election().is_leader() {
                 self.agent.campaign_soon(now.monotonic);
@@ -356,15 +375,13 @@ impl Node {
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
             return self.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });
         }
-        let Envelope { from, run, log, request_id, body, .. } = envelope;
+        let Envelope { from, run, log, future, request_id, body, .. } = envelope;
         if let Some(claim) = log.filter(|_| !is_distrusted) {
             self.witness.observe(from, run, claim.synced);
         }
-        match body.version() {
-            Some(version) if body.is_topology() => self.clock.observe(version),
-            Some(version) => self.clock.observe_near(now.wall, version),
-            None => {}
-        }
+        self.watch_clock(now);
+        future.into_iter().for_each(|time| self.clock.observe_time(now.shared, time));
+        body.version().into_iter().for_each(|version| self.clock.observe(now.shared, version));
         let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.run);
         match (body, request_id) {
             (Body::Request(request), _) => self.serve(now, from, request_id, &request),
@@ -409,6 +426,7 @@ impl Node {
                 self.report_health();
             }
             (Request::Discard { .. }, _) if is_done => self.report_health(),
+            _ if is_done => self.watch_new_values(now, request),
             _ => {}
         }
     }
@@ -422,6 +440,7 @@ impl Node {
             from: self.id(),
             run: self.run,
             log: self.claim,
+            future: self.clock.future(),
             to,
             request_id,
             body,

@@ -14,7 +14,7 @@ mod transfer;
 
 use self::foreign_ranges::{dropped_ranges, has_missed};
 use crate::protocol::election::{HardState, LOST_VOTE};
-use crate::protocol::hlc::MAX_AHEAD;
+use crate::protocol::hlc::is_from_future;
 use crate::protocol::membership::DataHealth;
 use crate::protocol::message::{Origin, Refusal, Reply, Request};
 use crate::protocol::witness::{LogMark, Witness};
@@ -230,7 +230,7 @@ impl Replica {
     }
 
     /// Applies `request` and buffers its log records. May read from the disk, but does not write. `now` is the wall
-    /// clock, which decides about future versions and expiry.
+    /// clock, which decides about expiry.
     ///
     /// # Errors
     /// The [`Refusal`] for the sender.
@@ -276,7 +276,10 @@ impl Replica {
 
     fn apply(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match request {
-            Request::Put { epoch, key, entry, origin } => self.put(now, *epoch, key, entry, *origin),
+            Request::Put { entry, .. } if planted!(L41) && is_from_future(entry.version, now) => {
+                Err(Refusal::NotReplica)
+            }
+            Request::Put { epoch, key, entry, origin } => self.put(*epoch, key, entry, *origin),
             Request::Get { epoch, key } => {
                 self.check_readable(*epoch, key)?;
                 let Lookup { found, floor, staged } = self.store.get(*epoch, key)?;
@@ -297,15 +300,11 @@ impl Replica {
         }
     }
 
-    fn put(&self, now: Time, epoch: Epoch, key: &Key, entry: &Entry, origin: Origin) -> Result<Staged, Refusal> {
+    fn put(&self, epoch: Epoch, key: &Key, entry: &Entry, origin: Origin) -> Result<Staged, Refusal> {
         self.check_replica(epoch, key)?;
         // With its synced records it may have lost a newer topology, under which this write needs other replicas.
         if self.is_recovering() && self.store.is_ballot_lost() {
             return Err(Refusal::Recovering);
-        }
-        let ahead = entry.version.time.since(now);
-        if ahead > MAX_AHEAD {
-            return Err(Refusal::FutureVersion { ahead_us: ahead.0 });
         }
         #[cfg(kvsim_bugs)]
         let entry = &match planted!(L15).then(|| self.store.peek(key).ok()??.value).flatten() {

@@ -1,5 +1,6 @@
 //! Nodes that talk over connections that lose, delay and repeat.
 
+mod clocks;
 mod recovery;
 
 use std::sync::Arc;
@@ -28,6 +29,8 @@ struct Net {
     /// What is on its way, by when it arrives.
     under_way: BTreeMap<(Time, u64), Envelope>,
     monotonic: Time,
+    /// The wall clock at the monotonic time zero.
+    beginning: Time,
     sent: u64,
     rng: Rng,
     lost_percent: u64,
@@ -61,6 +64,7 @@ impl Net {
             boot: 1,
             under_way: BTreeMap::new(),
             monotonic: Time::SECOND,
+            beginning: BEGINNING,
             sent: 0,
             rng: Rng::from_seed(seed),
             lost_percent: 0,
@@ -84,7 +88,7 @@ impl Net {
     }
 
     fn now(&self) -> Now {
-        Now::new(self.monotonic, BEGINNING.plus(self.monotonic))
+        Now::new(self.monotonic, self.beginning.plus(self.monotonic))
     }
 
     fn node(&mut self, id: u32) -> &mut Node {
@@ -526,7 +530,7 @@ fn a_coordinator_whose_clock_is_far_behind_gets_above_a_floor() {
     node.request(&slow, OperationId(1), ClientRequest { key, op, level: Level::All, deadline });
     for Envelope { from, run, to, request_id, .. } in take_messages(node) {
         let body = Body::Answer(Err(Refusal::BelowFloor { floor }));
-        node.receive(&slow, Envelope { from: to, run, log: None, to: from, request_id, body });
+        node.receive(&slow, Envelope { from: to, run, log: None, future: None, to: from, request_id, body });
     }
     assert!(node.tasks().find_map(Task::write).is_some_and(|(_, version)| version > floor));
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::agent::{AgentMessage, ChangeId};
 use super::message::{Refusal, Reply, Request};
 use super::witness::LogClaim;
-use crate::types::{Entry, Key, NodeId, Version};
+use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// A message from one node to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,6 +18,8 @@ pub struct Envelope {
     pub run: RunId,
     /// The state of the sender's log; `None` while it is recovering or in no ring.
     pub log: Option<LogClaim>,
+    /// The latest time from the future that the sender knows: see [`HybridClock::future`](super::hlc::HybridClock::future).
+    pub future: Option<Time>,
     pub to: NodeId,
     /// A reply has the id of its request.
     pub request_id: RequestId,
@@ -39,8 +41,7 @@ pub enum Body {
 }
 
 impl Body {
-    /// Returns `true` if this is a request or a refusal that carries a topology. A receiver trusts the
-    /// [version](Body::version) of such a message, however far it is ahead of its clock.
+    /// Returns `true` if this is a request or a refusal that carries a topology.
     pub fn is_topology(&self) -> bool {
         matches!(self, Body::Request(Request::Fence { .. }) | Body::Answer(Err(Refusal::Stale { .. })))
     }

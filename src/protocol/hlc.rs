@@ -1,22 +1,30 @@
 //! Hybrid logical clocks: versions that follow physical time, and never fall behind a version already seen.
 //!
 //! A new version is the coordinator's physical time. If the clock has issued or seen a version at or above that, it is
-//! the coordinator's lowest version above that one (Kulkarni et al., "Logical Physical Clocks", 2014). So one
-//! coordinator's versions rise strictly whatever its physical clock does, and a write is newer than all that was read
-//! before it.
+//! the coordinator's lowest version above that one (Kulkarni et al., "Logical Physical Clocks", 2014). So a write is
+//! newer than all that was read before it.
+//!
+//! # Wrong clocks
+//! A version is *from the future* if it is more than [`MAX_AHEAD`] ahead of physical time: its coordinator's clock was
+//! ahead, or this one was set back. Replicas store it like any other. But the clock never follows it, even if it is its
+//! own, or one wrong clock would carry all keys into the future. Only a write that meets such a version goes above it:
+//! see [`HybridClock::next_above`].
 //!
 //! # Caveats
-//! Two coordinators that have not heard of each other order their writes by their physical clocks. A clock that has
-//! seen a version far in the future stays there until physical time catches up; so replicas refuse versions more than
-//! [`MAX_AHEAD`] ahead. After 584,000 years versions stop rising.
+//! Two coordinators that have not heard of each other order their writes by their physical clocks, if these differ by
+//! less than [`MAX_AHEAD`]. After 584,000 years versions stop rising.
 
 use crate::types::{NodeId, Time, Version};
 
 #[cfg(test)]
 mod tests;
 
-/// The furthest that a version may be ahead of a replica's clock: 500 ms.
+/// The furthest that a clock follows a version ahead of physical time: 500 ms.
 pub const MAX_AHEAD: Time = Time(500_000);
+
+/// Marks the counter of a version above one from the future. No other counter has this bit, so the two kinds never
+/// collide when physical time gets there.
+const ABOVE_FUTURE: u32 = 1 << 31;
 
 /// One coordinator's clock.
 #[derive(Clone, Debug)]
@@ -25,12 +33,16 @@ pub struct HybridClock {
     /// The counter of the first version in each microsecond.
     first_counter: u32,
     last: Version,
+    /// See [`HybridClock::future`].
+    future: Option<Time>,
+    /// Counts the versions issued above those from the future.
+    above_future: u32,
 }
 
 impl HybridClock {
     /// Creates a clock that has seen no version.
     pub fn new(coordinator: NodeId) -> HybridClock {
-        HybridClock { coordinator, first_counter: 0, last: Version::ZERO }
+        HybridClock { coordinator, first_counter: 0, last: Version::ZERO, future: None, above_future: 0 }
     }
 
     /// Makes it unlikely that a restarted coordinator issues a version twice.
@@ -39,13 +51,15 @@ impl HybridClock {
     /// So it counts from the random `salt`, and skips 2^16 counters after the last version that it knows.
     pub fn restart(&mut self, salt: u16) {
         self.first_counter = u32::from(salt);
+        self.above_future = u32::from(salt) << 15;
         if self.last.coordinator == self.coordinator {
             self.last = self.count_on((self.last.counter | u32::from(u16::MAX)).checked_add(1 + self.first_counter));
         }
     }
 
-    /// Issues a version above every version issued or seen.
+    /// Issues a version above every version issued or seen, except those from the future.
     pub fn next(&mut self, now: Time) -> Version {
+        self.fall_back(now);
         let last = self.last;
         self.last = if now > last.time || planted!(B19) {
             self.first_at(now)
@@ -57,25 +71,74 @@ impl HybridClock {
         self.last
     }
 
-    /// Records a version seen in a request, a reply or a log.
-    pub fn observe(&mut self, version: Version) {
-        self.last = self.last.max(version);
+    /// Issues a version above `version`, even if that is from the future. Later versions do not follow it there.
+    pub fn next_above(&mut self, now: Time, version: Version) -> Version {
+        self.observe(now, version);
+        if !is_from_future(version, now) {
+            return self.next(now);
+        }
+        self.above_future = self.above_future.wrapping_add(1);
+        let time = version.time.plus(Time(1));
+        self.observe_time(now, time);
+        Version { time, coordinator: self.coordinator, counter: self.above_future | ABOVE_FUTURE }
     }
 
-    /// Like [`HybridClock::observe`], but ignores a version more than [`MAX_AHEAD`] ahead of `now`. Otherwise replicas
-    /// would refuse this clock's versions too.
-    pub fn observe_near(&mut self, now: Time, version: Version) {
-        if version.time.since(now) <= MAX_AHEAD {
-            self.observe(version);
+    /// Records a version seen in a request, a reply or a log.
+    pub fn observe(&mut self, now: Time, version: Version) {
+        self.fall_back(now);
+        self.observe_time(now, version.time);
+        if !is_from_future(version, now) {
+            self.last = self.last.max(version);
+        }
+    }
+
+    /// Records that there may be versions of this `time`, if it is in the future.
+    pub fn observe_time(&mut self, now: Time, time: Time) {
+        self.future.take_if(|future| *future <= now);
+        self.future = self.future.max(Some(time).filter(|time| time.since(now) > MAX_AHEAD));
+    }
+
+    /// Returns the latest time that was met in the future, until physical time has reached it.
+    pub fn future(&self) -> Option<Time> {
+        self.future
+    }
+
+    /// Returns the time after which a version must not hide a write.
+    ///
+    /// Clocks may differ by [`MAX_AHEAD`]. That allowance is off while a version from the future is known, or this one
+    /// would hide writes during its last 500 ms.
+    pub fn horizon(&self, now: Time) -> Time {
+        if Some(now) < self.future { now } else { now.plus(MAX_AHEAD) }
+    }
+
+    /// Returns to physical time if that was set back.
+    fn fall_back(&mut self, now: Time) {
+        if is_from_future(self.last, now) && !planted!(L41) {
+            self.observe_time(now, self.last.time);
+            self.last = Version::ZERO;
+            // These microseconds come a second time, and must not give the same versions.
+            self.first_counter = (self.first_counter + (1 << 16)) % ABOVE_FUTURE;
         }
     }
 
     /// Returns the last version with `counter`, or without a counter the first version of the next microsecond.
     fn count_on(&self, counter: Option<u32>) -> Version {
+        let counter = counter.filter(|counter| *counter < ABOVE_FUTURE);
         counter.map_or(self.first_at(self.last.time.plus(Time(1))), |counter| Version { counter, ..self.last })
     }
 
     fn first_at(&self, time: Time) -> Version {
         Version { time, coordinator: self.coordinator, counter: self.first_counter }
     }
+}
+
+/// Returns `true` if `version` is more than [`MAX_AHEAD`] ahead of `now`.
+pub fn is_from_future(version: Version, now: Time) -> bool {
+    version.time.since(now) > MAX_AHEAD
+}
+
+/// Returns `true` if `version` has the time of another version and not that of its coordinator's clock: see
+/// [`HybridClock::next_above`].
+pub fn is_above_future(version: Version) -> bool {
+    version.counter >= ABOVE_FUTURE
 }

@@ -166,8 +166,6 @@ pub enum Refusal {
     Behind { epoch: Epoch },
     /// The node is not a replica of the key in this epoch (RING-6). Only a faulty sender gets this.
     NotReplica,
-    /// The version is `ahead_us` microseconds ahead of the replica's clock, which is more than 500 ms.
-    FutureVersion { ahead_us: u64 },
     /// The version is at or below `floor`. Either that is the range's floor and the key is missing, so it may have been
     /// deleted since; or it is a [promise](Request::Promise). The put needs a higher version.
     BelowFloor { floor: Version },

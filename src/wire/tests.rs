@@ -86,13 +86,14 @@ fn the_bytes_are_pinned() {
         from: NodeId(1),
         run: RunId(1),
         log: None,
+        future: None,
         to: NodeId(300),
         request_id: RequestId::Agent,
         body: fetch,
     });
     let shown: Vec<String> = short.iter().map(|byte| format!("{byte:02x}")).collect();
-    insta::assert_snapshot!(shown.concat(), @"4b5657040108000000010100ac02030202cbc47562f04c5e27");
-    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"880f436480e3b05a");
+    insta::assert_snapshot!(shown.concat(), @"4b565704010900000001010000ac02030202b8e58793028c17e5");
+    insta::assert_snapshot!(format!("{:016x}", xxh3_64(&frames().concat())), @"52753d0d5b89778f");
 }
 
 #[test]
@@ -211,6 +212,7 @@ fn a_page_fits_and_what_does_not_is_refused_whole() {
             from: NodeId(1),
             run: RunId(1),
             log: None,
+            future: None,
             to: NodeId(2),
             request_id: RequestId::Hint { run: RunId(1), id: 1 },
             body,
@@ -268,6 +270,7 @@ fn what_would_break_its_reader_is_neither_sent_nor_read() {
             from: NodeId(1),
             run: RunId(1),
             log: None,
+            future: None,
             to: NodeId(2),
             request_id: RequestId::Hint { run: RunId(1), id: 1 },
             body,

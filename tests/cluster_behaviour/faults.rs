@@ -300,20 +300,7 @@ fn a_ring_change_waits_for_paused_nodes_and_says_so() {
     assert_sound(&mut cluster);
 }
 
-#[test]
-fn a_clock_far_ahead_is_refused_and_carries_no_other_along() {
-    let mut cluster = cluster_of(3, small(1));
-    cluster.skew("node1", 800_000).unwrap();
-    let refused = text(cluster.put(b"apple", b"1", &via("node1", Level::Quorum)));
-    assert!(refused.starts_with("KV-E202 ") && refused.contains("refused, its clock is 800 ms behind"), "{refused}");
-    cluster.put(b"pear", b"2", &via("node2", Level::Quorum)).unwrap();
-    assert_eq!(cluster.heal(HealScope::Clock).ended[0].to_string(), "skew node1 +800ms");
-    cluster.advance(Time::SECOND);
-    cluster.put(b"apple", b"3", &via("node1", Level::All)).unwrap();
-    assert_sound(&mut cluster);
-}
-
-/// What a repair copies is taken in however far ahead it is: the clock has not seen it when its time comes near.
+/// The clock has not followed a version from the future, and must do so when its time comes near.
 #[test]
 fn a_write_is_above_what_its_coordinator_holds() {
     let mut cluster = cluster_of(3, small(4));

@@ -1,6 +1,6 @@
 //! Repair on demand, and by the leader itself.
 
-use kvsim::cluster::{ClusterConfig, HealScope, RequestOptions};
+use kvsim::cluster::{ClusterConfig, DiskFault, HealScope, RequestOptions};
 use kvsim::error::Error;
 use kvsim::protocol::hints::HintOptions;
 use kvsim::types::rng::Rng;
@@ -213,10 +213,14 @@ fn a_floor_does_not_shut_out_what_a_member_that_is_away_has_acknowledged() {
 fn a_delete_in_doubt_that_came_true_is_no_loss() {
     let mut cluster = cluster_of(3, small(1));
     cluster.put(b"key", b"value", &PLAIN).unwrap();
-    cluster.skew("node1", 5_000_000).unwrap();
-    let through = RequestOptions { via: Some("node1".to_owned()), ..PLAIN };
-    assert!(matches!(cluster.delete(b"key", &through), Err(Error::WriteTimeout { .. })));
+    for node in ["node2", "node3"] {
+        cluster.set_disk(node, Some(DiskFault::Full)).unwrap();
+    }
+    assert!(matches!(cluster.delete(b"key", &PLAIN), Err(Error::ReplicaDisks { .. })));
     cluster.heal(HealScope::All);
+    for node in ["node2", "node3"] {
+        cluster.restart(node).unwrap();
+    }
     cluster.advance(Time(6 * Time::SECOND.0));
     cluster.repair().unwrap();
     cluster.repair().unwrap();

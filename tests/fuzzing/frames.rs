@@ -85,6 +85,7 @@ fn frame(supply: &mut Supply<'_>) -> Vec<u8> {
         from: NodeId(supply.byte().into()),
         run: RunId(1),
         log: None,
+        future: None,
         to: NodeId(1),
         request_id: about,
         body: body(supply),

@@ -128,6 +128,8 @@ pub(crate) struct World {
     pub(crate) room: Option<usize>,
     /// Those disks, by the first port.
     pub(crate) disks: BTreeMap<u16, SmallDisk>,
+    /// More variables in the environment of each node.
+    pub(crate) environment: Vec<(&'static str, PathBuf)>,
     directory: TempDir,
     running: BTreeMap<Node, Child>,
     /// What each has printed since it was started.
@@ -140,6 +142,7 @@ impl World {
             has_groups: false,
             room: None,
             disks: BTreeMap::new(),
+            environment: Vec::new(),
             directory: TempDir::new().unwrap(),
             running: BTreeMap::new(),
             said: BTreeMap::new(),
@@ -196,7 +199,7 @@ impl World {
         let mut command = Command::new(assert_cmd::cargo::cargo_bin!("kvsim"));
         command.args(["node", &port.to_string()]).args(flags).current_dir(self.directory.path());
         // A machine with much else to do is slow, and that is no failure.
-        command.args(["--timeout", "10s"]);
+        command.args(["--timeout", "10s"]).envs(self.environment.iter().cloned());
         with_dead_proxy(&mut command);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command

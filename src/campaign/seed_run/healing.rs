@@ -188,8 +188,9 @@ impl SeedRun<'_> {
 
     /// AV-1: writes, reads and deletes each key at each of the levels. It only writes unless the cluster `can_read`.
     fn use_keys(&mut self, keys: &KeySet, levels: impl IntoIterator<Item = Level>, can_read: bool) -> RunResult {
-        // Clocks that were ahead have left versions that would hide these writes.
-        self.wait_until(self.cluster.newest_version().time.since(self.cluster.now()), |_| false)?;
+        // A version that is less than 500 ms ahead may hide these writes. One that is hours ahead must not.
+        let ahead = self.cluster.newest_version().time.since(self.cluster.now());
+        self.wait_until(ahead.min(SMALL_SKEW), |_| false)?;
         let (copies, verbs) = (self.copies(), if can_read { "put, get and del" } else { "put" });
         for level in levels {
             self.say(format!("{verbs} {} --consistency {}", counted(keys.len() as u64, "key"), level.name()));
@@ -250,3 +251,5 @@ type StartOperation<'a> = &'a dyn Fn(&mut Cluster, &[u8]) -> Result<OperationId,
 pub(super) const TIMEOUT: Time = Time(20_000_000);
 /// The time between two looks at a condition that is awaited.
 pub(super) const POLL_INTERVAL: Time = Time(200_000);
+/// More than any clock error of a plan, except those of hours.
+const SMALL_SKEW: Time = Time(6_000_000);

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, Simulation};
 use crate::sim::checkers::shown;
 use crate::storage::store::Store;
 use crate::topology::TopologyRecord;
-use crate::types::{Entry, Key, NodeId, TokenRange};
+use crate::types::{Entry, Key, NodeId, TokenRange, Version};
 
 impl Cluster {
     /// Describes the first thing that background work has yet to do: elect a leader, end a ring change, restore a node,
@@ -77,11 +77,23 @@ impl Simulation {
         bytes > young && bytes > young + 2 * live()
     }
 
+    /// Returns true if `node` has dropped this version of `key` by a floor that some clock has yet to reach.
+    fn has_future_floor(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        let floor = self.process(node).and_then(|process| process.replica().knows_deleted(key, version));
+        floor.is_some_and(|floor| self.nodes.keys().any(|node| floor.time > self.now_at(*node)))
+    }
+
     /// Describes an entry of `node` that differs on another replica: in version, value or expiry.
     fn difference(&self, node: NodeId, present: &[NodeId]) -> Option<String> {
         all_entries(self.store(node)?).find_map(|(key, entry)| {
             let differs = |other: &&NodeId| match self.store(**other).and_then(|store| store.peek(&key).ok()?) {
+                // Each replica turns an expired value into a tombstone in its own time.
+                Some(held) if held.version == entry.version && held.value.is_none() != entry.value.is_none() => {
+                    held.visible(self.latest_clock()).or(entry.visible(self.latest_clock())).is_some()
+                }
                 Some(held) => held != entry,
+                // A replica that has missed a floor from the future gets the next one only when that time has come.
+                None if self.has_future_floor(**other, &key, entry.version) => false,
                 // Only a repair with all nodes lets every replica drop what is deleted or has expired.
                 None => entry.visible(self.now).is_some() || present.len() == self.nodes.len(),
             };

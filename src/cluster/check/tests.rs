@@ -411,7 +411,7 @@ fn a_write_below_an_older_one_though_no_clock_was_wrong() {
     }
     assert!(cluster.checkers.acks.lost_to_skew.count > 0);
     assert_eq!(found(&mut cluster), Vec::<String>::new(), "a clock was");
-    cluster.simulation.faults.were_clocks_wrong = false;
+    cluster.simulation.faults.skew_range = (0, 0);
     assert_eq!(found(&mut cluster), ["KV-10"]);
 }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::{Checkers, DiskFault, Fault, Probe, Simulation};
 use crate::node::ClientAnswer;
-use crate::protocol::{hlc::MAX_AHEAD, operation::Outcome};
+use crate::protocol::operation::Outcome;
 use crate::sim::checkers::{Finding, shown};
 use crate::sim::latency::Latency;
 use crate::types::{Epoch, NodeId, Replicas, Time};
@@ -65,8 +65,6 @@ pub(super) enum Impairment {
     Absent(NodeId),
     /// Its disk is full or fails, or did so since its process started.
     Disk(NodeId),
-    /// Its clock is so far behind another that it may refuse writes.
-    Clock(NodeId),
     /// It answers no reads, because it may have lost data.
     Recovering(NodeId),
     /// It serves nothing and its ring may be old, because it has lost synced records.
@@ -84,8 +82,6 @@ pub(super) enum Impairment {
 pub(super) struct Impairments {
     /// The last end of each impairment; [`Time::NEVER`] while it lasts.
     ended: BTreeMap<Impairment, Time>,
-    /// The most that any clock was ahead, in microseconds. Its versions outlive the fault.
-    max_skew: i64,
 }
 
 impl Impairments {
@@ -111,7 +107,7 @@ impl Impairments {
         // A delete reads first, which may use up its time.
         let reads = answer.written.as_ref().is_none_or(|entry| entry.value.is_none());
         let recovered = if reads { self.ended(&[Impairment::Recovering(replica)]) } else { Time(0) };
-        reachable.max(recovered).max(self.ended(&[Impairment::Clock(replica), Impairment::RolledBack(replica)]))
+        reachable.max(recovered).max(self.ended(&[Impairment::RolledBack(replica)]))
     }
 
     fn update(&mut self, sim: &Simulation) {
@@ -120,14 +116,12 @@ impl Impairments {
         let mut add_if = |is_on: bool, impairment| lasting.extend(is_on.then_some(impairment));
         add_if(network.drop.probability > MAX_LOSS || !is_fast(network.latency()), Impairment::Network);
         add_if(network.drop.probability > 0.0 || network.corrupt.probability > 0.0, Impairment::Gossip);
-        self.max_skew = sim.nodes.keys().map(|node| sim.faults.skew(*node)).fold(self.max_skew, i64::max);
         for (&node, host) in sim.nodes.iter() {
             let disk = Impairment::Disk(node);
             add_if(host.process.is_none(), Impairment::Absent(node));
             add_if(host.process.is_some() && self.ended(&[disk]) == Time::NEVER, disk);
             add_if(sim.has_lost_vote(node), Impairment::RolledBack(node));
             add_if(sim.is_recovering(node), Impairment::Recovering(node));
-            add_if(self.max_skew.abs_diff(sim.faults.skew(node)) >= MAX_AHEAD.0, Impairment::Clock(node));
             for fault in sim.faults_of(node) {
                 let breaks_disk =
                     matches!(fault, Fault::Disk { fault: Some(DiskFault::Full | DiskFault::Failing), .. });

@@ -64,7 +64,7 @@ impl Observer {
         }
         let (on_disk, mut findings) = (sim.durable_versions(), Vec::new());
         for (key, version, holders) in to_copy.into_iter().filter(|_| stage == Some(Stage::ReadBoth)) {
-            let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(sim.now)) else { continue };
+            let Some(write) = acks.newest(&key).filter(|write| !write.is_gone(sim.latest_clock())) else { continue };
             let had = |node| write.confirmed.contains(node) || holders.contains_key(&node);
             // A node that is down or recovering counts if it had the version, has lost it to a fault, or has it on its disk.
             let holds = |node| {
@@ -97,11 +97,17 @@ impl Observer {
             let write = write.filter(|write| write.version == copy.version);
             let has_confirmed = |node| write.is_some_and(|write| write.confirmed.contains(node));
             let holds = |node| sim.sound_replica(node).is_some() && sim.holds(node, key, copy.version);
-            let counts = |node| has_confirmed(node) && holds(node) || was_durable(node, copy.version);
+            // Owners end a TTL at different times, so some may have purged the value before this node has.
+            let has_purged = |node| {
+                write.is_some_and(|write| write.is_gone(sim.latest_clock()))
+                    && sim.sound_replica(node).is_some_and(|owner| owner.knows_deleted(key, copy.version).is_some())
+            };
+            let counts =
+                |node| has_confirmed(node) && holds(node) || was_durable(node, copy.version) || has_purged(node);
             return self.moves.on_dropped(&copy, counts);
         }
         // An aborted change leaves the old owners as they were, so one copy of the acknowledged version is enough.
-        let write = write.filter(|write| !write.is_gone(sim.now) && !write.confirmed.is_empty())?;
+        let write = write.filter(|write| !write.is_gone(sim.latest_clock()) && !write.confirmed.is_empty())?;
         let version = acks.due(key)?;
         let holds = |node| sim.holds(node, key, version) || sim.is_down(node) && write.confirmed.contains(node);
         let copy = QuorumClaim { version, level: Level::One, ..copy };

@@ -43,7 +43,7 @@ fn sent(cluster: &mut Cluster, from: NodeId, message: ElectionMessage) {
     let body = Body::Agent(AgentMessage::Election(message));
     cluster.checkers.on_send(
         &cluster.simulation,
-        &Envelope { from, run: RunId(0), log: None, to: B, request_id: RequestId::Agent, body },
+        &Envelope { from, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body },
     );
 }
 
@@ -96,7 +96,8 @@ fn a_stale_message_that_changes_something() {
     let before = cluster.checkers.before_message(&cluster.simulation, B, &AgentMessage::Election(stale), false);
     let newer = ElectionMessage::Heartbeat { term: 99, committed: None };
     let body = Body::Agent(AgentMessage::Election(newer));
-    let envelope = Envelope { from: A, run: RunId(0), log: None, to: B, request_id: RequestId::Agent, body };
+    let envelope =
+        Envelope { from: A, run: RunId(0), log: None, future: None, to: B, request_id: RequestId::Agent, body };
     cluster.with_node(B, |node, now| node.receive(now, envelope));
     cluster.checkers.after_message(&cluster.simulation, B, before);
     assert!(caught(&cluster).contains(&"ELECT-2"), "{:?}", caught(&cluster));
@@ -111,7 +112,15 @@ fn damaged_gossip_that_is_not_dropped() {
     cluster.checkers.after_message(&cluster.simulation, B, before);
     assert_eq!(caught(&cluster), ["MEM-5"]);
     cluster.arrive(
-        Envelope { from: A, run: RunId(0), log: None, to: B, request_id: RequestId::Agent, body: Body::Agent(gossip) },
+        Envelope {
+            from: A,
+            run: RunId(0),
+            log: None,
+            future: None,
+            to: B,
+            request_id: RequestId::Agent,
+            body: Body::Agent(gossip),
+        },
         true,
         0,
     );
@@ -303,6 +312,7 @@ fn a_version_that_falls_is_found() {
         from: A,
         run: RunId(0),
         log: None,
+        future: None,
         to: node,
         request_id: RequestId::Agent,
         body: Body::Request(request),

@@ -5,7 +5,7 @@
 use crate::cluster::{Checkers, Cluster, OperationId, Simulation};
 use crate::node::ClientAnswer;
 use crate::protocol::envelope::{Body, Envelope, RequestId};
-use crate::protocol::{hlc::MAX_AHEAD, message::Request};
+use crate::protocol::{hlc::is_from_future, message::Request, operation::Outcome};
 use crate::sim::checkers::{Finding, QuorumClaim, shown, values::ValueChecker};
 use crate::types::{Entry, Epoch, Key, Level, NodeId, Replicas, Time, Version};
 
@@ -23,7 +23,7 @@ impl Cluster {
     pub(in crate::cluster) fn check_new_version(&mut self, node: NodeId, key: &Key, version: Version) {
         let (sim, Checkers { observer, values, violations, .. }) = (&self.simulation, &mut self.checkers);
         if observer.is_some() && !sim.is_served {
-            let held = sim.version_at(node, key).filter(|held| held.time.since(sim.clients_now_at(node)) <= MAX_AHEAD);
+            let held = sim.version_at(node, key).filter(|held| !is_from_future(*held, sim.clients_now_at(node)));
             violations.report(sim, values.on_new_version(node, version, held));
         }
     }
@@ -54,18 +54,39 @@ impl Checkers {
     pub fn on_stored(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer) {
         let Some(entry) = answer.written.as_ref().filter(|_| !sim.is_served) else { return };
         let write @ QuorumClaim { key, version, epoch, .. } = claim(node, answer, entry.version);
+        let is_tombstone =
+            |held: Option<Entry>| held.is_some_and(|held| held.version == version && held.value.is_none());
         let holds = |node: &NodeId| {
             // A node that is down, has lost data, or is past the epoch must have held it once.
             let Some(replica) = sim.replica_at_epoch(*node, epoch) else { return self.has_held(*node, key, version) };
             // It is in the log, or a newer version has come since; or a floor has replaced its tombstone.
             sim.held_of(*node, key) >= Some((version, true))
                 || replica.knows_deleted(key, version).is_some()
+                // It has expired since, and the tombstone of the same version is not in the log yet.
+                || entry.expires.is_some() && is_tombstone(replica.store().peek(key).ok().flatten())
                 || self.acks.has_lost(*node, key, version)
         };
         let owners = self.observer.as_ref().and_then(|observer| observer.moves.stable_owners(epoch, key.token()));
         let confirmed = owners.iter().flat_map(Replicas::as_slice).filter(|node| answer.confirmed.contains(**node));
         let holders: Replicas = confirmed.copied().filter(holds).collect();
         self.violations.report(sim, self.values.on_stored(&write, owners, |node| holders.contains(node)));
+    }
+
+    /// KV-10: checks that no version from the future hides an acknowledged write that began at the time `started`.
+    pub fn check_not_hidden(&mut self, sim: &Simulation, node: NodeId, answer: &ClientAnswer, started: Time) {
+        let Ok(Outcome::Stored { version, .. }) = answer.outcome else { return };
+        let Some(earlier) = self.values.settled_before(answer.operation.0).filter(|it| *it > version) else { return };
+        // If a clock was set back meanwhile, the replicas may have answered while that version was still of the present.
+        let is_future = is_from_future(earlier, sim.clients_now_at(node)) && sim.faults.clock_set_back < started;
+        let is_kept = self.acks.newest(&answer.key).is_some_and(|write| write.version >= earlier);
+        if is_future
+            && is_kept
+            && !sim.labels.keys().any(|node| self.acks.may_have_lost(sim, *node, &answer.key, earlier))
+        {
+            let what =
+                format!("acknowledges {version} of {}, which {earlier} from the future hides", shown(&answer.key));
+            self.violations.report(sim, [Finding::new("KV-10", &[node], what)]);
+        }
     }
 
     /// KV-5: checks the version that a coordinator is about to return to its client.
@@ -86,7 +107,9 @@ impl Checkers {
             let (Some(history), Some(write)) = (self.acks.get(key), self.acks.newest(key)) else { return true };
             let now = sim.latest_clock();
             let is_unaware = |node| sim.nodes.get(&node).is_some_and(|host| host.has_lost_unnoticed);
-            bound <= sim.topology.record().cleared_before
+            // The history forgets a write that has left with its nodes. If that was from the future, the next is below it.
+            bound > write.version
+                || bound <= sim.topology.record().cleared_before
                 || found.is_none() && (history.may_be_gone(now) || history.may_be_deleted_since(bound, now))
                 || self.acks.has_lost_majority(key, write, bound, is_unaware)
         };

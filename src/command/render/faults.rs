@@ -2,6 +2,7 @@
 
 use super::{TextWriter, clock, counted, metrics, timespan};
 use crate::cluster::{DiskFault, Fault, FaultReport, HealReport};
+use crate::protocol::hlc::MAX_AHEAD;
 use crate::types::Time;
 
 /// Shows a fault that was injected, changed or ended.
@@ -81,8 +82,11 @@ fn advice(report: &FaultReport) -> String {
         ),
         Fault::Skew { node, us } => {
             let risk = match us {
+                us if us.unsigned_abs() > MAX_AHEAD.0 => {
+                    "it counts TTLs by that clock, and writes of one key may take two rounds"
+                }
                 ..0 => "its writes can lose to earlier ones",
-                _ => "replicas refuse writes that are more than 500 ms ahead",
+                _ => "its writes can hide later ones",
             };
             format!("{risk}; try put apple 1 --via {node}; skew {node} 0s or heal clock ends it")
         }

@@ -129,7 +129,7 @@ fn a_new_owner_keeps_the_promise_of_its_donor() {
     replica
         .absorb(Epoch(1), &[RangeFloor { range: TokenRange::ALL, floor: version_at(2), promised: version_at(5) }], &[])
         .unwrap();
-    assert!(matches!(replica.put(Time(9), Epoch(1), &key, &entry, Origin::Hint), Err(Refusal::BelowFloor { .. })));
+    assert!(matches!(replica.put(Epoch(1), &key, &entry, Origin::Hint), Err(Refusal::BelowFloor { .. })));
 }
 
 #[test]

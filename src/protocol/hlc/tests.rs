@@ -24,30 +24,30 @@ fn counts_within_one_microsecond_and_while_physical_time_lags() {
 #[test]
 fn needs_no_later_time_above_a_lower_coordinator() {
     let mut clock = HybridClock::new(NodeId(4));
-    clock.observe(version(10, 3, 9));
+    clock.observe(Time(0), version(10, 3, 9));
     assert_eq!(clock.next(Time(10)), version(10, 4, 0));
 }
 
 #[test]
-fn is_not_carried_to_where_replicas_refuse_its_versions() {
+fn follows_no_version_from_the_future() {
     let mut clock = HybridClock::new(NodeId(4));
-    clock.observe_near(Time(10), version(11 + MAX_AHEAD.0, 3, 0));
+    clock.observe(Time(10), version(11 + MAX_AHEAD.0, 3, 0));
     assert_eq!(clock.next(Time(10)), version(10, 4, 0));
-    clock.observe_near(Time(10), version(10 + MAX_AHEAD.0, 3, 0));
+    clock.observe(Time(10), version(10 + MAX_AHEAD.0, 3, 0));
     assert_eq!(clock.next(Time(10)), version(10 + MAX_AHEAD.0, 4, 0));
 }
 
 #[test]
 fn steps_to_the_next_microsecond_above_a_higher_coordinator() {
     let mut clock = HybridClock::new(NodeId(4));
-    clock.observe(version(10, 5, 9));
+    clock.observe(Time(0), version(10, 5, 9));
     assert_eq!(clock.next(Time(10)), version(11, 4, 0));
 }
 
 #[test]
 fn steps_to_the_next_microsecond_when_the_counter_is_used_up() {
     let mut clock = HybridClock::new(NodeId(4));
-    clock.observe(version(10, 4, u32::MAX));
+    clock.observe(Time(0), version(10, 4, u32::MAX));
     assert_eq!(clock.next(Time(10)), version(11, 4, 0));
 }
 
@@ -60,7 +60,7 @@ fn the_first_version_is_above_zero_even_for_node_zero_at_time_zero() {
 fn an_older_version_seen_changes_nothing() {
     let mut clock = HybridClock::new(NodeId(4));
     clock.next(Time(10));
-    clock.observe(version(9, 9, 9));
+    clock.observe(Time(0), version(9, 9, 9));
     assert_eq!(clock.next(Time(10)), version(10, 4, 1));
 }
 
@@ -82,7 +82,7 @@ proptest! {
         let mut highest = Version::ZERO;
         for (seen, now) in events {
             if let Some(seen) = seen {
-                clock.observe(seen);
+                clock.observe(Time(0), seen);
                 highest = highest.max(seen);
             }
             let given = clock.next(Time(now));
@@ -103,11 +103,43 @@ fn a_coordinator_that_starts_again_gives_no_version_twice() {
     let mut lost = vec![clock.next(Time(9)), clock.next(Time(10))];
     for salt in [1, 2, u16::MAX] {
         let mut again = HybridClock::new(NodeId(4));
-        again.observe(known);
+        again.observe(Time(0), known);
         again.restart(salt);
         let given = [again.next(Time(3)), again.next(Time(3)), again.next(Time(10))];
         assert!(known < given[0] && given.is_sorted(), "{given:?}");
         assert!(given.iter().all(|version| !lost.contains(version)), "{given:?} {lost:?}");
         lost.push(given[0]);
     }
+}
+
+const HOUR: u64 = 3_600_000_000;
+
+#[test]
+fn follows_a_clock_that_is_set_back_and_repeats_no_version() {
+    let mut clock = HybridClock::new(NodeId(4));
+    let earlier = [clock.next(Time(10)), clock.next(Time(HOUR))];
+    let again = [clock.next(Time(10)), clock.next(Time(HOUR))];
+    assert_eq!(again.map(|version| version.time), [Time(10), Time(HOUR)]);
+    assert!(again.iter().all(|version| !earlier.contains(version)), "{again:?}");
+}
+
+#[test]
+fn only_one_write_goes_above_a_version_from_the_future() {
+    let (mut clock, future) = (HybridClock::new(NodeId(4)), version(HOUR, 9, 9));
+    let above = [clock.next_above(Time(10), future), clock.next_above(Time(10), future)];
+    assert!(future < above[0] && above[0] < above[1], "{above:?}");
+    assert_eq!(clock.next(Time(10)), version(10, 4, 0));
+    clock.observe(Time(HOUR), above[0]);
+    assert_ne!(clock.next(Time(HOUR)), above[1]);
+}
+
+#[test]
+fn allows_no_skew_while_a_time_from_the_future_is_known() {
+    let mut clock = HybridClock::new(NodeId(4));
+    clock.observe_time(Time(0), MAX_AHEAD);
+    assert_eq!((clock.future(), clock.horizon(Time(0))), (None, MAX_AHEAD));
+    clock.observe(Time(0), version(HOUR, 9, 9));
+    assert_eq!((clock.future(), clock.horizon(Time(HOUR - 1))), (Some(Time(HOUR)), Time(HOUR - 1)));
+    clock.observe(Time(HOUR), Version::ZERO);
+    assert_eq!((clock.future(), clock.horizon(Time(HOUR))), (None, Time(HOUR).plus(MAX_AHEAD)));
 }

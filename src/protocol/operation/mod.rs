@@ -6,6 +6,7 @@
 //!
 //! - A put is `Stored` only if a quorum of distinct replicas in each set of its plan has acknowledged (KV-2, MOVE-1).
 //! - A put is `Failed` only if no replica has stored it and none ever will (KV-6).
+//! - A put is not `Stored` below a version from the future that a replica has reported (KV-10): see `put.rs`.
 //! - A get finds the newest version that was acknowledged before it began, or a newer one, if read and write quorums
 //!   overlap (KV-3). If its level is a majority, that version is on a write quorum before the answer (KV-5). This is
 //!   **read repair**: see `get.rs`.
@@ -24,8 +25,8 @@
 //!
 //! # Caveats
 //! The answers to two copies of one request look the same. So a refusal proves that a replica has not applied a put
-//! only if a single copy was sent to it. A refusal that a later copy might not get (a future version, a replica that is
-//! behind) proves nothing, and leaves the put indeterminate.
+//! only if a single copy was sent to it. A refusal that a later copy might not get (a replica that is behind) proves
+//! nothing, and leaves the put indeterminate.
 //!
 //! One case remains. A network that duplicates a put may deliver one copy, and the other after the replica has raised
 //! its epoch or collected a tombstone. If the first answer is lost and all other replicas refuse too, the put fails or
@@ -88,7 +89,7 @@ impl Operation {
         let is_foreign = served.is_some_and(|token| token != self.key().token());
         match self {
             _ if is_foreign && !planted!(L11) => {}
-            Operation::Put(put) => put.write.on_reply(from, answer, &mut put.replan),
+            Operation::Put(put) => put.on_reply(from, answer),
             Operation::Get(get) => get.on_reply(from, answer),
         }
     }
@@ -123,8 +124,8 @@ pub enum Step<'a> {
     /// Keep the put's entry as a hint for `target`, which is believed dead, was silent, or could not write. A hint does
     /// not count towards the quorum. A failed put leaves no hints.
     Hint { target: NodeId },
-    /// Floors have refused the put, and no replica has applied it: call [`Operation::set_version`] with a version
-    /// `above` the highest floor.
+    /// Floors have refused the put, and no replica has applied it; or a version from the future would hide it. Call
+    /// [`Operation::set_version`] with a version `above` that one.
     NewVersion { above: Version },
     /// Answer the client. Returned exactly once. Keep passing on replies until `Drained`.
     Answer(Outcome),
@@ -171,8 +172,6 @@ pub enum FailureReason {
     Stopped,
     /// It has lost data, and may not answer reads yet.
     Recovering,
-    /// The version is too far ahead of its clock.
-    Future,
     /// It refused the version, the key or the epoch.
     Refused,
 }

@@ -1,12 +1,18 @@
 //! A put or a delete: decides when to answer the client, and with what.
+//!
+//! A replica may report a version or a floor from the future, which would hide the put until that time. The put then
+//! waits for the answers of a quorum, and starts over just above the highest version in them. These are the two rounds
+//! of a write in the register of Lynch and Shvartsman ("Robust emulation of shared memory using dynamic
+//! quorum-acknowledged broadcasts", 1997), so the puts of such a key keep their order without any clock.
 
 use super::progress::PendingReplan;
 use super::write::QuorumWrite;
 use super::{NodeList, Operation, Outcome, RETRY_EVERY, Step};
-use crate::protocol::message::Origin;
+use crate::protocol::hlc::is_from_future;
+use crate::protocol::message::{Origin, Refusal, Reply};
 use crate::protocol::quorum::Verdict;
 use crate::topology::WritePlan;
-use crate::types::{Entry, Key, Time, Version};
+use crate::types::{Entry, Key, NodeId, Time, Version};
 
 /// The state of [`Operation::Put`].
 #[derive(Debug)]
@@ -17,6 +23,12 @@ pub struct Put {
     /// Set at the deadline. Nothing is sent afterwards.
     timed_out: bool,
     new_versions: u8,
+    /// See [`Operation::set_horizon`].
+    horizon: Time,
+    /// Set if a version from the future hides the put's present version.
+    is_hidden: bool,
+    /// Set once the version is above all that a quorum had. A slightly newer one is then of a concurrent put.
+    is_above_quorum: bool,
     retry_at: Time,
     deadline: Time,
 }
@@ -44,7 +56,23 @@ impl Operation {
         let mut write = QuorumWrite::new(plan, key, entry, Origin::Client, absent);
         write.send_to_alive();
         let (replan, state, retry_at) = (PendingReplan::default(), PutState::Open, now.plus(RETRY_EVERY));
-        Operation::Put(Put { write, replan, state, timed_out: false, new_versions: 0, retry_at, deadline })
+        Operation::Put(Put {
+            write,
+            replan,
+            state,
+            timed_out: false,
+            new_versions: 0,
+            horizon: Time::NEVER,
+            is_hidden: false,
+            is_above_quorum: false,
+            retry_at,
+            deadline,
+        })
+    }
+
+    /// Tells a put that versions after `horizon` must not hide it. A driver with a single clock need not call this.
+    pub fn set_horizon(&mut self, horizon: Time) {
+        self.as_put().horizon = horizon;
     }
 
     /// Sends the put again with a new version. Does nothing unless [`Step::NewVersion`] has asked for it.
@@ -55,7 +83,7 @@ impl Operation {
         let put = self.as_put();
         if put.state == PutState::AwaitingVersion {
             put.write.restart(put.write.progress.plan, version);
-            (put.state, put.new_versions) = (PutState::Open, put.new_versions + 1);
+            (put.state, put.new_versions, put.is_hidden) = (PutState::Open, put.new_versions + 1, false);
         }
     }
 
@@ -101,16 +129,22 @@ impl Put {
             return Step::Drained;
         }
         let verdict = self.write.progress.tally.verdict();
-        let won = verdict == Verdict::Won;
+        let won = verdict == Verdict::Won && !self.is_hidden;
         if let Some(topology) = self.replan.topology.take_if(|_| !won && !self.timed_out) {
             return Step::Replan(topology);
+        }
+        if let Some(above) = self.write.floor.filter(|_| self.is_hidden && self.may_start_over())
+            && self.write.has_heard_quorum()
+        {
+            (self.state, self.is_above_quorum) = (PutState::AwaitingVersion, true);
+            return Step::NewVersion { above: self.write.newer.map_or(above, |newer| newer.max(above)) };
         }
         let is_lost = self.state == PutState::Open && (verdict == Verdict::Lost || (self.timed_out && !won));
         if is_lost && let Some(step) = self.give_up() {
             return step;
         }
         if !self.timed_out
-            && let Some(replica) = self.write.progress.next_send(verdict != Verdict::Lost)
+            && let Some(replica) = self.write.progress.next_send(verdict != Verdict::Lost || self.is_hidden)
         {
             return replica.step(&self.write.request);
         }
@@ -119,6 +153,37 @@ impl Put {
             PutState::Answered => self.drain(),
             _ => Step::Wait,
         }
+    }
+
+    #[inline]
+    pub(super) fn on_reply(&mut self, from: NodeId, mut answer: Result<Reply, Refusal>) {
+        if let Some(floor) = self.future_version_in(&answer) {
+            // The replica has not applied the put, and will take a higher version: just as if a floor had refused it.
+            answer = Err(Refusal::BelowFloor { floor });
+            self.is_hidden = true;
+            self.write.floor = self.write.floor.max(Some(floor));
+        }
+        self.write.on_reply(from, answer, &mut self.replan);
+    }
+
+    /// Returns the version or the floor in an answer, if it is from the future and hides a put that is still open.
+    #[inline]
+    fn future_version_in(&self, answer: &Result<Reply, Refusal>) -> Option<Version> {
+        let own = self.write.version;
+        let version = match *answer {
+            Ok(Reply::Stored { newer: Some(newer), .. })
+                if !self.is_above_quorum || is_from_future(newer, own.time) =>
+            {
+                newer
+            }
+            Err(Refusal::BelowFloor { floor }) => floor,
+            _ => return None,
+        };
+        (self.state == PutState::Open && version >= own && version.time > self.horizon).then_some(version)
+    }
+
+    fn may_start_over(&self) -> bool {
+        self.state == PutState::Open && !self.timed_out && self.new_versions < MAX_NEW_VERSIONS
     }
 
     /// Asks for hints for the replicas that are believed dead, then reports success.
@@ -135,11 +200,15 @@ impl Put {
     /// Returns the next step of a put that cannot reach its quorum, or `None` if outstanding answers may still improve
     /// the outcome.
     fn give_up(&mut self) -> Option<Step<'static>> {
+        // A version that is above only a minority would be overtaken again and again on a busy key.
+        if self.is_hidden && self.may_start_over() && self.write.wins_above_floor() {
+            return None;
+        }
         let untouched = self.write.is_untouched();
         if !untouched && !self.timed_out && (self.write.may_prove_untouched() || self.write.wins_above_floor()) {
             return None;
         }
-        let may_retry = untouched && !self.timed_out && self.new_versions < MAX_NEW_VERSIONS;
+        let may_retry = untouched && self.may_start_over();
         if let Some(above) = self.write.floor.filter(|_| may_retry && self.write.wins_above_floor()) {
             self.state = PutState::AwaitingVersion;
             return Some(Step::NewVersion { above });

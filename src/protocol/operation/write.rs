@@ -3,7 +3,7 @@
 //! [`QuorumWrite`] counts acknowledgements, and knows whether any replica may have applied the entry. `put.rs` and
 //! `get.rs` decide when to answer the client.
 
-use super::FailureReason::{Future, ReadOnly, Recovering, Refused, Stopped};
+use super::FailureReason::{ReadOnly, Recovering, Refused, Stopped};
 use super::progress::ProgressState::{Done, Due, Failed, Floored, Idle, Outdated, Sent};
 use super::progress::{PendingReplan, ProgressTracker, ReplicaProgress};
 use super::{MissingReplicas, NodeList};
@@ -69,7 +69,7 @@ impl QuorumWrite {
     /// replica once. Without `is_over`, returns only replicas that were not asked.
     pub fn next_hint(&mut self, is_over: bool) -> Option<NodeId> {
         let needs_hint = |replica: &&ReplicaProgress| match replica.state {
-            Done | Floored | Failed(Refused | Future) => false,
+            Done | Floored | Failed(Refused) => false,
             state => (is_over || state == Idle) && !self.hinted.contains(replica.node),
         };
         let target = self.progress.iter().find(needs_hint)?.node;
@@ -125,13 +125,11 @@ impl QuorumWrite {
             // Late answers to an earlier plan or version.
             Refusal::Stale { .. } | Refusal::BelowFloor { .. } | Refusal::Behind { .. } => return,
             Refusal::NotReplica | Refusal::Restarted => Failed(Refused),
-            Refusal::FutureVersion { .. } => Failed(Future),
             Refusal::Recovering => Failed(Recovering),
             Refusal::ReadOnly => Failed(ReadOnly),
             Refusal::Stopped => Failed(Stopped),
         };
-        // These refusals prove that one copy was not applied; if several were sent, the others may have been. A future
-        // version proves nothing: a duplicate that arrives after the clock has caught up is applied.
+        // These refusals prove that one copy was not applied; if several were sent, the others may have been.
         if replica.open_sends == 1 && matches!(replica.state, Outdated | Floored | Failed(Refused)) {
             replica.open_sends = 0;
         }
@@ -186,6 +184,12 @@ impl QuorumWrite {
     /// Returns `true` if outstanding answers can still show that no replica has applied the write.
     pub fn may_prove_untouched(&self) -> bool {
         !self.left_behind && self.progress.iter().all(|replica| replica.is_pending() || !may_have_applied(replica))
+    }
+
+    /// Returns `true` if a quorum has stored the entry, or has named a version that it must be above.
+    pub fn has_heard_quorum(&self) -> bool {
+        let heard = self.progress.nodes(|replica| matches!(replica.state, Done | Floored));
+        self.progress.tally_of(heard).verdict() == Verdict::Won
     }
 
     /// Returns `true` if a floor has refused this version, and a higher version could still reach a quorum.

@@ -18,7 +18,7 @@ use super::data_dir::NodeDir;
 use super::handle::NodeHandle;
 use super::operations::{KeyRequest, PendingOperations};
 use super::peers::{BATCH_BYTES, MAX_QUEUED_BYTES, Peers};
-use crate::clock::time::{MonotonicClock, ProcessClock};
+use crate::clock::time::{MonotonicClock, wall_clock};
 use crate::error::Error;
 use crate::error::outcome::NodeFacts;
 use crate::node::{Node, NodeEvent, NodeOutage, NodeOutput, Now};
@@ -63,7 +63,7 @@ pub struct NodeLoop {
     /// True once the node's join can no longer be aborted.
     pub is_member: bool,
     peers: Peers,
-    clocks: (MonotonicClock, ProcessClock),
+    clock: MonotonicClock,
     inputs: Receiver<NodeInput>,
     /// The time at which the addresses are next sent to all peers.
     announce_at: Time,
@@ -79,8 +79,8 @@ pub struct NodeLoop {
 impl NodeLoop {
     /// Opens the node `number`, which listens at `address`. Without a number it is the first of a new cluster.
     pub fn open(dir: NodeDir, number: Option<NodeId>, address: &str) -> Result<(NodeLoop, NodeHandle), NodeError> {
-        let (me, clocks) = (number.unwrap_or(NodeId(1)), (MonotonicClock::start(), ProcessClock::new()));
-        let (now, mut addresses) = (Now::new(clocks.0.now(), clocks.1.now()), dir.load_addresses()?);
+        let (me, clock) = (number.unwrap_or(NodeId(1)), MonotonicClock::start());
+        let (now, mut addresses) = (Now::new(clock.now(), wall_clock()), dir.load_addresses()?);
         addresses.set_own(PeerAddr {
             node: me,
             label: dir.label.to_string(),
@@ -104,7 +104,7 @@ impl NodeLoop {
             is_stopping: false,
             is_member: false,
             peers,
-            clocks,
+            clock,
             inputs,
             announce_at: Time(0),
             removed: BTreeSet::new(),
@@ -112,6 +112,8 @@ impl NodeLoop {
             left_at: None,
             printed_outage: None,
         };
+        // Nodes listen on this machine only.
+        event_loop.node.share_clock();
         event_loop.update_membership();
         Ok((event_loop, NodeHandle { identity, inputs: sender, budget: ByteBudget::new(MAX_QUEUED_BYTES) }))
     }
@@ -122,7 +124,7 @@ impl NodeLoop {
     }
 
     pub fn now(&self) -> Now {
-        Now::new(self.clocks.0.now(), self.clocks.1.now())
+        Now::new(self.clock.now(), wall_clock())
     }
 
     pub fn me(&self) -> NodeId {
@@ -195,6 +197,7 @@ impl NodeLoop {
                     from: me,
                     run: self.node.run(),
                     log: None,
+                    future: None,
                     to,
                     request_id: RequestId::Agent,
                     body,

@@ -42,6 +42,16 @@ impl ValueChecker {
         self.logged.insert(node, newest);
     }
 
+    /// Notes that the clock of a node was set back. Its versions may follow.
+    pub fn on_clock_set_back(&mut self, node: NodeId) {
+        self.logged.remove(&node);
+    }
+
+    /// Returns the newest version that was acknowledged at a majority before an operation at a majority began.
+    pub fn settled_before(&self, operation: u64) -> Option<Version> {
+        self.bounds.get(&operation).and_then(|(bound, is_promised)| is_promised.then_some(*bound))
+    }
+
     /// KV-10, the part that holds despite wrong clocks: checks that a new version is above the one that the coordinator
     /// has `held` of the key, and above all that its log had when it started.
     pub fn on_new_version(&self, coordinator: NodeId, version: Version, held: Option<Version>) -> Option<Finding> {

@@ -147,6 +147,27 @@ impl Store {
         Ok(())
     }
 
+    /// Returns the key, the version and the time of expiry of each value that has a TTL, in no order. O(keys).
+    pub fn expiring(&self) -> Vec<(Key, Version, Time)> {
+        let mut values = Vec::new();
+        for shard in self.table.lock_each() {
+            let all = shard.current_within(TokenRange::ALL).filter(|(_, slot)| !slot.tombstone);
+            values.extend(all.filter_map(|(key, slot)| Some((key.clone(), slot.version, slot.expires?))));
+        }
+        values
+    }
+
+    /// Replaces the value of `key` with a tombstone of its version, if that is still `version`.
+    pub fn expire_value(&self, key: &Key, version: Version) -> StoreResult<Option<LogPosition>> {
+        if self.table.lock(key.token()).current(key).is_none_or(|slot| slot.version != version) {
+            return Ok(None);
+        }
+        match self.absorb(self.epoch(), key, &Entry { value: None, version, expires: None })? {
+            PutResult::Applied { position, .. } => Ok(Some(position)),
+            PutResult::Superseded { .. } => Ok(None),
+        }
+    }
+
     fn discard_upto(&self, epoch: Epoch, ranges: &[TokenRange], upto: Version) -> StoreResult<LogPosition> {
         let mut control = self.control_in(epoch)?;
         let parts: Vec<_> = ranges.iter().flat_map(|range| self.table.parts(*range)).collect();

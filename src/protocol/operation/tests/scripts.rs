@@ -23,6 +23,7 @@ scripts!(
         get_timeout,
         get_two_rings,
         put_below_floor,
+        put_below_future,
         put_cleared,
         put_failed,
         put_hints,
@@ -95,6 +96,8 @@ enum Command {
     },
     /// Gives a put a new version.
     SetVersion(u64),
+    /// Tells a put that later versions are from the future.
+    Horizon(u64),
     /// Advances the clock to the time for which the operation waits, or to the given microsecond.
     Wake(Option<u64>),
     /// Advances the clock to the deadline.
@@ -155,6 +158,7 @@ impl Driver {
                 }
             }
             Command::SetVersion(time) => self.operation().set_version(version(time)),
+            Command::Horizon(time) => self.operation().set_horizon(Time(time)),
             Command::Wake(at) => {
                 let at = at.map_or(self.operation().wake_at(), Time);
                 self.operation().on_time(at);
@@ -207,7 +211,6 @@ fn answer(kind: &str, number: Option<u64>, floor: Version, key: &Key) -> Result<
         ("stale", Some(epoch)) => stale(epoch),
         ("behind", Some(epoch)) => behind(epoch),
         ("below_floor", Some(time)) => Err(Refusal::BelowFloor { floor: version(time) }),
-        ("future", None) => Err(Refusal::FutureVersion { ahead_us: 700_000 }),
         ("not_replica", None) => Err(Refusal::NotReplica),
         ("recovering", None) => Err(Refusal::Recovering),
         ("read_only", None) => Err(Refusal::ReadOnly),

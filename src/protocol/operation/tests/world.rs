@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::protocol::hlc::MAX_AHEAD;
 use crate::types::Level;
 
 mod clients;

@@ -9,6 +9,8 @@
 
 mod admin;
 mod readers;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -26,6 +28,7 @@ use super::commands::{OK, StoreCall};
 use super::engine::{self, EngineStats, HttpCall, Job, JobKind, MAX_COUNTED, RedisCall, RedisEngine, ReplyTo, TxStep};
 use super::watched_keys::{KeyWatch, WatchedKeys};
 use super::{keyspace, prompt};
+use crate::clock::time::wall_clock;
 use crate::embedded::{BatchWrite, KeyValueStore, QuorumAcks};
 use crate::error::Error;
 use crate::serve::service::{FoundValue, QuorumInfo, WriteResult};
@@ -64,7 +67,7 @@ impl FastEngine {
             return;
         }
         let now = self.store.now();
-        let keys = self.batch.begin(jobs, now, now);
+        let keys = self.batch.begin(jobs, now, unix_time(now, wall_clock()));
         let access = self.store.batch();
         self.readers.read(&access, keys, |key, fetched| self.batch.keys.load(key, fetched));
         let writes = self.batch.run().iter();
@@ -224,6 +227,12 @@ fn run_line(mut backend: StoreBackend, line: &[u8]) -> Resp {
         output.push(&statement.and_then(|statement| backend.run(statement)));
     }
     output.into_reply()
+}
+
+/// Returns the time that clients mean by `EXPIREAT`. It is the store's time `now`, unless the `wall` clock was set back.
+fn unix_time(now: Time, wall: Time) -> Time {
+    // Two readings always differ a little, and then `PEXPIRETIME` would not give back what `PEXPIREAT` has set.
+    if now.since(wall) > Time::SECOND { wall } else { now }
 }
 
 /// The most threads that read. More would find work only with unusually many nodes.

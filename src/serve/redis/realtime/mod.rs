@@ -28,7 +28,7 @@ use std::time::Duration;
 use self::context::{Reactor, TaskContext, WaitLists};
 use super::engine::{EngineStats, HttpCall, Job, MAX_COUNTED, RedisEngine, ReplyTo, count_keys};
 use super::watched_keys::WatchedKeys;
-use crate::clock::time::{MonotonicClock, ProcessClock};
+use crate::clock::time::{MonotonicClock, wall_clock};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::storage::log::SyncPolicy;
@@ -50,7 +50,7 @@ impl TimeSource for MonotonicClock {
     }
 
     fn unix(&self) -> Time {
-        ProcessClock::new().now()
+        wall_clock()
     }
 }
 

@@ -88,9 +88,6 @@ impl World {
 
     pub(super) fn take(&mut self, node: u32, entry: &Entry) -> Result<Reply, Refusal> {
         let replica = self.nodes.get_mut(&node).unwrap();
-        if entry.version.time.since(self.now) > MAX_AHEAD {
-            return Err(Refusal::FutureVersion { ahead_us: entry.version.time.since(self.now).0 });
-        }
         let supersedes = replica.entry.as_ref().is_none_or(|held| entry.supersedes(held));
         // A replica whose tombstones may be collected takes nothing new at or below its floor, whether it still holds
         // the tombstone or not: a version that only some of them took would be lost.

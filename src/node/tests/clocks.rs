@@ -1,0 +1,151 @@
+//! The clock of the machine is set back.
+
+use super::*;
+use crate::protocol::message::Origin;
+
+const HOUR: Time = Time(3_600_000_000);
+
+impl Net {
+    fn set_clock_back(&mut self) {
+        self.beginning = self.beginning.since(HOUR);
+    }
+
+    fn put_for(&mut self, key: &str, ttl: Time) {
+        let op = ClientOp::Put { value: Some(b"1".as_slice().into()), expires: Some(self.now().wall.plus(ttl)) };
+        let operation = self.begin(1, key, op, Level::All);
+        assert!(matches!(self.await_answer(operation), Ok(Outcome::Stored { .. })));
+    }
+
+    fn restart_all(&mut self) {
+        for NodeId(id) in self.disks.keys().copied().collect::<Vec<_>>() {
+            self.kill(id);
+            self.start(id, Arc::new(Topology::empty(3, 16)), None);
+        }
+    }
+}
+
+#[test]
+fn later_write_wins_through_any_node() {
+    let mut net = Net::of(5, 1);
+    assert!(net.put(5, "apple", "before", Level::Quorum));
+    net.set_clock_back();
+    for via in [4, 3, 2, 1, 5] {
+        assert!(net.put(via, "apple", &via.to_string(), Level::Quorum));
+        assert_eq!(net.get(1, "apple", Level::Quorum), Some(via.to_string()));
+    }
+}
+
+#[test]
+fn small_step_hides_no_write_on_a_shared_clock() {
+    let mut net = Net::of(5, 1);
+    net.nodes.values_mut().for_each(Node::share_clock);
+    let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
+    let strangers: Vec<u32> = (1..=5).filter(|id| !replicas.contains(NodeId(*id))).collect();
+    assert!(net.put(strangers[0], "apple", "before", Level::Quorum));
+    net.beginning = net.beginning.since(Time(300_000));
+    assert!(net.put(strangers[1], "apple", "after", Level::Quorum));
+    assert_eq!(net.get(1, "apple", Level::Quorum).as_deref(), Some("after"));
+}
+
+/// The first request after the step comes before any timer, and its node has seen no version from the future.
+#[test]
+fn step_is_noticed_by_the_first_request() {
+    let mut net = Net::of(1, 1);
+    let before = net.now().wall;
+    net.set_clock_back();
+    net.begin_get(1, "apple", Level::One);
+    assert_eq!(net.node(1).clock.future(), Some(before));
+}
+
+#[test]
+fn ttl_is_counted_by_the_monotonic_clock() {
+    let mut net = Net::of(1, 1);
+    net.node(1).share_clock();
+    net.put_for("over", MOMENT);
+    net.put_for("long", Time(4_000_000));
+    net.put_for("short", Time(2_000_000));
+    net.advance(Time::SECOND);
+    net.set_clock_back();
+    net.begin_get(1, "over", Level::One);
+    assert_eq!(net.value(1, "over"), None);
+    net.put_for("after", Time(5_000_000));
+    let left = |net: &Net| ["short", "long", "after"].map(|key| net.value(1, key).is_some());
+    net.advance(Time::SECOND.since(MOMENT));
+    assert_eq!(left(&net), [true, true, true]);
+    net.advance(MOMENT);
+    assert_eq!(left(&net), [false, true, true]);
+    net.advance(Time(2_000_000));
+    net.restart_all();
+    assert_eq!(left(&net), [false, false, true]);
+}
+
+/// The newest version in the log is from a day when the clock was ahead, and says nothing about the age of `apple`.
+#[test]
+fn ttl_starts_over_in_a_node_that_starts_after_the_step() {
+    let mut net = Net::of(1, 1);
+    net.put_for("apple", Time::SECOND);
+    net.beginning = net.beginning.plus(HOUR);
+    assert!(net.put(1, "pear", "1", Level::One));
+    net.set_clock_back();
+    net.set_clock_back();
+    net.restart_all();
+    net.advance(Time::SECOND.plus(MAX_AHEAD).since(MOMENT));
+    assert!(net.value(1, "apple").is_some());
+    net.advance(MOMENT);
+    assert_eq!(net.value(1, "apple"), None);
+}
+
+#[test]
+fn a_correction_that_overshoots_ends_no_ttl_early() {
+    let mut net = Net::of(1, 1);
+    net.node(1).share_clock();
+    net.put_for("apple", Time(60_000_000));
+    for beginning in [BEGINNING.plus(HOUR), BEGINNING.since(Time(5_000_000))] {
+        net.beginning = beginning;
+        net.begin_get(1, "pear", Level::One);
+        net.advance(Time::SECOND);
+    }
+    assert!(net.value(1, "apple").is_some());
+}
+
+/// A repeated copy does not start the TTL over again, and a late copy of an older version changes nothing.
+#[test]
+fn a_copy_from_the_future_gets_a_deadline() {
+    for is_page in [false, true] {
+        let mut net = Net::of(1, 1);
+        let (key, mut entry) = net.apple();
+        entry.version.time = entry.version.time.plus(HOUR);
+        entry.expires = Some(entry.version.time.plus(Time::SECOND));
+        let older =
+            Entry { version: Version { time: entry.version.time.since(MOMENT), ..entry.version }, ..entry.clone() };
+        for entry in [older.clone(), entry.clone(), entry, older] {
+            let (now, epoch, key) = (net.now(), net.node(1).replica.topology_epoch(), key.clone());
+            let request = if is_page {
+                Request::Absorb { epoch, floors: Vec::new(), entries: vec![(key, entry)] }
+            } else {
+                Request::Put { epoch, key, entry, origin: Origin::Hint }
+            };
+            net.node(1).serve(&now, NodeId(1), RequestId::Agent, &request);
+            net.advance(Time(100_000));
+        }
+        net.advance(Time(1_200_000).since(MOMENT));
+        assert!(net.value(1, "apple").is_some());
+        net.advance(MOMENT);
+        assert_eq!(net.value(1, "apple"), None);
+    }
+}
+
+#[test]
+fn clear_is_above_a_version_that_only_other_nodes_have() {
+    let mut net = Net::of(5, 1);
+    net.advance(Time(10_000_000));
+    assert!(net.put(1, "apple", "1", Level::All));
+    let written = net.now().wall;
+    net.set_clock_back();
+    net.restart_all();
+    net.advance(Time(5_000_000));
+    let now = net.now();
+    for node in net.nodes.values_mut() {
+        assert!(node.version(&now).time > written, "{:?}", node.id());
+    }
+}

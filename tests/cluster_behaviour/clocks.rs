@@ -1,0 +1,199 @@
+//! Clocks that are wrong by an hour: set back, ahead, and right again.
+
+use kvsim::cluster::{Cluster, HealScope, RequestOptions};
+use kvsim::types::{Level, Time};
+
+use super::workload::assert_sound;
+use super::{at, cluster_of, fill, small};
+
+const HOUR_US: i64 = 3_600_000_000;
+
+fn via(label: &str, level: Level) -> RequestOptions {
+    RequestOptions { via: Some(label.to_owned()), ..at(level) }
+}
+
+fn value(cluster: &mut Cluster, key: &str) -> Option<String> {
+    let value = cluster.get(key.as_bytes(), &at(Level::Quorum)).unwrap().value?;
+    Some(String::from_utf8(value.to_vec()).unwrap())
+}
+
+/// Writes `key` through each node in turn, and reads every write back.
+fn write_through_all(cluster: &mut Cluster, key: &str) {
+    for label in cluster.members().iter().rev() {
+        cluster.put(key.as_bytes(), label.as_bytes(), &via(label, Level::Quorum)).unwrap();
+        assert_eq!(value(cluster, key).as_ref(), Some(label), "{key}");
+    }
+}
+
+/// Returns five nodes with ten keys and with floors. Their clocks are `us` microseconds ahead.
+fn ahead_by(us: i64) -> Cluster {
+    let mut cluster = cluster_of(5, small(1));
+    cluster.skew_all(us);
+    fill(&mut cluster, 40);
+    (10..40).for_each(|key| drop(cluster.delete(format!("key{key}").as_bytes(), &at(Level::All)).unwrap()));
+    assert!(cluster.repair().unwrap().compared.tombstones > 0);
+    cluster
+}
+
+#[test]
+fn writes_go_on_when_all_clocks_are_set_back() {
+    let mut cluster = ahead_by(HOUR_US);
+    cluster.skew_all(0);
+    ["key1", "key11", "new"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
+    for label in cluster.members() {
+        cluster.kill(&label).unwrap();
+        cluster.restart(&label).unwrap();
+    }
+    cluster.advance(Time(5_000_000));
+    ["key1", "key2", "newer"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
+    cluster.delete(b"key3", &at(Level::Quorum)).unwrap();
+    assert_eq!(value(&mut cluster, "key3"), None);
+    assert_eq!(cluster.metrics().lost_to_skew.count, 0);
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn values_expire_after_all_clocks_are_set_back() {
+    let mut cluster = ahead_by(HOUR_US);
+    cluster.skew_all(0);
+    cluster.put(b"key1", b"brief", &RequestOptions { ttl: Some(Time::SECOND), ..at(Level::All) }).unwrap();
+    cluster.repair().unwrap();
+    assert_eq!(value(&mut cluster, "key1").as_deref(), Some("brief"));
+    cluster.advance(Time::SECOND);
+    assert_eq!(value(&mut cluster, "key1"), None);
+}
+
+fn put_for(cluster: &mut Cluster, key: &str, seconds: u64) {
+    let options = RequestOptions { ttl: Some(Time(seconds * Time::SECOND.0)), ..at(Level::All) };
+    cluster.put(key.as_bytes(), b"brief", &options).unwrap();
+}
+
+#[test]
+fn ttl_starts_over_at_a_step_back() {
+    let mut cluster = ahead_by(HOUR_US);
+    put_for(&mut cluster, "running", 5);
+    put_for(&mut cluster, "renewed", 5);
+    cluster.skew_all(0);
+    put_for(&mut cluster, "renewed", 10);
+    cluster.advance(Time(4_900_000));
+    assert!(value(&mut cluster, "running").is_some());
+    cluster.advance(Time(2_000_000));
+    assert_eq!(value(&mut cluster, "running"), None);
+    assert!(value(&mut cluster, "renewed").is_some());
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn ttl_through_a_clock_far_ahead_ends_in_time() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.skew("node1", HOUR_US).unwrap();
+    cluster.put(b"apple", b"1", &RequestOptions { ttl: Some(Time::SECOND), ..via("node1", Level::All) }).unwrap();
+    cluster.advance(Time(2_000_000));
+    assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 0);
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn ttl_goes_on_after_a_restart_with_an_earlier_time() {
+    let mut cluster = ahead_by(HOUR_US);
+    put_for(&mut cluster, "before", 20);
+    cluster.skew_all(0);
+    put_for(&mut cluster, "key1", 60);
+    for label in cluster.members() {
+        cluster.kill(&label).unwrap();
+        cluster.restart(&label).unwrap();
+    }
+    assert!(value(&mut cluster, "before").is_some());
+    cluster.advance(Time(21_000_000));
+    assert_eq!(value(&mut cluster, "before"), None);
+    assert!(value(&mut cluster, "key1").is_some(), "its TTL is of the new time, though its version is not");
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn one_clock_that_jumps_and_returns_expires_nothing() {
+    for us in [HOUR_US, -HOUR_US] {
+        let mut cluster = cluster_of(3, small(1));
+        cluster.skew_all(2 * HOUR_US);
+        put_for(&mut cluster, "apple", 60);
+        for offset in [us, -20_000_000, 0] {
+            cluster.skew("node1", 2 * HOUR_US + offset).unwrap();
+            cluster.advance(Time(5_000_000));
+        }
+        assert_eq!(cluster.keys(Some("node1")).unwrap().len(), 1, "{us}");
+    }
+}
+
+/// In their last 500 ms the old versions look like those of a clock that is a little ahead.
+#[test]
+fn no_write_is_hidden_while_time_catches_up() {
+    let mut cluster = ahead_by(2_000_000);
+    cluster.skew_all(0);
+    cluster.advance(Time(1_600_000));
+    (0..10).for_each(|key| write_through_all(&mut cluster, &format!("key{key}")));
+    assert_eq!(cluster.metrics().lost_to_skew.count, 0);
+}
+
+#[test]
+fn read_repairs_a_version_from_the_future() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.skew_all(HOUR_US);
+    cluster.kill("node3").unwrap();
+    cluster.put(b"apple", b"1", &via("node1", Level::Quorum)).unwrap();
+    cluster.kill("node1").unwrap();
+    cluster.skew_all(0);
+    cluster.restart("node3").unwrap();
+    assert_eq!(cluster.get(b"apple", &via("node3", Level::Quorum)).unwrap().repaired, ["node3"]);
+}
+
+#[test]
+fn clear_deletes_versions_from_the_future() {
+    let mut cluster = ahead_by(HOUR_US);
+    cluster.skew_all(0);
+    cluster.clear_data().unwrap();
+    assert_eq!(value(&mut cluster, "key1"), None);
+    write_through_all(&mut cluster, "key1");
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn clock_far_ahead_carries_no_other_key_along() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.skew("node1", HOUR_US).unwrap();
+    write_through_all(&mut cluster, "apple");
+    write_through_all(&mut cluster, "apple");
+    cluster.heal(HealScope::Clock);
+    write_through_all(&mut cluster, "apple");
+    for label in cluster.members() {
+        assert!(cluster.put(b"pear", b"1", &via(&label, Level::All)).unwrap().version.time <= cluster.now());
+    }
+    assert_eq!(cluster.metrics().lost_to_skew.count, 0);
+    assert_sound(&mut cluster);
+}
+
+/// Cut off from the others, the node cannot know that its clock is wrong.
+#[test]
+fn version_from_the_future_blocks_no_write_after_a_restart() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.skew("node1", HOUR_US).unwrap();
+    cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned(), "node3".to_owned()]], false).unwrap();
+    cluster.put(b"apple", b"1", &via("node1", Level::One)).unwrap();
+    cluster.heal(HealScope::All);
+    cluster.kill("node1").unwrap();
+    cluster.restart("node1").unwrap();
+    cluster.repair().unwrap();
+    write_through_all(&mut cluster, "apple");
+    let other = cluster.put(b"pear", b"1", &via("node1", Level::All)).unwrap();
+    assert!(other.version.time <= cluster.now());
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn clock_far_behind_loses_no_write() {
+    let mut cluster = ahead_by(HOUR_US);
+    cluster.skew("node1", 0).unwrap();
+    for key in (0..10).map(|key| format!("key{key}")) {
+        cluster.put(key.as_bytes(), b"later", &via("node1", Level::Quorum)).unwrap();
+        assert_eq!(value(&mut cluster, &key).as_deref(), Some("later"));
+    }
+}
