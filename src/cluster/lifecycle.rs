@@ -403,15 +403,15 @@ impl Cluster {
         let mut closed = 0;
         for store in self.nodes.keys().filter_map(|id| self.store(*id)).filter(|store| store.failure().is_none()) {
             store.sync()?;
-            // The second record proves that all before it was synced, so recovery can tell damage from a torn tail.
-            for time in [self.now, self.now.plus(Time(1))] {
-                // If the append fails, the sync reports it.
-                let _ = store.log_clock(time);
-                match store.sync() {
-                    // Only these records are missing, and no client asked for them.
-                    Err(StorageError::DiskFull { .. }) => break,
-                    synced => synced?,
-                }
+            // If an append fails, the sync reports it.
+            let _ = store.log_clock(self.now);
+            let sealed = store.sync().and_then(|()| {
+                let _ = store.log_close(self.now.plus(Time(1)));
+                store.sync()
+            });
+            // On a full disk only these records are missing, and no client asked for them.
+            if !matches!(sealed, Err(StorageError::DiskFull { .. })) {
+                sealed?;
             }
             closed += 1;
         }

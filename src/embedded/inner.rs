@@ -188,8 +188,7 @@ impl Drop for StoreInner {
             // Errors cannot be reported here. A caller that must know calls `KeyValueStore::sync` first.
             if may_sync {
                 let _ = store.sync();
-                // One more record says that all before it was synced, so recovery can tell damage from a torn tail.
-                let _ = store.log_clock(now);
+                let _ = store.log_close(now);
             }
             // After a failed opening the log still names an earlier boot. The next opening must see that.
             if store.boot() == self.settings.boot {

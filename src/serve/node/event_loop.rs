@@ -343,10 +343,9 @@ impl NodeLoop {
     /// Records a clean stop in the log, and closes it.
     fn close(self) -> Result<(), Error> {
         let store = self.node.replica().store();
-        // The clock record proves that everything before it was synced, so recovery takes damage there for no torn end.
         // A failed log reports its error in the last sync.
         let _ = store.sync();
-        let _ = store.log_clock(self.now().wall);
+        let _ = store.log_close(self.now().wall);
         let _ = store.log_boot(None);
         store.sync()?;
         self.dir.save_marks(&self.node);

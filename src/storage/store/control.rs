@@ -241,6 +241,16 @@ impl Store {
         Ok(self.log_time(time)?)
     }
 
+    /// Logs the time before a close, even if an earlier record has a later one: the clock may have been set back.
+    ///
+    /// Sync before and after. The record then says that all before it was synced, so recovery can tell damage there from
+    /// a torn tail.
+    pub fn log_close(&self, time: Time) -> StoreResult<()> {
+        let mut control = self.control();
+        let record = RecordBody::Clock { time: time.max(control.latest.time) };
+        Ok(self.append(&mut control, self.epoch(), record)?)
+    }
+
     pub(super) fn log_time(&self, time: Time) -> Result<LogPosition, StorageError> {
         self.log_if(RecordBody::Clock { time }, |latest| latest.time < time)
     }

@@ -249,6 +249,17 @@ fn a_discard_of_nothing_writes_nothing_and_waits_for_the_discard_before() {
 }
 
 #[test]
+fn a_close_is_logged_after_the_clock_was_set_back() {
+    let disk = MemoryDisk::new();
+    let (store, _) = open(&disk, 4_096);
+    store.log_clock(Time(70)).unwrap();
+    store.log_close(Time(60)).unwrap();
+    store.sync().unwrap();
+    let (_, restored) = open(&disk.after_power_loss(), 4_096);
+    assert_eq!((restored.clock, restored.log.records), (Time(70), 2));
+}
+
+#[test]
 fn notes_are_restored() {
     let disk = MemoryDisk::new();
     let (store, restored) = open(&disk, 4_096);
