@@ -38,6 +38,7 @@ fn all_nodes_are_rebuilt_in_turn() {
 
     world.kill(nodes[2]);
     fs::remove_dir_all(world.directory(nodes[2].port)).unwrap();
+    assert!(world.refused(nodes[2].port, &["--recover", "prefix"]).contains("add --join"));
     world.start(nodes[2], &["--recover", "prefix", "--join", &nodes[0].address()]);
     await_rebuilt(&world, nodes[2], "apple");
 }

@@ -33,6 +33,11 @@ pub enum NodeError {
         "KV-E102 {directory} no longer says which member '{label}' is; move it away, and start the node with --join HOST:PORT --recover prefix"
     )]
     NoIdentity { label: String, directory: String },
+    /// `--recover` was given without a directory, and without a node that could restore this one.
+    #[error(
+        "KV-E102 there is no node to recover in {directory}; add --join HOST:PORT to rebuild it from the others, or leave --recover out to found a cluster"
+    )]
+    NothingToRecover { directory: String },
     /// `--join` names a node of another cluster than the directory's.
     #[error(
         "KV-E140 --join {address} contradicts {directory}, which belongs to another cluster; name a node of its own cluster, or choose another --data-dir"

@@ -27,6 +27,9 @@ pub fn find_identity(
     let mut exists = settings.data_dir.as_ref().is_some_and(|path| path.join(FORMAT).exists());
     if let Some(contact) = settings.flags.join.as_ref().filter(|_| !exists && settings.config.recover_prefix) {
         exists = reclaim_identity(settings, contact, address)?;
+    } else if !exists && settings.config.recover_prefix {
+        // The operator means to rebuild a member, and would get a second cluster that acknowledges writes.
+        return Err(NodeError::NothingToRecover { directory: settings.place() });
     }
     let (dir, joined) = if let Some(contact) = settings.flags.join.clone().filter(|_| !exists) {
         // A new directory takes its settings from the cluster, so the join comes first.
