@@ -41,6 +41,7 @@ pub fn in_memory(settings: StoreSettings) -> StoreInner {
 pub fn on_disk(path: &Path, settings: StoreSettings, set: (Option<u8>, Option<u16>)) -> Result<StoreInner, Error> {
     let (copies, vnodes, cluster_uid) = (settings.copies, settings.tokens, boot_id::random());
     let (directory, labels) = Directory::open(path, &Manifest { clock: ClockKind::Wall, copies, vnodes, cluster_uid })?;
+    directory.refuse_live_node()?;
     directory.check_flags(set.0, set.1)?;
     if directory.is_new {
         // The store begins without servers, so there is nothing to wait for.

@@ -236,6 +236,12 @@ impl Directory {
         if self.has_nodes() { Err(StorageError::AllLogsGone { directory: shown(&self.path) }) } else { Ok(()) }
     }
 
+    /// Fails with E106 if the directory is that of a live node. A store would take the other members' logs for lost.
+    pub fn refuse_live_node(&self) -> Result<(), StorageError> {
+        let has_peers = !self.read_note(Note::Peers)?.is_empty();
+        if has_peers { Err(StorageError::OfLiveNode { directory: shown(&self.path) }) } else { Ok(()) }
+    }
+
     /// Returns the text of a note, which is empty if it was never written.
     pub fn read_note(&self, note: Note) -> Result<String, StorageError> {
         let name = note.name();

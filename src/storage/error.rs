@@ -59,6 +59,11 @@ pub enum StorageError {
     /// The directory was created with the other kind of clock. Nothing was changed.
     #[error("KV-E106 {directory} holds data in {found} time, not in {asked} time; choose another --data-dir")]
     OtherClock { directory: String, found: &'static str, asked: &'static str },
+    /// The directory is that of one process in a cluster, and was to be opened as a whole store. Nothing was changed.
+    #[error(
+        "KV-E106 {directory} belongs to one live node of a cluster; start it with kvsim node, or choose another directory"
+    )]
+    OfLiveNode { directory: String },
     /// A merged segment is damaged, or does not hold what its header says.
     #[error(
         "KV-E107 the merged segment {file} is bad at byte {offset} ({why}): nothing was changed; keep what precedes the damage, and get the rest from the other replicas, with --recover prefix"
@@ -116,7 +121,7 @@ impl StorageError {
             Self::Foreign { .. } | Self::NotPlain { .. } | Self::NoFormat { .. } => "KV-E103",
             Self::Newer { .. } => "KV-E104",
             Self::OtherNode { .. } | Self::FromCopy { .. } => "KV-E105",
-            Self::OtherClock { .. } => "KV-E106",
+            Self::OtherClock { .. } | Self::OfLiveNode { .. } => "KV-E106",
             Self::BadMerge { .. } => "KV-E107",
             Self::InUse { .. } => "KV-E110",
             Self::DiskFull { .. } | Self::NoRoom { .. } => "KV-E120",

@@ -74,3 +74,22 @@ fn directory_marked_as_removed_is_moved_aside() {
     await_rebuilt(&world, nodes[1], "apple");
     assert!(directory.join(format!("_ASIDE.{label}.1/00000000000000000001.wal")).exists());
 }
+
+/// A store would make up logs for the other members, and the node would then call their true logs rolled back.
+#[test]
+fn directories_of_nodes_and_of_stores_are_told_apart() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    world.kill(nodes[1]);
+    let open = |path| kvsim::KeyValueStore::builder().directory(path).recover_prefix(true).build();
+    let error = open(world.directory(nodes[1].port)).unwrap_err().to_string();
+    assert!(error.starts_with("KV-E106 ") && error.contains("kvsim node"), "{error}");
+    world.restart(nodes[1]);
+    assert_eq!(put(nodes[1], "key", "value"), 200);
+
+    let port = super::world::free_port();
+    let store = open(world.directory(port)).unwrap();
+    ["a", "b"].into_iter().for_each(|server| _ = store.add_server(server).unwrap());
+    drop(store);
+    assert!(world.refused(port, &[]).contains("holds several nodes (a, b)"));
+}

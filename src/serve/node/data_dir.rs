@@ -65,7 +65,8 @@ impl NodeDir {
         let label: Arc<str> = match &labels[..] {
             [] => given.into(),
             [kept] if settings.flags.id.is_none() || *kept == given => kept.as_str().into(),
-            [kept, ..] => return Err(NodeError::OtherId { given, kept: kept.clone(), directory: settings.place() }),
+            [kept] => return Err(NodeError::OtherId { given, kept: kept.clone(), directory: settings.place() }),
+            _ => return Err(NodeError::SeveralNodes { labels: labels.join(", "), directory: settings.place() }),
         };
         let (settings, has_log) = (settings.clone(), Log::exists(&*directory.disk, &label)?);
         let mut dir =

@@ -38,6 +38,11 @@ pub enum NodeError {
         "KV-E102 there is no node to recover in {directory}; add --join HOST:PORT to rebuild it from the others, or leave --recover out to found a cluster"
     )]
     NothingToRecover { directory: String },
+    /// The directory is that of an embedded store, or something else was put into it.
+    #[error(
+        "KV-E106 {directory} holds several nodes ({labels}), and a process runs only one; open it with kvsim serve --fast, or choose another --data-dir"
+    )]
+    SeveralNodes { labels: String, directory: String },
     /// `--join` names a node of another cluster than the directory's.
     #[error(
         "KV-E140 --join {address} contradicts {directory}, which belongs to another cluster; name a node of its own cluster, or choose another --data-dir"
