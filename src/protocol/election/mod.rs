@@ -298,6 +298,8 @@ impl Election {
         self.step_down(out);
         (self.has_lost_vote, self.leader) = (true, None);
         self.sync.deferred.clear();
+        // Its disk no longer says what it has accepted, so it may not tell a leader when it votes again.
+        self.sync.newest = TopologyOrder { term: 0, epoch: self.committed.epoch() };
     }
 
     /// Lets a node that has lost its vote vote again, in the terms after `term`. The leader of `term` must have proposed
