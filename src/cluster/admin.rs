@@ -13,7 +13,7 @@ use std::task::{Poll, ready};
 
 use super::change::{ChangeEnd, ChangeKind};
 use super::report::{RepairReport, RestartReport, RingChangeReport};
-use super::{Cluster, NodeId};
+use super::{Cluster, NodeId, OPERATOR};
 use crate::error::{Error, outcome};
 use crate::node::{self, Now};
 use crate::protocol::election::ELECTION_BOUND;
@@ -403,7 +403,7 @@ impl Cluster {
     fn add_first_node(&mut self, member: Member) -> Result<RingChangeReport, Error> {
         let tracker = self.track(&Change::Add(member.clone()));
         self.create_founders(std::slice::from_ref(&member))?;
-        self.checkers.on_committed(&self.simulation, member.id, &self.simulation.topology);
+        self.checkers.on_committed(&self.simulation, OPERATOR, &self.simulation.topology);
         self.hurry_election();
         self.remove_former_members();
         let tracker = tracker.unwrap_or_else(|| unreachable!("a join can be tracked"));

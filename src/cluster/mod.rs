@@ -436,7 +436,7 @@ impl Cluster {
             SimEvent::ScheduledKill { node } => self.on_scheduled_kill(node),
             SimEvent::Crash { node, power_loss, down_for } => self.on_crash(node, power_loss, down_for),
             // The node may have been started or removed meanwhile, and its disk may fail.
-            SimEvent::Reboot { node } => drop(self.restart_process(&self.label(node))),
+            SimEvent::Reboot { node } => drop(self.start_admin(AdminCommand::Restart { label: self.label(node) })),
             SimEvent::ClientTimeout(id) => self.on_client_timeout(id),
             SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
             SimEvent::ClientTurn => {
