@@ -238,7 +238,19 @@ impl PlanGenerator {
         // A run in which most nodes are down shows little.
         let is_deadly = matches!(kind, NemesisKind::Kill | NemesisKind::PowerLoss | NemesisKind::ScheduledKill);
         let restarts = is_deadly && self.down.len() * 2 >= self.members.len() && self.rng.below(4) > 0;
-        self.draw(if restarts { NemesisKind::Restart } else { kind })
+        let op = self.draw(if restarts { NemesisKind::Restart } else { kind })?;
+        Some(if self.has_several_operators && op.command().is_some() { self.together_with(op) } else { op })
+    }
+
+    /// Draws up to two more admin commands that come at the same moment as `first`.
+    fn together_with(&mut self, first: NemesisOp) -> NemesisOp {
+        let mut ops = vec![first];
+        for _ in 0..2 {
+            let kind = pick(&mut self.rng, &[NemesisKind::Join, NemesisKind::Leave, NemesisKind::Clear]);
+            let is_on = self.kinds.iter().any(|(other, _)| *other == kind);
+            ops.extend(self.draw(if is_on { kind } else { NemesisKind::Repair }));
+        }
+        NemesisOp::Together(ops)
     }
 
     /// Draws an operation of a kind; `None` if that is not possible now.

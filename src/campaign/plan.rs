@@ -8,7 +8,7 @@
 
 use std::fmt;
 
-use crate::cluster::{Cluster, ClusterConfig, DiskCorruption, DiskFault, Fault, HealScope, Trap};
+use crate::cluster::{AdminCommand, Cluster, ClusterConfig, DiskCorruption, DiskFault, Fault, HealScope, Trap};
 use crate::error::Error;
 use crate::types::{Level, Time};
 
@@ -123,6 +123,8 @@ pub enum NemesisOp {
     Leave { node: String, force: bool },
     /// Runs anti-entropy.
     Repair,
+    /// Gives these admin commands at the same moment, as several operators do. Each waits for its own result.
+    Together(Vec<NemesisOp>),
 }
 
 impl NemesisOp {
@@ -158,7 +160,21 @@ impl NemesisOp {
             NemesisOp::Leave { force: true, .. } => "forced removal",
             NemesisOp::Leave { .. } => "removal",
             NemesisOp::Repair => "repair",
+            NemesisOp::Together(_) => "commands at once",
         }
+    }
+
+    /// Returns the admin command that it stands for, if it may be one of [several](NemesisOp::Together).
+    pub(super) fn command(&self) -> Option<AdminCommand> {
+        Some(match self {
+            NemesisOp::Join(node, weight) => AdminCommand::AddNode { label: node.clone(), weight: *weight, via: None },
+            NemesisOp::Leave { node, force: false } => {
+                AdminCommand::RemoveNodes { labels: vec![node.clone()], force: false }
+            }
+            NemesisOp::Repair => AdminCommand::Repair,
+            NemesisOp::Clear => AdminCommand::ClearData,
+            _ => return None,
+        })
     }
 
     /// Applies it to a cluster.
@@ -193,6 +209,7 @@ impl NemesisOp {
             NemesisOp::Clear => cluster.start_clear_data()?,
             NemesisOp::Leave { node, force } => cluster.start_remove_node(node, *force)?,
             NemesisOp::Repair => _ = cluster.repair()?,
+            NemesisOp::Together(_) => unreachable!("the run starts these, because it has to poll them"),
         }
         Ok(())
     }
@@ -221,6 +238,9 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Leave { node, force: true } => write!(f, "removenode {node} --force"),
             NemesisOp::Leave { node, .. } => write!(f, "removenode {node}"),
             NemesisOp::Repair => write!(f, "repair"),
+            NemesisOp::Together(ops) => {
+                write!(f, "at once: {}", ops.iter().map(NemesisOp::to_string).collect::<Vec<_>>().join(", "))
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod damage;
 mod healing;
+mod operators;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
-use crate::cluster::{Backing, Branch, Cluster, Fault, Probe, TracedMessage, Trap, TrapEffect};
+use crate::cluster::{AdminJob, Backing, Branch, Cluster, Fault, Probe, TracedMessage, Trap, TrapEffect};
 use crate::error::Error;
 use crate::sim::recording::RecordedEvent;
 use crate::storage::disk::{Disk, MemoryDisk};
@@ -134,6 +135,8 @@ struct SeedRun<'a> {
     /// The files of all nodes.
     disk: Arc<dyn Disk>,
     clients: PlanClients,
+    /// The admin commands that were given together and have no result yet.
+    jobs: Vec<(NemesisOp, AdminJob)>,
     /// The outcome so far.
     outcome: SeedOutcome,
     /// While this is set, a command does not wait for a leader or for a ring change.
@@ -165,8 +168,8 @@ impl<'a> SeedRun<'a> {
         let interrupt = Arc::new(AtomicBool::new(false));
         cluster.watch(true);
         cluster.set_interrupt(Arc::clone(&interrupt));
-        let (clients, outcome) = Default::default();
-        Ok(SeedRun { plan, cluster, disk, clients, outcome, interrupt, is_done })
+        let (clients, jobs, outcome) = Default::default();
+        Ok(SeedRun { plan, cluster, disk, clients, jobs, outcome, interrupt, is_done })
     }
 
     /// Plays the steps and the healing. Returns the first violation.
@@ -217,6 +220,7 @@ impl<'a> SeedRun<'a> {
             | NemesisOp::Fault(Fault::ScheduledKill { power_loss: true, .. })
             | NemesisOp::Trap(Trap { effect: TrapEffect::Kill { power_loss: true, .. }, .. })
             | NemesisOp::Leave { force: true, .. } => self.plan.config.sync != SyncPolicy::Always,
+            NemesisOp::Together(ops) => ops.contains(&NemesisOp::Clear),
             _ => false,
         };
         if let NemesisOp::Fault(Fault::Skew { us, .. }) | NemesisOp::SkewAll(us) = op {
@@ -238,6 +242,9 @@ impl<'a> SeedRun<'a> {
 
     /// Begins a fault or an admin command, and does not wait for its end.
     fn apply(&mut self, op: &NemesisOp) -> Result<(), Error> {
+        if let NemesisOp::Together(ops) = op {
+            return self.start_jobs(ops);
+        }
         self.interrupt.store(true, Ordering::Relaxed);
         let result = op.apply(&mut self.cluster);
         self.interrupt.store(false, Ordering::Relaxed);
@@ -246,7 +253,7 @@ impl<'a> SeedRun<'a> {
 
     /// Takes the answers that have arrived, and ends the run at the first violation seen.
     fn collect(&mut self) -> RunResult {
-        let wrong_answer = self.clients.collect(&mut self.cluster);
+        let wrong_answer = self.poll_jobs().or(self.clients.collect(&mut self.cluster));
         if let Some((at, what)) = self.cluster.first_violation() {
             return Err(EarlyEnd::ViolationAt(*at, what.clone()));
         }

@@ -45,7 +45,7 @@ fn a_profile_turns_on_its_own_faults_and_each_seed_a_part_of_them() {
         steps.filter_map(of).collect::<std::collections::BTreeSet<_>>()
     };
     let all = names(Profile::Default, 1..200);
-    assert_eq!(all.len(), 28, "{all:?}");
+    assert_eq!(all.len(), 30, "{all:?}");
     assert!(names(Profile::Default, 3..4).len() < all.len());
     assert!(!names(Profile::Network, 1..100).iter().any(|name| name.contains("kill") || name.contains("disk")));
     assert!(names(Profile::Skew, 1..50).contains("skew"));
@@ -70,11 +70,11 @@ fn nothing_is_found_under_any_profile() {
     }
     // A store that refused everything would violate few invariants. Find out why these change before you accept it.
     insta::assert_snapshot!(shares, @"
-    default: 72 % ok, 16 % failed, 12 % indeterminate
+    default: 72 % ok, 17 % failed, 11 % indeterminate
     network: 97 % ok, 1 % failed, 2 % indeterminate
-    disk: 59 % ok, 27 % failed, 14 % indeterminate
-    membership: 88 % ok, 3 % failed, 9 % indeterminate
-    skew: 94 % ok, 3 % failed, 3 % indeterminate
+    disk: 59 % ok, 28 % failed, 13 % indeterminate
+    membership: 87 % ok, 3 % failed, 10 % indeterminate
+    skew: 95 % ok, 4 % failed, 1 % indeterminate
     beyond-budget: 67 % ok, 26 % failed, 7 % indeterminate
     ");
     // A stale leader takes more seeds than there is time for here.
@@ -111,11 +111,11 @@ const PINNED: [&str; 10] = [
     "676a74d86b95063d",
     "d05b7cabd3af4e62",
     "6f3d0a544b0f77ec",
-    "c7a6f568bd8da73e",
+    "ce6c2ef75535072d",
     "3b6de6b23e993516",
     "eec2d18694134a6a",
-    "a6ea0ed540d8ad94",
-    "0ad06b87c6df56bf",
+    "0fb556e9b9fd54a6",
+    "a995a5d1f697ceca",
     "1290922f30ec3b6f",
 ];
 
