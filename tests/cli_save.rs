@@ -203,7 +203,7 @@ fn load_is_counted_and_sampled() {
 }
 
 #[test]
-#[ignore = "takes a minute; .ci/run runs it"]
+#[ignore = "takes a minute; .ci/long runs it"]
 fn ten_minutes_of_load_stay_below_a_megabyte() {
     assert_small_under_load(2, 600);
 }

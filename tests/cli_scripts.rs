@@ -63,7 +63,7 @@ fn every_script_prints_what_it_should() {
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "long: .ci/long has it"]
 fn the_same_script_prints_the_same_bytes() {
     for script in scripts() {
         assert_eq!(run(&script), run(&script), "{}", script.display());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kvsim::{Error, KeyValueStore};
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "long: .ci/long has it"]
 fn what_has_expired_is_given_back() -> Result<(), Error> {
     let store = store()?;
     store.set_many_with_ttl((0..SESSIONS).map(|i| (format!("session{i}"), "alive")), Duration::from_millis(1))?;
@@ -14,7 +14,7 @@ fn what_has_expired_is_given_back() -> Result<(), Error> {
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "long: .ci/long has it"]
 fn what_was_removed_is_given_back() -> Result<(), Error> {
     let store = store()?;
     store.set_many((0..SESSIONS).map(|i| (format!("session{i}"), "alive")))?;

@@ -100,7 +100,7 @@ fn campaigns(seeds: std::ops::RangeInclusive<u64>) {
 }
 
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "long: .ci/long has it"]
 fn no_judge_finds_anything_whatever_is_broken() {
     campaigns(1..=150);
 }

@@ -436,7 +436,7 @@ fn who_is_left_without_promises_votes_once_it_is_started_alone() {
 /// Dies in the end of a removal, and again at each step of the start after it: who has left is missed by nobody, for its files go
 /// once a log says that it has left.
 #[test]
-#[ignore = "long: .ci/run has it"]
+#[ignore = "long: .ci/long has it"]
 fn a_removal_that_ends_at_a_start_survives_another_crash() {
     let disk = MemoryDisk::new();
     let config = ClusterConfig { sync: SyncPolicy::Always, ..small(9) };
