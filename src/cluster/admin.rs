@@ -237,6 +237,7 @@ impl Cluster {
             }
             AdminCommand::Restart { label } => {
                 let (id, report) = self.restart_process(&label)?;
+                self.tell_of_appointment(id);
                 let is_current = self.topology_at(id).is_some_and(|own| own.epoch() >= self.topology.epoch());
                 if self.nodes.len() == 1 && !(is_current && self.topology.record().voters.contains(&id)) {
                     // No other node is left to tell it the topology or to make it a voter.

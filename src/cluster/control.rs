@@ -91,12 +91,27 @@ impl Cluster {
         for id in survivors {
             self.with_node(id, |node, now| node.adopt(now, &topology));
         }
+        for id in &gone {
+            if let Some(host) = self.simulation.nodes.get_mut(id) {
+                host.missed_appointment = Some(Arc::clone(&topology));
+            }
+        }
         self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
         self.simulation.topology = topology;
         self.simulation.faults.last_disruption = self.now;
         self.checkers.on_committed(&self.simulation, OPERATOR, &self.simulation.topology);
         self.hurry_election();
         Ok(())
+    }
+
+    /// Tells a restarted node of the appointment that it has missed.
+    ///
+    /// The removal that follows an appointment can be interrupted, so the former voters can be started again. They may
+    /// be a majority of the old voters, and would then agree on a second line of topologies.
+    pub(super) fn tell_of_appointment(&mut self, id: NodeId) {
+        if let Some(topology) = self.nodes.get(&id).and_then(|host| host.missed_appointment.clone()) {
+            self.with_node(id, |node, now| node.adopt(now, &topology));
+        }
     }
 }
 

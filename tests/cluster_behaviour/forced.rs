@@ -2,6 +2,8 @@
 //! exact.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use kvsim::cluster::{DiskFault, HealScope, RequestOptions, RingChangeReport};
 use kvsim::error::Error;
@@ -36,6 +38,28 @@ fn a_dead_node_that_returns_while_it_is_removed_still_goes() {
     cluster.restart(&alone).unwrap();
     cluster.advance(Time(20_000_000));
     assert_eq!(cluster.members().len(), 3);
+    assert_sound(&mut cluster);
+}
+
+/// The forced removal of the only voter is interrupted after the appointment of its successor.
+#[test]
+fn a_dismissed_voter_that_returns_agrees_on_nothing() {
+    let mut cluster = cluster_of(2, copies(3, 5));
+    fill(&mut cluster, 10);
+    cluster.kill("node1").unwrap();
+    cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
+    cluster.remove_node("node1", true).unwrap_err();
+    cluster.set_interrupt(Arc::default());
+    assert_eq!(cluster.members().len(), 2, "the removal has not begun");
+
+    cluster.kill("node2").unwrap();
+    cluster.restart("node1").unwrap();
+    cluster.advance(Time(20_000_000));
+    assert_eq!(cluster.leader().leader, None, "node1 was the only voter, but is none now");
+
+    cluster.restart("node2").unwrap();
+    cluster.advance(Time(20_000_000));
+    assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }
 
