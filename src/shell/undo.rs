@@ -174,6 +174,7 @@ impl UndoLog {
     /// Replaces `cluster` by one that has run the first `count` entries, the last of them only `until` that time.
     pub fn rewind(&mut self, cluster: &mut Cluster, count: usize, until: Option<Time>, bar: ProgressFn<'_>) -> Undone {
         self.check_sound()?;
+        self.check_only_own_logs(cluster)?;
         let replayed = self.reset().and_then(|backing| self.replay(backing, count, until, bar));
         if let Some((locked, _)) = &self.directory {
             let end = if replayed.is_ok() { rewrite::commit } else { rewrite::recover };
@@ -193,6 +194,21 @@ impl UndoLog {
 
     fn check_sound(&self) -> Result<(), CommandError> {
         self.failure.clone().map_or(Ok(()), |why| Err(CommandError::UndoFailed { why }))
+    }
+
+    /// Refuses logs that somebody has put into the data directory since the start, such as a backup. A rewrite would
+    /// delete them.
+    fn check_only_own_logs(&self, cluster: &Cluster) -> Result<(), CommandError> {
+        let Some((locked, _)) = &self.directory else { return Ok(()) };
+        let files = rewrite::files(&*locked.disk).map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))?;
+        let (nodes, mut directories) = (cluster.members(), files.iter().filter_map(|name| name.split_once('/')));
+        match directories.find(|(directory, _)| !nodes.iter().any(|node| node == directory)) {
+            Some((directory, _)) => {
+                let why = format!("that would delete the logs in {directory}, which belong to no node");
+                Err(cannot_undo(&why, "move that directory out of the data directory"))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Returns a backing whose files are as the session found them.

@@ -229,3 +229,20 @@ fn a_replay_is_exact_after_the_example_of_any_command() {
         assert_eq!(world.back(1), ["advance 1ms"], "{}", spec.example);
     }
 }
+
+#[test]
+fn a_backup_in_the_data_directory_is_not_deleted() {
+    let (data, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let mut world = World::in_directory(Some(data.path()));
+    world.run_all(&["put apple 1"]);
+    let (backup, segment) = (data.path().join("node1.bak"), "00000000000000000001.wal");
+    fs::create_dir(&backup).unwrap();
+    fs::copy(data.path().join("node1").join(segment), backup.join(segment)).unwrap();
+
+    let error = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).unwrap_err().to_string();
+    assert!(error.starts_with("KV-E142") && error.contains("node1.bak"), "{error}");
+    assert!(backup.join(segment).exists());
+
+    fs::rename(&backup, elsewhere.path().join("node1.bak")).unwrap();
+    assert_eq!(world.back(1), ["put apple 1"]);
+}
