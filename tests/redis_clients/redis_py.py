@@ -398,14 +398,27 @@ def a_node_is_lost(r):
     assert all(f"node{n}" in nodes for n in range(1, 6)) and "down" not in nodes, nodes
     half, whole = threading.Barrier(5, timeout=60), threading.Barrier(5, timeout=60)
 
+    interrupted = []
+
+    def is_done(command, *args):
+        """Only a request that node2 coordinates at the moment of its death may fail, and its effect is unknown."""
+        try:
+            command(*args)
+            return True
+        except redis.ResponseError as error:
+            assert str(error).startswith("KV-E202") and "node2: died while it coordinated this" in str(error), error
+            interrupted.append(command.__name__)
+            return False
+
     def work(number):
         for step in range(75):
             if step == 25:
                 half.wait()
             if step == 50:
                 whole.wait()
-            r.incr("total")
-            r.set(f"{number}:{step}", step)
+            is_done(r.incr, "total")
+            if not is_done(r.set, f"{number}:{step}", step):
+                r.set(f"{number}:{step}", step)
 
     def breaks():
         half.wait()
@@ -416,7 +429,8 @@ def a_node_is_lost(r):
 
     # Four count, the fifth breaks the cluster under them.
     in_threads(5, lambda number: breaks() if number == 4 else work(number))
-    assert r.get("total") == b"300"
+    assert len(interrupted) <= 4, "each client has one request in flight"
+    assert 300 - interrupted.count(r.incr.__name__) <= int(r.get("total")) <= 300
     names = [f"{number}:{step}" for number in range(4) for step in range(75)]
     assert r.mget(names) == [b"%d" % step for _ in range(4) for step in range(75)]
     assert r.dbsize() == 301 and len(set(r.scan_iter())) == 301
