@@ -22,7 +22,8 @@ pub struct ProcessClock {
 
 impl Default for ProcessClock {
     fn default() -> ProcessClock {
-        let (monotonic, started) = (MonotonicClock::start(), wall_clock());
+        // In this order, for the reason that `now_at` gives.
+        let (started, monotonic) = (wall_clock(), MonotonicClock::start());
         ProcessClock { last: AtomicU64::new(0), monotonic, started: AtomicU64::new(started.0) }
     }
 }
@@ -35,7 +36,7 @@ impl ProcessClock {
 
     /// Returns the machine's time, or a later one if that was set back or is behind a version.
     pub fn now(&self) -> Time {
-        self.now_at(wall_clock(), self.elapsed())
+        self.now_at(wall_clock(), || self.elapsed())
     }
 
     /// Returns a version above every version given or observed before this call, on any thread.
@@ -59,9 +60,12 @@ impl ProcessClock {
         self.now();
     }
 
-    fn now_at(&self, wall: Time, elapsed: Time) -> Time {
+    fn now_at(&self, wall: Time, read_elapsed: impl FnOnce() -> Time) -> Time {
         let wall = wall.min(LATEST);
         let known = wall.max(self.last_time());
+        // The monotonic clock is read last. Otherwise a thread that is descheduled in between would take its pause for a
+        // step of the wall clock, and move this clock ahead for good.
+        let elapsed = read_elapsed();
         let steady = Time(self.started.load(Ordering::Relaxed)).plus(elapsed);
         if known.since(steady) > JITTER {
             self.started.fetch_max(known.since(elapsed).0, Ordering::Relaxed);

@@ -70,9 +70,21 @@ fn threads_never_share_a_version() {
 fn time_goes_on_when_the_clock_is_set_back() {
     let (clock, second, hour) = (ProcessClock::new(), Time::SECOND, Time(3_600_000_000));
     let before = wall_clock().plus(hour);
-    assert_eq!(clock.now_at(before, second), before);
+    assert_eq!(clock.now_at(before, || second), before);
     let set_back = before.since(hour).plus(second);
-    assert_eq!(clock.now_at(set_back, second.plus(second)), before.plus(second));
+    assert_eq!(clock.now_at(set_back, || second.plus(second)), before.plus(second));
+}
+
+/// A thread sleeps for a second after it has read the monotonic clock, and another thread writes meanwhile.
+#[test]
+fn descheduled_thread_moves_no_clock() {
+    let (clock, second) = (ProcessClock::new(), Time::SECOND);
+    let start = Time(clock.started.load(Ordering::Relaxed));
+    clock.now_at(start, || {
+        clock.version_at(start.plus(second));
+        Time(0)
+    });
+    assert_eq!(clock.now_at(start.plus(second), || second), start.plus(second));
 }
 
 /// A store that is opened after the clock was set back finds such a version in its log.
@@ -80,7 +92,7 @@ fn time_goes_on_when_the_clock_is_set_back() {
 fn time_goes_on_from_a_version_of_the_future() {
     let (clock, ahead) = (ProcessClock::new(), wall_clock().plus(Time(3_600_000_000)));
     clock.observe(Version { time: ahead, ..Version::ZERO });
-    assert!(clock.now_at(wall_clock(), clock.elapsed().plus(Time::SECOND)) >= ahead.plus(Time::SECOND));
+    assert!(clock.now_at(wall_clock(), || clock.elapsed().plus(Time::SECOND)) >= ahead.plus(Time::SECOND));
 }
 
 #[test]
@@ -88,5 +100,5 @@ fn versions_rise_after_a_clock_was_beyond_the_last_year() {
     let clock = ProcessClock::new();
     let versions: Vec<Version> = (0..10_000).map(|_| clock.version_at(Time::NEVER)).collect();
     assert!(versions.is_sorted_by(|one, next| one < next));
-    assert!(clock.now_at(Time::NEVER, Time::SECOND) < Time(TIME_MAX));
+    assert!(clock.now_at(Time::NEVER, || Time::SECOND) < Time(TIME_MAX));
 }
