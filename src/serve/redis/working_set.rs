@@ -91,10 +91,7 @@ impl WorkingSet {
     /// Writes a value, or deletes the key if `expires` has passed. Fails if the value is too long, or the job has put too much.
     pub fn put(&mut self, key: Key, value: Value, expires: Option<Time>) -> Result<(), String> {
         self.check_length(value.len())?;
-        // Each APPEND of a byte makes a whole new value, so a small transaction could fill any memory.
-        if self.job_bytes + value.len() > MAX_REQUEST_BYTES {
-            return Err("ERR the transaction writes more than 64 MiB; split it".to_owned());
-        }
+        self.check_room(value.len())?;
         self.job_bytes += value.len();
         if expires.is_some_and(|at| at <= self.now) {
             self.delete(key)
@@ -102,6 +99,13 @@ impl WorkingSet {
             self.write(key, Some(value), expires)
         }
         Ok(())
+    }
+
+    /// Fails if the job may not put `bytes` more. Each `APPEND` of a byte makes a whole new value, so a small transaction
+    /// could fill any memory.
+    pub fn check_room(&self, bytes: usize) -> Result<(), String> {
+        let fits = self.job_bytes + bytes <= MAX_REQUEST_BYTES;
+        if fits { Ok(()) } else { Err("ERR the transaction writes more than 64 MiB; split it".to_owned()) }
     }
 
     /// Fails with E131 if a value of `len` bytes is too long.

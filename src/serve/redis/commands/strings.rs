@@ -136,7 +136,8 @@ fn parse_pairs(args: &[Bytes], keys: &WorkingSet) -> Result<Vec<(Key, Value)>, S
     let (pairs, []) = args[1..].as_chunks::<2>() else { return Err(wrong_arity(&command_name(args))) };
     let parsed = pairs.iter().map(|[key, value]| Ok((parse_key(key)?, value[..].into())));
     let parsed = parsed.collect::<Result<_, String>>()?;
-    pairs.iter().try_for_each(|[_, value]| keys.check_length(value.len())).map(|()| parsed)
+    pairs.iter().try_for_each(|[_, value]| keys.check_length(value.len()))?;
+    keys.check_room(pairs.iter().map(|[_, value]| value.len()).sum()).map(|()| parsed)
 }
 
 pub fn strlen(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {

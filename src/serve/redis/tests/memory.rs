@@ -86,3 +86,15 @@ fn a_transaction_has_a_limit_on_its_writes() {
     let replies = client.run(&format!("MULTI|{}EXEC", "APPEND k x|".repeat(70)));
     assert_eq!(replies.matches("-ERR the transaction writes more than 64 MiB").count(), 6, "{replies}");
 }
+
+#[test]
+fn mset_beyond_the_limit_writes_nothing() {
+    let (_served, mut client) = with_big_value();
+    client.send(request(&["SET", "k"], MIB - 100));
+    client.expect("+OK\r\n");
+    // The appends leave room for the first value, but not for the second.
+    let mset = format!("MSET first x second {}", "x".repeat(10_000));
+    let replies = client.run(&format!("MULTI|{}{mset}|EXEC", "APPEND k x|".repeat(64)));
+    assert_eq!(replies.matches("-ERR the transaction writes more than 64 MiB").count(), 1, "{replies}");
+    assert_eq!(client.run("EXISTS first"), ":0\r\n");
+}
