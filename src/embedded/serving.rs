@@ -82,6 +82,8 @@ pub struct StoreSizes {
     pub nodes: usize,
     /// The servers with a working log.
     pub up: usize,
+    /// The reason why some log has stopped.
+    pub failure: Option<Error>,
     /// The copies of each key.
     pub copies: u8,
     /// The keys with a value, summed over all servers.
@@ -172,7 +174,9 @@ impl KeyValueStore {
             StoreSizes { nodes: topology.nodes().len(), copies: settings.copies, is_on_disk, ..Default::default() };
         for replica in nodes.iter() {
             let stats = replica.store().stats();
-            let serves = replica.store().failure().is_none();
+            let failure = replica.store().failure();
+            let serves = failure.is_none();
+            sizes.failure = sizes.failure.or(failure.map(|failure| reword_restart(failure.into())));
             sizes.up += usize::from(serves);
             sizes.held.add(&stats.databases);
             // A server that has not yet heard of a clear still has the old data.
@@ -233,12 +237,13 @@ impl ExclusiveBatch<'_> {
 
     /// Returns the newest entry of each key, even if it is a tombstone or has expired.
     pub fn read(&self, keys: &[Key]) -> Vec<Result<Option<Entry>, Error>> {
-        self.inner.get_all(keys, |op| self.inner.found(op))
+        self.inner.get_all(keys, |op| self.inner.found(op).map_err(reword_restart))
     }
 
     /// Writes in order, with one commit of each log, and returns the result of each write.
     pub fn write(&self, writes: impl Iterator<Item = BatchWrite>) -> Vec<Result<(), Error>> {
-        self.inner.put_all(writes.map(|write| self.with_version(write)), |op| self.inner.stored(op))
+        let puts = writes.map(|write| self.with_version(write));
+        self.inner.put_all(puts, |op| self.inner.stored(op).map_err(reword_restart))
     }
 
     /// Like [`ExclusiveBatch::read`], with the servers that answered.
@@ -270,7 +275,7 @@ impl StoreInner {
             Ok(Outcome::Stored { version, acks, newer }) => {
                 Ok(TracedWrite { quorum: self.quorum(op, acks.as_slice()), version, newer })
             }
-            failed => Err(self.error(op, &failed, ReadOrWrite::Write)),
+            failed => Err(reword_restart(self.error(op, &failed, ReadOrWrite::Write))),
         }
     }
 
@@ -283,7 +288,7 @@ impl StoreInner {
                 entry,
                 repaired: self.labels(repaired.as_slice()),
             }),
-            failed => Err(self.error(op, &failed, ReadOrWrite::Read)),
+            failed => Err(reword_restart(self.error(op, &failed, ReadOrWrite::Read))),
         }
     }
 
@@ -303,5 +308,19 @@ impl StoreInner {
     fn labels(&self, nodes: &[NodeId]) -> Vec<String> {
         let topology = self.driver.topology();
         nodes.iter().filter_map(|node| Some(topology.label(*node)?.to_string())).collect()
+    }
+}
+
+/// Rewords a hint to restart nodes. Those of `kvsim serve --fast` start and stop only with their process.
+fn reword_restart(error: Error) -> Error {
+    let (text, restart) = (error.to_string(), "start kvsim serve again");
+    if let Some((before, nodes)) = text.split_once("kill and restart ")
+        && let Some((_, after)) = nodes.split_once(", then ")
+    {
+        Error::Relayed { text: format!("{before}{restart}, then {after}") }
+    } else if let Some(before) = text.strip_suffix("restart the node") {
+        Error::Relayed { text: format!("{before}{restart}") }
+    } else {
+        error
     }
 }

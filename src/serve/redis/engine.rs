@@ -176,6 +176,8 @@ pub struct EngineStats {
     pub mode: &'static str,
     pub nodes: usize,
     pub nodes_up: usize,
+    /// The text of the error that has stopped some node. It is unknown for simulated nodes.
+    pub failure: Option<String>,
     pub copies: u8,
     /// The keys of each database: see [`count_keys`].
     pub databases: KeyCounts,

@@ -98,7 +98,7 @@ impl Service for LoopHandle {
         let engine = self.server_info().await.ok_or(ENDED)?.engine;
         match (engine.nodes, engine.nodes_up) {
             (0, _) => Err(Error::NoNodes),
-            (_, 0) => Err(Error::AllDown),
+            (_, 0) => Err(engine.failure.map_or(Error::AllDown, |text| Error::Relayed { text })),
             _ => Ok(()),
         }
     }

@@ -259,6 +259,7 @@ fn server() -> ServerInfo {
         mode: "fast",
         nodes: 5,
         nodes_up: 5,
+        failure: None,
         copies: 3,
         databases: KeyCounts::default(),
         log_bytes: 0,

@@ -198,7 +198,7 @@ impl<C: TimeSource> RedisEngine for RealtimeEngine<C> {
         let (stats, copies, lag) = (cluster.quick_stats(), cluster.config().copies, self.due().since(cluster.now()));
         let (nodes, nodes_up, log_bytes, is_on_disk) = (stats.nodes, stats.nodes_up, stats.log_bytes, stats.is_on_disk);
         let databases = count_keys(cluster.list(None, MAX_COUNTED), &stats.held, copies, nodes, nodes_up);
-        EngineStats { mode: "realtime", nodes, nodes_up, copies, databases, log_bytes, is_on_disk, lag }
+        EngineStats { mode: "realtime", nodes, nodes_up, failure: None, copies, databases, log_bytes, is_on_disk, lag }
     }
 
     fn shut_down(mut self: Box<Self>) -> Result<Option<usize>, Error> {
