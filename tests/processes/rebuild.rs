@@ -93,3 +93,12 @@ fn directories_of_nodes_and_of_stores_are_told_apart() {
     drop(store);
     assert!(world.refused(port, &[]).contains("holds several nodes (a, b)"));
 }
+
+#[test]
+fn paused_member_contradicts_recover_alone() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    stop(&mut world, nodes[0]);
+    world.signal(nodes[1], "STOP");
+    assert!(world.refused(nodes[0].port, &["--recover", "alone"]).contains("KV-E140"));
+}

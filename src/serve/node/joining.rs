@@ -96,6 +96,12 @@ fn find_peers(
         match answer {
             Ok(_) if dir.settings.is_alone => return Err(NodeError::NotAlone { address }),
             Ok(peers) => drop(known.merge(&serde_json::from_value::<Vec<PeerAddr>>(peers).unwrap_or_default())),
+            // A member that accepts the connection and then hangs is still there.
+            Err(RpcError::Transport(ureq::Error::Timeout(step)))
+                if dir.settings.is_alone && step != ureq::Timeout::Connect =>
+            {
+                return Err(NodeError::NotAlone { address });
+            }
             Err(RpcError::OtherNode) if dir.settings.flags.join.as_ref() == Some(&address) => {
                 return Err(NodeError::OtherCluster { address, directory });
             }
