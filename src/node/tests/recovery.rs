@@ -104,6 +104,32 @@ fn join_copies_again_after_a_power_loss() {
     assert_eq!(joined.pairs[&(NodeId(1), NodeId(2))].keys, 2, "the key arrived once in each run");
 }
 
+/// A repair brings node 2 a tombstone, and its power loss takes it. The others must not purge theirs.
+#[test]
+fn repair_trusts_no_lost_tombstone() {
+    let mut net = Net::of(3, 8);
+    assert!(net.put(1, "apple", "1", Level::All));
+    net.advance(Time::SECOND);
+    let second = net.back_up(2);
+    let delete = net.begin(3, "apple", ClientOp::Delete, Level::Quorum);
+    assert!(matches!(net.await_answer(delete), Ok(Outcome::Stored { .. })));
+    // The hint for node 2 ends with its coordinator.
+    let third = net.back_up(3);
+    net.start_on(3, third);
+    net.start_on(2, second);
+    net.advance(Time(3 * Time::SECOND.0));
+    assert!(net.value(2, "apple").is_some());
+
+    let (now, leader) = (net.now(), net.leader());
+    net.node(leader).change_ring(&now, Change::Repair).unwrap();
+    net.hold_until(|_| false, |net| net.value(2, "apple").is_none());
+    net.lose_power(2);
+    assert!(net.value(2, "apple").is_some(), "the tombstone was not synced");
+    net.advance(SETTLED);
+    assert_eq!([1, 2, 3].map(|id| net.value(id, "apple")), [None, None, None]);
+    assert!(!net.is_recovering(2));
+}
+
 /// Node 2 acknowledges a put, loses it, and is restored from nodes 1 and 3. Only then does the put reach node 3. The
 /// acknowledgement of node 2 reaches the coordinator early, or as late as it can.
 #[test]
