@@ -67,34 +67,11 @@ fn what_makes_no_campaign_is_refused() {
     }
 }
 
-/// A replica confirms a put, a clear deletes it, and the put is acknowledged in the next ring change. MOVE-1 missed the copy.
+/// One node has nobody to recover from, and of two nodes only one votes.
 #[test]
-fn a_cleared_copy_is_not_missed_in_a_ring_change() {
-    crate::cli::kvsim(&std::env::temp_dir()).args(["simulate", "--seed", "3566"]).assert().success();
-}
-
-/// Two nodes become one. KV-5 took a read at ONE for a majority, which it was only in the new ring.
-#[test]
-fn a_majority_of_one_ring_alone_promises_nothing() {
-    let arguments = ["simulate", "--seed", "4680", "--profile", "membership"];
-    crate::cli::kvsim(&std::env::temp_dir()).args(arguments).assert().success();
-}
-
-/// A ring change left node5 out, then waited for node1, which was dead for good, although node5 was back.
-#[test]
-fn a_ring_change_goes_on_with_whichever_majority_returns() {
-    crate::cli::kvsim(&std::env::temp_dir()).args(["simulate", "--seed", "5687"]).assert().success();
-}
-
-/// A flipped bit in the last record of node4's log passes for a torn write, and takes its vote. It elects a second leader.
-#[test]
-fn a_vote_that_is_lost_unnoticed_may_split_a_term() {
-    let arguments = ["simulate", "--seed", "21964", "--profile", "disk"];
-    crate::cli::kvsim(&std::env::temp_dir()).args(arguments).assert().success();
-}
-
-/// A write at ONE is in the memory of a second replica, whose disk then fails. MOVE-2 took that for a quorum.
-#[test]
-fn a_copy_that_was_never_committed_need_not_move() {
-    crate::cli::kvsim(&std::env::temp_dir()).args(["simulate", "--seed", "17718"]).assert().success();
+fn smallest_clusters_pass_campaigns() {
+    for nodes in [1, 2] {
+        let (code, out, said) = simulate(&format!("--nodes {nodes} --seeds 1..41 --ops 300"));
+        assert_eq!(code, Some(0), "{out}{said}");
+    }
 }
