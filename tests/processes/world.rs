@@ -440,11 +440,15 @@ pub(crate) fn delete(node: Node, path: &str) -> (u16, String) {
     ask(node, "DELETE", path, b"").unwrap_or_default()
 }
 
-/// What is done, unless it is refused because the leader has something in hand, or is a repair that left nodes out.
+/// Posts an admin command and returns its result, or `None` if it is worth trying again: the leader is busy or was
+/// deposed, as by a stall of half a second, or a repair left nodes out.
 pub(crate) fn done(node: Node, path: &str) -> Option<Json> {
     let (_, body) = ask(node, "POST", path, b"")?;
     let answer: Json = serde_json::from_str(&body).unwrap();
-    assert!(answer["code"].is_null() || answer["code"] == "KV-E301" || answer["left_out"].is_array(), "{answer}");
+    let message = answer["message"].as_str().unwrap_or_default();
+    let is_deposed = message.contains("the leader has stepped down") || message.contains("the leader has changed");
+    let may_retry = is_deposed || answer["code"] == "KV-E301" || answer["left_out"].is_array();
+    assert!(answer["code"].is_null() || may_retry, "{answer}");
     Some(answer).filter(|answer| answer["code"].is_null())
 }
 
