@@ -119,12 +119,42 @@ fn e136_named_command_changes_node_state() {
 }
 
 #[test]
+fn e136_resumed_node_can_be_asked() {
+    retried("pause node1; status --as node1", "KV-E136", "resume node1");
+}
+
+#[test]
+fn e136_aborted_change_succeeds_later() {
+    retried("addnode node4; put a 1; kill node3; removenode node4", "KV-E136", "restart node3");
+    retried("addnode node4; put a 1; partition node3 | node1,node2,node4; removenode node4", "KV-E136", "heal");
+}
+
+#[test]
+fn e136_awaited_node_ends_recovery() {
+    let failing =
+        "put a 1 --consistency all; kill node2 --power-loss; kill node3; advance 10s; restart node2; addnode node4";
+    assert!(text(&run(failing, &[]).stderr).contains("'node2' has lost data"));
+    retried(failing, "KV-E136", "restart node3");
+}
+
+#[test]
 fn e137_number_can_be_incremented() {
     let store = kvsim::KeyValueStore::new();
     store.add_server("a").unwrap();
     store.set("visits", "many").unwrap();
     let error = store.increment("visits", 1).unwrap_err().to_string();
     assert!(error.starts_with("KV-E137") && error.contains("; set it to one"), "{error}");
+    store.set("visits", "1").unwrap();
+    assert_eq!(store.increment("visits", 1).unwrap(), 2);
+}
+
+#[test]
+fn e137_smaller_number_can_grow() {
+    let store = kvsim::KeyValueStore::new();
+    store.add_server("a").unwrap();
+    store.set("visits", i64::MAX.to_string()).unwrap();
+    let error = store.increment("visits", 1).unwrap_err().to_string();
+    assert!(error.starts_with("KV-E137") && error.contains("; set it to another number"), "{error}");
     store.set("visits", "1").unwrap();
     assert_eq!(store.increment("visits", 1).unwrap(), 2);
 }
@@ -168,6 +198,28 @@ fn e301_change_goes_on_when_nodes_return() {
 }
 
 #[test]
+fn e301_restarted_node_unblocks_change() {
+    let advice = "restart it (at the prompt: restart node2)";
+    advised(BLOCKED_CHANGE, "KV-E301", advice, "restart node2; advance 10s; addnode node5");
+}
+
+/// No command pauses a node in the middle of a change, so the first error stops the change for that.
+#[test]
+fn e301_resumed_node_unblocks_change() {
+    let failing = format!("{BLOCKED_CHANGE}; pause node1; restart node2; addnode node5");
+    let stderr = text(&run(&format!("{failing}\nresume node1; advance 10s; addnode node5"), &[]).stderr);
+    let (_, after_first) = stderr.split_once("(at the prompt: restart node2)\n").unwrap();
+    assert_advises(after_first, "KV-E301", "resume it (at the prompt: resume node1)");
+    assert!(after_first.starts_with("KV-E301 line 1:"), "{stderr}");
+}
+
+#[test]
+fn e301_healed_network_elects_leader() {
+    let failing = "kill node1 --at reading; partition node2 | node3; addnode node4";
+    advised(failing, "KV-E301", "heal; advance 5s", "heal; advance 5s; addnode node5");
+}
+
+#[test]
 fn e302_last_node_leaves_after_either_step() {
     let failing = "put a 1; removenode node2; removenode node3; removenode node1";
     advised(failing, "KV-E302", "add another node first", "addnode node4; removenode node1");
@@ -184,3 +236,6 @@ fn e401_suggested_command_runs() {
 }
 
 const RESTART_TWO: &str = "kill node1; restart node1; kill node2; restart node2; advance 5s";
+
+/// One of two nodes dies when the change can no longer be rolled back.
+const BLOCKED_CHANGE: &str = "removenode node3; kill node2 --at reading; addnode node4";

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -9,6 +10,7 @@ use tempfile::TempDir;
 
 use super::assert_advises;
 use crate::cli::{kvsim, text};
+use crate::processes::world::SmallDisk;
 
 /// A working directory with the data directory `d`, in which three nodes hold `apple = red`.
 struct Workspace(TempDir);
@@ -57,6 +59,16 @@ impl Workspace {
         assert_advises(&text(&self.run("count", flags).stderr), code, advice);
     }
 
+    /// Checks that `commands` fail with KV-E402 and this `advice`.
+    #[track_caller]
+    fn rejects_file(&self, commands: &str, advice: &str) {
+        assert_advises(&text(&self.run(commands, &[]).stderr), "KV-E402", advice);
+    }
+
+    fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.path(from), self.path(to)).unwrap();
+    }
+
     /// Checks that all three nodes answer with the value.
     #[track_caller]
     fn is_whole(&self, flags: &[&str]) {
@@ -86,6 +98,16 @@ fn e101_damaged_node_recovers() {
 }
 
 #[test]
+fn e101_restored_format_file_opens() {
+    let workspace = Workspace::new();
+    let backup = fs::read_to_string(workspace.path("d/FORMAT")).unwrap();
+    fs::write(workspace.path("d/FORMAT"), backup.replace("copies: 3", "copies: 2")).unwrap();
+    workspace.is_refused(&[], "KV-E101", "restore it from a backup");
+    fs::write(workspace.path("d/FORMAT"), backup).unwrap();
+    workspace.is_whole(&[]);
+}
+
+#[test]
 fn e102_node_without_segment_recovers() {
     let remove_first = |workspace: &Workspace| {
         workspace.merge();
@@ -95,11 +117,52 @@ fn e102_node_without_segment_recovers() {
 }
 
 #[test]
+fn e102_returned_segment_completes_log() {
+    let workspace = Workspace::new();
+    workspace.merge();
+    let segment = workspace.segment("node1");
+    fs::rename(&segment, workspace.path("aside")).unwrap();
+    workspace.is_refused(&[], "KV-E102", "put the file back");
+    fs::rename(workspace.path("aside"), &segment).unwrap();
+    workspace.is_whole(&[]);
+}
+
+#[test]
+fn e102_returned_node_directories_open() {
+    let (workspace, nodes) = (Workspace::new(), ["node1", "node2", "node3"]);
+    nodes.iter().for_each(|node| workspace.rename(&format!("d/{node}"), node));
+    workspace.is_refused(&[], "KV-E102", "put the node directories back");
+    nodes.iter().for_each(|node| workspace.rename(node, &format!("d/{node}")));
+    workspace.is_whole(&[]);
+}
+
+#[test]
 fn e103_directory_opens_without_foreign_file() {
     let workspace = Workspace::new();
     fs::write(workspace.path("d/node1/notes.txt"), "mine").unwrap();
     workspace.is_refused(&[], "KV-E103", "move it elsewhere");
     fs::rename(workspace.path("d/node1/notes.txt"), workspace.path("notes.txt")).unwrap();
+    workspace.is_whole(&[]);
+}
+
+#[test]
+fn e103_copy_replaces_link() {
+    let workspace = Workspace::new();
+    let (segment, outside) = (workspace.segment("node1"), workspace.path("outside"));
+    fs::rename(&segment, &outside).unwrap();
+    std::os::unix::fs::symlink(&outside, &segment).unwrap();
+    workspace.is_refused(&[], "KV-E103", "replace it with a copy of its content");
+    fs::remove_file(&segment).unwrap();
+    fs::copy(&outside, &segment).unwrap();
+    workspace.is_whole(&[]);
+}
+
+#[test]
+fn e103_returned_format_file_opens() {
+    let workspace = Workspace::new();
+    workspace.rename("d/FORMAT", "backup");
+    workspace.is_refused(&[], "KV-E103", "restore FORMAT from a backup");
+    workspace.rename("backup", "d/FORMAT");
     workspace.is_whole(&[]);
 }
 
@@ -125,6 +188,20 @@ fn e105_logs_open_in_their_places() {
     swap();
     workspace.is_refused(&[], "KV-E105", "back");
     swap();
+    workspace.is_whole(&[]);
+}
+
+/// `node_of_a_diverged_copy_is_refused` follows the other advice, `--recover prefix`.
+#[test]
+fn e105_own_log_replaces_copy() {
+    let workspace = Workspace::new();
+    assert!(Command::new("cp").arg("-r").args(["d", "copy"].map(|it| workspace.path(it))).status().unwrap().success());
+    workspace.succeeds("clear --data --yes", &["--data-dir", "copy"]);
+    workspace.rename("d/node2", "own");
+    workspace.rename("copy/node2", "d/node2");
+    workspace.is_refused(&[], "KV-E105", "move node2 out of the data directory, then put back the one");
+    workspace.rename("d/node2", "aside");
+    workspace.rename("own", "d/node2");
     workspace.is_whole(&[]);
 }
 
@@ -157,6 +234,39 @@ fn e110_directory_opens_after_other_process() {
     other.kill().unwrap();
     other.wait().unwrap();
     workspace.is_whole(&[]);
+}
+
+#[test]
+fn e120_freed_space_admits_directory() {
+    let Some(disk) = SmallDisk::mount(1) else { return println!("skipped: a small disk cannot be mounted here") };
+    let (workspace, directory) = (Workspace::new(), disk.directory());
+    let flags = ["--data-dir", directory.to_str().unwrap()];
+    disk.fill();
+    workspace.is_refused(&flags, "KV-E120", "free some space, or choose another --data-dir");
+    disk.make_room();
+    workspace.succeeds("put a 1", &flags);
+}
+
+#[test]
+fn e122_permitted_file_can_be_read() {
+    let workspace = Workspace::new();
+    let set_mode = |mode| fs::set_permissions(workspace.path("d/FORMAT"), fs::Permissions::from_mode(mode)).unwrap();
+    set_mode(0o000);
+    // Root reads any file, unless it gives up its capabilities.
+    let is_root = fs::read(workspace.path("d/FORMAT")).is_ok();
+    let prefix = if is_root { "setpriv --inh-caps=-all --bounding-set=-all" } else { "" };
+    let unprivileged = |command: &str| {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", &format!("{prefix} {command}"), env!("CARGO_BIN_EXE_kvsim")]);
+        shell.current_dir(workspace.path("")).output().unwrap()
+    };
+    if !unprivileged("\"$0\" --version").status.success() || unprivileged("cat d/FORMAT").status.success() {
+        return println!("skipped: root cannot give up its capabilities here");
+    }
+    let count = "\"$0\" -c count --data-dir d";
+    assert_advises(&text(&unprivileged(count).stderr), "KV-E122", "allow this user to read and write there");
+    set_mode(0o600);
+    assert_eq!(text(&unprivileged(count).stdout), "2 keys\n");
 }
 
 #[test]
@@ -203,7 +313,44 @@ fn e142_session_goes_back_before_load() {
 fn e402_mended_file_loads() {
     let workspace = Workspace::new();
     fs::write(workspace.path("in.tsv"), "a 1\n").unwrap();
-    assert_advises(&text(&workspace.run("load in.tsv", &[]).stderr), "KV-E402", "mend the line and load again");
+    workspace.rejects_file("load in.tsv", "mend the line and load again");
     fs::write(workspace.path("in.tsv"), "a\t1\n").unwrap();
     workspace.succeeds("load in.tsv", &[]);
+}
+
+#[test]
+fn e402_converted_file_loads() {
+    let workspace = Workspace::new();
+    fs::write(workspace.path("in.tsv"), b"\xff\xfea\0\t\x001\0\n\0").unwrap();
+    workspace.rejects_file("load in.tsv", "save it as UTF-8 and load again");
+    fs::write(workspace.path("in.tsv"), "a\t1\n").unwrap();
+    workspace.succeeds("load in.tsv", &[]);
+}
+
+#[test]
+fn e402_right_name_is_read() {
+    let workspace = Workspace::new();
+    for (command, content) in [("load ", "a\t1\n"), ("latency file:", "5\n")] {
+        fs::write(workspace.path("right"), content).unwrap();
+        workspace.rejects_file(&format!("{command}wrong"), "check the name");
+        workspace.succeeds(&format!("{command}right"), &[]);
+    }
+}
+
+#[test]
+fn e402_another_name_takes_dump() {
+    let workspace = Workspace::new();
+    workspace.rejects_file("dump missing/out.tsv", "check the name");
+    workspace.succeeds("dump out.tsv", &[]);
+    workspace.rejects_file("dump out.tsv", "choose another name");
+    workspace.succeeds("dump other.tsv", &[]);
+}
+
+#[test]
+fn e402_marked_heading_is_skipped() {
+    let workspace = Workspace::new();
+    fs::write(workspace.path("ms.txt"), "delay\n5\n").unwrap();
+    workspace.rejects_file("latency file:ms.txt", "# before a heading");
+    fs::write(workspace.path("ms.txt"), "# delay\n5\n").unwrap();
+    workspace.succeeds("latency file:ms.txt", &[]);
 }

@@ -1,12 +1,13 @@
 //! The hints of errors about live nodes.
 
 use std::fs;
-use std::net::TcpListener;
-use std::process::{Command, Output};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Output, Stdio};
 
 use super::assert_advises;
 use crate::cli::{kvsim, text};
-use crate::processes::world::{Node, World, get, put};
+use crate::processes::world::{Client, Node, PATIENCE, World, get, patiently, put};
 
 fn client(node: Node, commands: &str, flags: &[&str]) -> Output {
     let mut client = kvsim(&std::env::temp_dir());
@@ -15,6 +16,76 @@ fn client(node: Node, commands: &str, flags: &[&str]) -> Output {
         .args(flags)
         .output()
         .unwrap()
+}
+
+/// A `kvsim serve`, which ends with the test.
+struct Server {
+    process: Child,
+    redis: String,
+    http: Node,
+}
+
+impl Server {
+    fn start(flags: &[&str]) -> Server {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kvsim"));
+        command.args(["serve", "--redis", "127.0.0.1:0", "--http", "127.0.0.1:0"]).args(flags);
+        let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(process.stdout.as_mut().unwrap()).lines().map_while(Result::ok);
+        let urls = lines.find_map(|line| Some(line.split_once("redis://")?.1.to_owned())).unwrap();
+        let (redis, port) = urls.split_once(", http://127.0.0.1:").unwrap();
+        let port = port.parse().unwrap();
+        Server { process, redis: redis.to_owned(), http: Node { first: port, port } }
+    }
+
+    /// Returns the raw reply to an inline Redis command.
+    fn ask(&self, command: &str) -> String {
+        let (mut stream, mut replies) = (TcpStream::connect(&self.redis).unwrap(), String::new());
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.write_all(format!("{command}\r\nQUIT\r\n").as_bytes()).unwrap();
+        stream.read_to_string(&mut replies).unwrap();
+        replies.strip_suffix("\r\n+OK\r\n").unwrap().to_owned()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+#[test]
+fn e102_node_without_identity_is_rebuilt() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+    world.kill(nodes[1]);
+    let directory = world.directory(nodes[1].port);
+    fs::remove_dir_all(directory.join(nodes[1].port.to_string())).unwrap();
+    fs::remove_file(directory.join("PEERS")).unwrap();
+    let advice = "move it away, and start the node with --join HOST:PORT --recover prefix";
+    assert_advises(&world.refused(nodes[1].port, &["--recover", "prefix"]), "KV-E102", advice);
+    fs::rename(&directory, world.directory(0)).unwrap();
+    world.start(nodes[1], &["--join", &nodes[0].address(), "--recover", "prefix"]);
+    assert_eq!(world.until("it is rebuilt", || get(nodes[1], "apple?consistency=all")), "red");
+}
+
+/// `all_nodes_are_rebuilt_in_turn` follows the other advice, `--join`.
+#[test]
+fn e102_node_without_recover_founds_cluster() {
+    let (mut world, node) = (World::new(), Node::new());
+    assert_advises(&world.refused(node.port, &["--recover", "prefix"]), "KV-E102", "leave --recover out");
+    world.restart(node);
+}
+
+#[test]
+fn e106_server_opens_several_nodes() {
+    let (world, node) = (World::new(), Node::new());
+    let directory = world.directory(node.port);
+    let flags = ["--fast", "--sync", "always", "--data-dir", directory.to_str().unwrap()];
+    assert_eq!(Server::start(&flags).ask("SET apple red"), "+OK");
+    assert_advises(&world.refused(node.port, &[]), "KV-E106", "open it with kvsim serve --fast");
+    assert_eq!(Server::start(&flags).ask("GET apple"), "$3\r\nred");
 }
 
 #[test]
@@ -32,6 +103,37 @@ fn e134_member_with_empty_directory_is_rebuilt() {
 }
 
 #[test]
+fn e136_restarted_node_is_healthy() {
+    let server = Server::start(&["--nodes", "1"]);
+    let health = || Client::new().ask(server.http, "GET", "/healthz", b"").unwrap();
+    server.ask("KVSIM \"kill node1\"");
+    let (_, body) = patiently("it is down", || Some(health()).filter(|(status, _)| *status == 503));
+    assert!(body.contains("KV-E136") && body.contains("restart NODE"), "{body}");
+    server.ask("KVSIM \"restart node1\"");
+    patiently("it is healthy", || (health().0 == 200).then_some(()));
+}
+
+#[test]
+fn e140_node_starts_without_id() {
+    let mut world = World::new();
+    let node = world.cluster(1)[0];
+    world.kill(node);
+    assert_advises(&world.refused(node.port, &["--id", "other"]), "KV-E140", "leave the flag out");
+    world.restart(node);
+}
+
+#[test]
+fn e140_member_returns_through_own_cluster() {
+    let mut world = World::new();
+    let (nodes, other) = (world.cluster(2), world.cluster(1)[0]);
+    world.kill(nodes[1]);
+    let refusal = world.refused(nodes[1].port, &["--join", &other.address()]);
+    assert_advises(&refusal, "KV-E140", "name a node of its own cluster");
+    world.start(nodes[1], &["--join", &nodes[0].address()]);
+    world.await_ready(nodes[1]);
+}
+
+#[test]
 fn e144_node_starts_on_freed_port() {
     let (mut world, node) = (World::new(), Node::new());
     let other = TcpListener::bind(node.address()).unwrap();
@@ -46,6 +148,14 @@ fn e145_started_node_answers() {
     assert_advises(&text(&client(node, "put a 1", &[]).stderr), "KV-E145", "kvsim node PORT");
     world.restart(node);
     assert!(client(node, "put a 1", &[]).status.success());
+}
+
+/// The node names itself, because any other contact is tried for five seconds.
+#[test]
+fn e145_node_without_join_founds_cluster() {
+    let (mut world, node) = (World::new(), Node::new());
+    assert_advises(&world.refused(node.port, &["--join", &node.address()]), "KV-E145", "leave --join out");
+    world.restart(node);
 }
 
 #[test]
@@ -67,6 +177,22 @@ fn e147_client_without_static_lists_members() {
     let node = world.cluster(1)[0];
     assert_advises(&text(&client(node, "members", &["--static"]).stderr), "KV-E147", "the client without --static");
     assert!(client(node, "members", &[]).status.success());
+}
+
+#[test]
+fn e147_client_needs_no_file() {
+    let server = Server::start(&["--nodes", "1", "--timeout", "10s"]);
+    for (command, advice, instead, reply) in [
+        ("load in.tsv", "sends the SET commands", "SET a 1", "+OK"),
+        ("dump out.tsv", "--scan lists the keys", "SCAN 0", "\r\na"),
+        ("dump out.tsv", "GET reads them", "GET a", "\r\n1"),
+        ("latency file:ms.txt", "latency uniform:1,3", "KVSIM \"latency uniform:1,3\"", "messages take uniform:1,3"),
+    ] {
+        let refusal = server.ask(&format!("KVSIM \"{command}\""));
+        assert!(refusal.starts_with("-KV-E147") && refusal.contains(advice), "{refusal}");
+        let answer = server.ask(instead);
+        assert!(answer.contains(reply), "{answer}");
+    }
 }
 
 #[test]
