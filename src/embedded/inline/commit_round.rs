@@ -52,8 +52,6 @@ impl<'a, T> CommitRound<'a, T> {
             let topology = self.driver.topology.load_full();
             return Err(if topology.label(to).is_some() { Refusal::Stopped } else { Refusal::Stale { topology } });
         };
-        // All versions come from this process's one clock. None is in the future, however long ago the operation began.
-        let now = if let Request::Put { entry, .. } = request { now.max(entry.version.time) } else { now };
         replica.stage(now, request)
     }
 

@@ -70,8 +70,7 @@ impl RunningOp {
 }
 
 impl InlineDriver {
-    /// Plans a put. Its version must come from this driver's clock; it gets a new one if
-    /// the data is cleared meanwhile.
+    /// Plans a put. Its version must come from this driver's clock; it gets a new one if the data is cleared meanwhile.
     #[inline]
     pub fn start_put(&self, key: Key, mut put: Entry, level: Level) -> Result<RunningOp, NoPlan> {
         let topology = self.topology.load();
@@ -99,9 +98,8 @@ impl InlineDriver {
     pub(super) fn advance(&self, index: usize, op: &mut RunningOp, round: &mut CommitRound<usize>) {
         let RunningOp { operation, state } = op;
         while !state.is_over {
-            // Replicas judge a put by the time of its current version, not of an earlier one.
-            let now = state.version.map_or(Time(0), |version| version.time);
-            let mut send = |to, request: &Request| (to, round.send(index, to, now, request));
+            // Replicas need no clock for a put or a get.
+            let mut send = |to, request: &Request| (to, round.send(index, to, Time(0), request));
             let mut sent = None;
             match operation.poll() {
                 Step::Send { to, request } => sent = Some(send(to, request)),
