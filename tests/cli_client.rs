@@ -408,7 +408,7 @@ fn what_cannot_be_done_to_all_is_done_to_none() {
 }
 
 #[test]
-fn repair_without_a_node_is_no_full_success() {
+fn partial_repair_is_reported() {
     let mut world = World::new();
     let nodes = world.cluster(3);
     world.until("all three vote", || {

@@ -111,7 +111,7 @@ fn script_follows_no_link_out() {
 }
 
 #[test]
-fn every_way_to_run_a_script_is_confined() {
+fn all_script_sources_are_confined() {
     let home = Home::new();
     let (source, lesson) = (format!("source {SCRIPT}"), format!("lesson {SCRIPT}"));
     let with_header: [&[&str]; 5] =
@@ -131,7 +131,7 @@ fn every_way_to_run_a_script_is_confined() {
 }
 
 #[test]
-fn own_commands_and_trusted_scripts_use_any_file() {
+fn trusted_commands_use_any_file() {
     let commands = "load ../data; dump ../.new; save ../old.html --yes";
     for arguments in [&["-c", commands][..], &["run", SCRIPT, "--trust"]] {
         let home = Home::new();

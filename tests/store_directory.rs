@@ -276,7 +276,7 @@ fn opening_moves_a_leftover_aside() {
 }
 
 #[test]
-fn new_server_moves_a_folder_of_its_name_aside() {
+fn new_server_moves_old_directory_aside() {
     let directory = tempfile::tempdir().unwrap();
     let store = open(directory.path());
     fs::create_dir(directory.path().join("a")).unwrap();
@@ -287,7 +287,7 @@ fn new_server_moves_a_folder_of_its_name_aside() {
 }
 
 #[test]
-fn folder_marked_as_removed_is_moved_aside() {
+fn removed_directory_is_moved_aside() {
     let directory = tempfile::tempdir().unwrap();
     let (path, log) = (directory.path(), "00000000000000000001.wal");
     let store = open(path);

@@ -64,7 +64,7 @@ struct ObservedChange {
     waiter: ChangeWaiter,
 }
 
-/// The way to the job that asked for a change, if one did. Jobs overlap, so each has a channel of its own.
+/// The channel to the job that asked for a change, if one did. Jobs overlap, so each has its own.
 type ChangeWaiter = Option<Sender<ChangeEnd>>;
 
 /// The end of an operator's change.

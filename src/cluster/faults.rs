@@ -6,7 +6,7 @@
 //! | drop, duplicate | a share of the messages is lost, or arrives twice |
 //! | latency | messages have another latency |
 //! | slow | a node's messages and commits take a multiple of their time |
-//! | skew | a node's clock is wrong; it issues versions, expires values and refuses future versions by that clock |
+//! | skew | a node's clock is wrong; it issues versions and expires values by that clock |
 //! | pause | a process stands still; its messages and timers wait in order, and are played when it resumes |
 //! | scheduled kill | a node dies when a ring change reaches a stage |
 //! | disk | full: appends fail; failing: syncs fail; slow: commits take a hundred times as long |

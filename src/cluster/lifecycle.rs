@@ -332,7 +332,8 @@ impl Cluster {
         incarnation
     }
 
-    /// Stops the nodes that the topology no longer names, and deletes their files. Returns notes for the operator.
+    /// Stops the nodes that the topology no longer names. Deletes their files, or moves them aside during recovery.
+    /// Returns notes for the operator.
     pub(super) fn remove_former_members(&mut self) -> Vec<String> {
         let mut notes = Vec::new();
         let has_nodes = !self.topology.nodes().is_empty();

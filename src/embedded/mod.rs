@@ -241,7 +241,7 @@ impl KeyValueStore {
 
     /// Returns notes on what opening the store found and did, one sentence each: a torn last record that was dropped, a damaged
     /// file that was set aside, data that may be lost. Empty after a clean recovery. A note is added when a new server has
-    /// moved aside a folder of its name.
+    /// moved aside a directory of its name.
     ///
     /// ```
     /// let store = kvsim::KeyValueStore::new();

@@ -94,7 +94,7 @@ fn recover(mut inner: StoreInner, labels: &[String]) -> Result<StoreInner, Error
 }
 
 impl StoreInner {
-    /// Moves aside a folder that has the name of a new server. In memory it can only be the store's own, and is deleted.
+    /// Moves aside a directory that has the name of a new server. A store in memory deletes it instead.
     pub fn vacate(&self, label: &str) -> Result<(), StorageError> {
         match &self.directory {
             Some(directory) => directory.vacate(label).map(drop),
@@ -102,7 +102,7 @@ impl StoreInner {
         }
     }
 
-    /// Creates the replica of a server that is about to join. No folder may have its name.
+    /// Creates the replica of a server that is about to join. No directory may have its name.
     pub fn open_joiner(&self, member: &Member) -> Result<Replica, StorageError> {
         let (replica, _) = self.open_replica(member.id, &member.label, &mut TopologyCache::default())?;
         self.begin_boot(&replica)?;

@@ -24,7 +24,7 @@ impl KeyValueStore {
     /// changes of other threads end first.
     ///
     /// Other threads read and write meanwhile, and none of their calls fails because of it. Only the keys that the new server
-    /// gains are copied. A folder that has its name is moved aside, and the [notes](KeyValueStore::recovery_notes) say so.
+    /// gains are copied. A directory of its name is moved aside, with a [note](KeyValueStore::recovery_notes).
     ///
     /// # Errors
     /// E132: the name is invalid (use 1 to 63 of `A-Z a-z 0-9 . _ -`). E134: another server's name differs in case only. E401:
@@ -269,7 +269,7 @@ impl StoreInner {
         // The cast saturates.
         let vnodes = ((f64::from(record.vnodes) * weight).round() as u16).clamp(1, MAX_VNODES);
         let member = Member { id: record.next_node, label: Arc::from(label), vnodes };
-        // This comes first, because a failed join deletes the folder.
+        // This comes first, because a failed join deletes the directory.
         self.vacate(label)?;
         self.driver.insert(Arc::new(self.open_joiner(&member).inspect_err(|_| self.remove_directory(label))?));
         let moved = self.change(&topology, Change::Add(member), hook);

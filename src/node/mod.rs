@@ -370,7 +370,7 @@ impl Node {
         if envelope.to != self.id() {
             return;
         }
-        // Two nodes that were both rolled back must hear each other out, or they would answer each other for ever.
+        // A `RolledBack` is handled even from a distrusted node, or two rolled-back nodes would exchange it for ever.
         let is_distrusted = self.distrusts(&envelope);
         if is_distrusted && !matches!(envelope.body, Body::RolledBack { .. }) {
             return self.send(envelope.from, RequestId::Agent, Body::RolledBack { run: envelope.run });

@@ -224,7 +224,7 @@ impl Agent {
         }
     }
 
-    /// Handles a message from a node that was removed, and believes none of it. The answers tell that node of its removal.
+    /// Handles a message from a removed node without trusting it. The replies tell that node of its removal.
     pub fn turn_away(&mut self, now: Time, from: NodeId, msg: AgentMessage, out: &mut AgentOutbox) {
         match msg {
             AgentMessage::Gossip { bytes, .. } => self.gossip(out, |membership, gossip| {

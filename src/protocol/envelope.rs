@@ -35,8 +35,8 @@ pub enum Body {
     Answer(Result<Reply, Refusal>),
     /// Gossip, elections and topologies.
     Agent(AgentMessage),
-    /// From a [witness](super::witness), in place of any other reaction to a message of `run`: your log has lost synced
-    /// records. If it is lost, the next message gets the same answer.
+    /// From a [witness](super::witness), as its only reply to a message of `run`: your log has lost synced records.
+    /// If this reply is lost, the next message gets it again.
     RolledBack { run: RunId },
 }
 

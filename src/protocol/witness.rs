@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn later_run_must_begin_at_the_highest_mark() {
+    fn run_below_highest_mark_is_disproved() {
         let mut witness = Witness::default();
         assert!(!disproves(&witness, 1, mark(1, 1)), "nothing is known");
         witness.observe(NODE, RunId(1), mark(3, 50));

@@ -1,4 +1,4 @@
-//! Limits on what clients may take of the process: file descriptors and memory.
+//! Limits the file descriptors and the memory that clients may use.
 
 use std::sync::Arc;
 

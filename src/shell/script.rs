@@ -130,7 +130,7 @@ fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> 
     iter::from_fn(move || read_line().transpose())
 }
 
-/// The bytes of a line that are passed over after [`MAX_LINE`], before the script is given up.
+/// The most bytes that are skipped after [`MAX_LINE`]. A longer line aborts the script.
 const MAX_SKIPPED: usize = 4 * MAX_LINE;
 /// The limit of the comments between two commands that are recorded.
 const MAX_COMMENT_BYTES: usize = 16 << 10;

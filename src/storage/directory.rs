@@ -33,7 +33,7 @@
 //! whose logs are all gone is not mistaken for an empty cluster. After a crash it may say `none` although there are
 //! nodes; the next start corrects that with [`Directory::set_has_nodes`]. Format 1 had no such line.
 //!
-//! # Directories of strangers
+//! # Untrusted directories
 //! Opening a directory changes no file outside it. [`RealDisk`] follows no symbolic link and takes no name that leads
 //! out. A directory with a link or a special file among its own files is refused before anything in it is changed.
 
@@ -362,7 +362,7 @@ impl DirListing {
     }
 }
 
-/// Fails with E103 if the directory holds a link or a special file, or if `_UNDO/` holds what no rewrite put there.
+/// Fails with E103 if the directory holds a link or a special file, or if `_UNDO/` holds a foreign file.
 ///
 /// Hard links are looked for only here: a backup that links to the files of a running node must not stop it.
 fn check_files(disk: &RealDisk, path: &Path) -> Result<(), StorageError> {

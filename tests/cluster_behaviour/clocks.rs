@@ -36,7 +36,7 @@ fn ahead_by(us: i64) -> Cluster {
 }
 
 #[test]
-fn writes_go_on_when_all_clocks_are_set_back() {
+fn writes_succeed_after_step_back() {
     let mut cluster = ahead_by(HOUR_US);
     cluster.skew_all(0);
     ["key1", "key11", "new"].into_iter().for_each(|key| write_through_all(&mut cluster, key));
@@ -53,7 +53,7 @@ fn writes_go_on_when_all_clocks_are_set_back() {
 }
 
 #[test]
-fn values_expire_after_all_clocks_are_set_back() {
+fn values_expire_after_step_back() {
     let mut cluster = ahead_by(HOUR_US);
     cluster.skew_all(0);
     cluster.put(b"key1", b"brief", &RequestOptions { ttl: Some(Time::SECOND), ..at(Level::All) }).unwrap();
@@ -84,7 +84,7 @@ fn ttl_starts_over_at_a_step_back() {
 }
 
 #[test]
-fn ttl_through_a_clock_far_ahead_ends_in_time() {
+fn ttl_from_skewed_coordinator_expires() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
     cluster.put(b"apple", b"1", &RequestOptions { ttl: Some(Time::SECOND), ..via("node1", Level::All) }).unwrap();
@@ -94,7 +94,7 @@ fn ttl_through_a_clock_far_ahead_ends_in_time() {
 }
 
 #[test]
-fn ttl_goes_on_after_a_restart_with_an_earlier_time() {
+fn ttl_survives_restart_with_earlier_clock() {
     let mut cluster = ahead_by(HOUR_US);
     put_for(&mut cluster, "before", 20);
     cluster.skew_all(0);
@@ -111,7 +111,7 @@ fn ttl_goes_on_after_a_restart_with_an_earlier_time() {
 }
 
 #[test]
-fn one_clock_that_jumps_and_returns_expires_nothing() {
+fn one_clock_jump_expires_nothing() {
     for us in [HOUR_US, -HOUR_US] {
         let mut cluster = cluster_of(3, small(1));
         cluster.skew_all(2 * HOUR_US);
@@ -126,7 +126,7 @@ fn one_clock_that_jumps_and_returns_expires_nothing() {
 
 /// In their last 500 ms the old versions look like those of a clock that is a little ahead.
 #[test]
-fn no_write_is_hidden_while_time_catches_up() {
+fn catching_up_hides_no_write() {
     let mut cluster = ahead_by(2_000_000);
     cluster.skew_all(0);
     cluster.advance(Time(1_600_000));
@@ -157,7 +157,7 @@ fn clear_deletes_versions_from_the_future() {
 }
 
 #[test]
-fn clock_far_ahead_carries_no_other_key_along() {
+fn large_skew_affects_no_other_key() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
     write_through_all(&mut cluster, "apple");
@@ -173,7 +173,7 @@ fn clock_far_ahead_carries_no_other_key_along() {
 
 /// Cut off from the others, the node cannot know that its clock is wrong.
 #[test]
-fn version_from_the_future_blocks_no_write_after_a_restart() {
+fn recovered_future_version_blocks_no_write() {
     let mut cluster = cluster_of(3, small(1));
     cluster.skew("node1", HOUR_US).unwrap();
     cluster.partition(&[vec!["node1".to_owned()], vec!["node2".to_owned(), "node3".to_owned()]], false).unwrap();

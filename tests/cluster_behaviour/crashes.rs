@@ -316,7 +316,7 @@ fn a_log_that_is_gone_is_missed_at_a_restart_too() {
 }
 
 #[test]
-fn log_from_a_backup_is_noticed_at_opening() {
+fn opening_notices_log_from_backup() {
     let (disk, config) = (MemoryDisk::new(), small(9));
     cluster_on(3, config.clone(), on(&disk)).close().unwrap();
     let (name, backup) = disk.dump().into_iter().find(|(name, _)| name.starts_with("node2/")).unwrap();

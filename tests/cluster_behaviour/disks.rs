@@ -129,7 +129,7 @@ fn files_of_a_node_that_left_may_remain_and_the_operator_is_told() {
 }
 
 #[test]
-fn new_node_moves_a_directory_of_its_name_aside() {
+fn new_node_moves_old_directory_aside() {
     let disk = MemoryDisk::new();
     let mut cluster = cluster_on(3, small(1), Backing::Disk(Arc::new(disk.clone())));
     disk.create_dir("x").unwrap();

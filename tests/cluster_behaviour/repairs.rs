@@ -257,7 +257,7 @@ fn repair_sends_large_values_in_pages() {
 }
 
 #[test]
-fn message_above_the_frame_limit_is_lost_and_reported() {
+fn oversized_message_is_lost_and_reported() {
     let limits = Limits { frame_bytes: 2_500, ..Limits::DEFAULT };
     let mut cluster = cluster_of(3, ClusterConfig { limits, ..small(1) });
     miss_large_values(&mut cluster);

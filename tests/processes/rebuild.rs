@@ -77,7 +77,7 @@ fn directory_marked_as_removed_is_moved_aside() {
 
 /// A store would make up logs for the other members, and the node would then call their true logs rolled back.
 #[test]
-fn directories_of_nodes_and_of_stores_are_told_apart() {
+fn node_and_store_directories_are_distinguished() {
     let mut world = World::new();
     let nodes = world.cluster(2);
     world.kill(nodes[1]);

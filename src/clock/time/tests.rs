@@ -67,7 +67,7 @@ fn threads_never_share_a_version() {
 }
 
 #[test]
-fn time_goes_on_when_the_clock_is_set_back() {
+fn time_advances_after_step_back() {
     let (clock, second, hour) = (ProcessClock::new(), Time::SECOND, Time(3_600_000_000));
     let before = wall_clock().plus(hour);
     assert_eq!(clock.now_at(before, || second), before);
@@ -89,14 +89,14 @@ fn descheduled_thread_moves_no_clock() {
 
 /// A store that is opened after the clock was set back finds such a version in its log.
 #[test]
-fn time_goes_on_from_a_version_of_the_future() {
+fn time_advances_from_future_version() {
     let (clock, ahead) = (ProcessClock::new(), wall_clock().plus(Time(3_600_000_000)));
     clock.observe(Version { time: ahead, ..Version::ZERO });
     assert!(clock.now_at(wall_clock(), || clock.elapsed().plus(Time::SECOND)) >= ahead.plus(Time::SECOND));
 }
 
 #[test]
-fn versions_rise_after_a_clock_was_beyond_the_last_year() {
+fn versions_rise_after_clock_overflow() {
     let clock = ProcessClock::new();
     let versions: Vec<Version> = (0..10_000).map(|_| clock.version_at(Time::NEVER)).collect();
     assert!(versions.is_sorted_by(|one, next| one < next));

@@ -36,7 +36,7 @@ fn later_write_wins_through_any_node() {
 }
 
 #[test]
-fn small_step_hides_no_write_on_a_shared_clock() {
+fn small_step_hides_no_write() {
     let mut net = Net::of(5, 1);
     net.nodes.values_mut().for_each(Node::share_clock);
     let replicas = *net.node(1).replica.topology().replicas(Key::new("apple").unwrap().token());
@@ -81,7 +81,7 @@ fn ttl_is_counted_by_the_monotonic_clock() {
 
 /// The newest version in the log is from a day when the clock was ahead, and says nothing about the age of `apple`.
 #[test]
-fn ttl_starts_over_in_a_node_that_starts_after_the_step() {
+fn ttl_starts_over_after_restart() {
     let mut net = Net::of(1, 1);
     net.put_for("apple", Time::SECOND);
     net.beginning = net.beginning.plus(HOUR);
@@ -96,7 +96,7 @@ fn ttl_starts_over_in_a_node_that_starts_after_the_step() {
 }
 
 #[test]
-fn a_correction_that_overshoots_ends_no_ttl_early() {
+fn overshooting_correction_ends_no_ttl_early() {
     let mut net = Net::of(1, 1);
     net.node(1).share_clock();
     net.put_for("apple", Time(60_000_000));
@@ -110,7 +110,7 @@ fn a_correction_that_overshoots_ends_no_ttl_early() {
 
 /// A repeated copy does not start the TTL over again, and a late copy of an older version changes nothing.
 #[test]
-fn a_copy_from_the_future_gets_a_deadline() {
+fn copied_future_value_gets_deadline() {
     for is_page in [false, true] {
         let mut net = Net::of(1, 1);
         let (key, mut entry) = net.apple();
@@ -136,7 +136,7 @@ fn a_copy_from_the_future_gets_a_deadline() {
 }
 
 #[test]
-fn clear_is_above_a_version_that_only_other_nodes_have() {
+fn clear_covers_remote_future_versions() {
     let mut net = Net::of(5, 1);
     net.advance(Time(10_000_000));
     assert!(net.put(1, "apple", "1", Level::All));

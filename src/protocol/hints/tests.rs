@@ -101,7 +101,7 @@ fn a_ring_without_members_redirects_no_hint() {
 }
 
 #[test]
-fn bytes_are_limited_per_target_and_in_sum() {
+fn hint_bytes_are_limited() {
     let mut hints = Hints::new(HintOptions { max_bytes: 300, max_bytes_per_target: 200, ..HintOptions::default() });
     // With its key, such a hint has `bytes` bytes.
     let sized = |time, bytes: usize| Entry { value: Some(vec![0; bytes - 2].into()), ..entry(time) };

@@ -115,7 +115,7 @@ fn a_coordinator_that_starts_again_gives_no_version_twice() {
 const HOUR: u64 = 3_600_000_000;
 
 #[test]
-fn follows_a_clock_that_is_set_back_and_repeats_no_version() {
+fn step_back_repeats_no_version() {
     let mut clock = HybridClock::new(NodeId(4));
     let earlier = [clock.next(Time(10)), clock.next(Time(HOUR))];
     let again = [clock.next(Time(10)), clock.next(Time(HOUR))];
@@ -124,7 +124,7 @@ fn follows_a_clock_that_is_set_back_and_repeats_no_version() {
 }
 
 #[test]
-fn only_one_write_goes_above_a_version_from_the_future() {
+fn clock_does_not_follow_future_version() {
     let (mut clock, future) = (HybridClock::new(NodeId(4)), version(HOUR, 9, 9));
     let above = [clock.next_above(Time(10), future), clock.next_above(Time(10), future)];
     assert!(future < above[0] && above[0] < above[1], "{above:?}");
@@ -134,7 +134,7 @@ fn only_one_write_goes_above_a_version_from_the_future() {
 }
 
 #[test]
-fn allows_no_skew_while_a_time_from_the_future_is_known() {
+fn known_future_disables_skew_allowance() {
     let mut clock = HybridClock::new(NodeId(4));
     clock.observe_time(Time(0), MAX_AHEAD);
     assert_eq!((clock.future(), clock.horizon(Time(0))), (None, MAX_AHEAD));

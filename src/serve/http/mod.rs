@@ -143,7 +143,7 @@ pub struct HttpServer {
     limits: HttpLimits,
     counters: Arc<HttpCounters>,
     client_memory: ByteBudget,
-    /// Apart from that of clients, so that they cannot cut the nodes off from each other.
+    /// A separate budget for other nodes, so that clients cannot cut the nodes off from each other.
     peer_memory: ByteBudget,
 }
 
@@ -232,7 +232,7 @@ struct PeerReserve {
 }
 
 impl PeerReserve {
-    /// Makes room for a connection. Returns false if nodes have all `limit` places.
+    /// Makes room for a connection. Returns false if nodes hold all `limit` connections.
     async fn make_room(&mut self, limit: usize) -> bool {
         // A node sends its request at once, so the newest connections get a chance to be read first.
         tokio::task::yield_now().await;

@@ -7,7 +7,7 @@
 //! | has a log without the node: a join was cut off or aborted | it joins anew | it joins anew through the nodes it knows |
 //! | the same, but the node was a member | it has left: refused | refused |
 //! | has lost the log of a member | refused; with `--recover` it returns to be rebuilt | the same |
-//! | is missing, and `--recover` is given | it returns to be rebuilt, if the cluster has its name | it starts a new cluster |
+//! | is missing, and `--recover` is given | it is rebuilt if the cluster has its name, or else joins | refused |
 //!
 //! The file FORMAT says whether the node was a member (`nodes: some`). That is written once its join can no longer be
 //! aborted. A node that joins anew gets another number and an empty log.

@@ -60,7 +60,7 @@ impl Peers {
         let _ = link.budget.reserve(frames.len()).map(|permit| link.queue.try_send((frames, permit)));
     }
 
-    /// Tells the user that a message to a node has no frame. It does so once, because the message will be repeated.
+    /// Tells the user that a message to a node could not be encoded. It does so once, because the message is repeated.
     pub fn report_unsent(&self, to: NodeId, label: &str, error: FrameError) {
         if self.links.get(&to).is_some_and(|link| !link.has_reported_unsent.replace(true)) {
             (self.print)(&format!("a message to node {label} was not sent: {error}"));

@@ -299,7 +299,7 @@ pub struct ReplyQueue {
     ready: usize,
     /// The memory of the client's jobs in the engine, in bytes.
     running: usize,
-    /// All clients together hold much, so this one runs one request at a time.
+    /// True if all clients hold over half of their memory limit. This one then runs one request at a time.
     is_memory_short: bool,
     /// The requests whose replies are not encoded yet.
     pending: VecDeque<ReplySlot>,

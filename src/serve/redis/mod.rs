@@ -4,7 +4,7 @@
 //! The commands in `commands` are answered as Redis answers them. An acknowledged write is on a quorum of its replicas. Each
 //! key is linearizable, because all clients come through this process: a command has its keys to itself while it reads,
 //! decides and writes. No other client's command runs in the middle of an `EXEC`. `KVSIM` runs any command of the prompt, as in
-//! `KVSIM kill node2`. With `--http` the same cluster is served over HTTP too.
+//! `KVSIM kill node2`; `--fast` has no faults. With `--http` the same cluster is served over HTTP too.
 //!
 //! # How it works
 //! One thread runs the `event_loop`. In each turn it reads the requests of all clients, `dispatch`es them to the `engine` as

@@ -1,12 +1,12 @@
 //! Notices a node's directory that comes from a copy of the data directory.
 //!
-//! A copy has the cluster's id, and so has an old directory that was made with the same seed. The newest topology in
+//! A copy has the cluster's id, as has a directory that an older kvsim made with the same seed. The newest topology in
 //! any log wins, so a single foreign log could clear all keys. But a log cannot grow while its data directory is closed.
 //! So a clean close notes where each log ends, and the next opening refuses a log that has more. It removes the note
 //! before it appends anything.
 //!
 //! # Caveats
-//! - There is no note after a crash, or if a node was down or had a failed log. Any log may then be ahead by right.
+//! - There is no note after a crash, or if a node was down or had a failed log. Any log may then have grown.
 //! - A foreign log that is shorter, and has no newer or other topology, looks like a backup.
 
 use std::collections::BTreeMap;
@@ -38,7 +38,7 @@ impl LogState {
 pub struct ClosedLogs(BTreeMap<String, LogState>);
 
 impl ClosedLogs {
-    /// Fails with E105 if the log of `label` holds what it cannot have held at the close.
+    /// Fails with E105 if the log of `label` has records that it lacked at the close.
     ///
     /// The length of a log that `is_recovering` does not count: opening it may just have appended the record of a loss.
     pub fn check(&self, label: &str, found: LogState, is_recovering: bool) -> Result<(), StorageError> {
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_close_explains_is_accepted() {
+    fn grown_or_foreign_log_is_refused() {
         let closed = ClosedLogs([("a".to_owned(), log(5, "five", 50)), ("b".to_owned(), log(4, "four", 40))].into());
         let accepts = |label, found| closed.check(label, found, false).is_ok();
         assert!(accepts("a", log(5, "five", 50)) && accepts("b", log(4, "four", 40)));

@@ -93,8 +93,8 @@ pub(super) fn is_unfinished(disk: &dyn Disk) -> io::Result<bool> {
     if !disk.contains(&format!("{OLD}/"))? && !disk.contains(DONE)? {
         return Ok(false);
     }
-    // Without one of these the directory is somebody else's, whatever its folders are called. LOCK alone would not do:
-    // it may have been deleted after the crash.
+    // Without one of these files the directory is somebody else's, whatever its entries are called. Checking only LOCK
+    // is not enough: it may have been deleted after the crash.
     Ok(disk.contains(LOCK)? || disk.contains(FORMAT)? || has_old_format(disk)?)
 }
 

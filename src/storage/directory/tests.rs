@@ -415,7 +415,7 @@ fn undo_restores_only_names_of_its_own() {
 }
 
 #[test]
-fn undo_is_rolled_back_without_the_lock_file() {
+fn undo_rolls_back_without_lock_file() {
     let root = tempfile::tempdir().unwrap();
     rewrite::begin(&*founded(root.path()).disk).unwrap();
     fs::remove_file(root.path().join(rewrite::BEGUN)).unwrap();

@@ -260,7 +260,7 @@ fn foreign_origins() -> Vec<Attack> {
 const LINK: &str = "Sec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: document\r\n";
 
 #[test]
-fn own_page_address_bar_and_links_are_served() {
+fn own_origin_and_links_are_served() {
     let server = Server::start(HttpLimits::default());
     let mut client = server.connect();
     assert_eq!(client.ask("GET", "/", LINK, "").status, 200);

@@ -79,7 +79,7 @@ fn a_reply_has_a_limit() {
 }
 
 #[test]
-fn a_transaction_has_a_limit_on_its_writes() {
+fn transaction_writes_are_limited() {
     let (_served, mut client) = with_big_value();
     client.send(request(&["SET", "k"], MIB - 100));
     client.expect("+OK\r\n");

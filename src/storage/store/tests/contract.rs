@@ -249,7 +249,7 @@ fn a_discard_of_nothing_writes_nothing_and_waits_for_the_discard_before() {
 }
 
 #[test]
-fn a_close_is_logged_after_the_clock_was_set_back() {
+fn close_is_logged_after_step_back() {
     let disk = MemoryDisk::new();
     let (store, _) = open(&disk, 4_096);
     store.log_clock(Time(70)).unwrap();

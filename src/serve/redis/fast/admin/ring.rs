@@ -59,7 +59,7 @@ impl StoreBackend {
         admission(topology, label, vnodes).map(Change::Add).map_err(rejected)
     }
 
-    /// Returns the change that removes a node. Only nodes that are down could leave together, and none is.
+    /// Returns the change that removes one node. Several can leave together only if they are down, which none is here.
     pub fn removal(&self, topology: &Topology, labels: &[String]) -> Result<Change, Error> {
         let nodes = labels.iter().map(|label| self.find(topology, label)).collect::<Result<Vec<_>, _>>()?;
         match nodes[..] {
