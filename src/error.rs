@@ -190,7 +190,7 @@ pub enum Error {
     LastCopy { label: String, keys: u64 },
     /// E136: a ring change was rolled back, because a node that it needs does not answer.
     #[error(
-        "KV-E136 node '{label}' does not answer, and the change needs it: the ring is as before; bring it back first (at the prompt: restart {label}, or heal)"
+        "KV-E136 node '{label}' does not answer, and the change needs it: the ring is as before; bring it back first (at the prompt: heal, then restart {label} if it is down or its disk has failed)"
     )]
     ChangeAborted { label: String },
     /// E136: a ring change was rolled back, because a node that it needs can only recover once `awaited` are up.

@@ -127,6 +127,9 @@ fn e136_resumed_node_can_be_asked() {
 fn e136_aborted_change_succeeds_later() {
     retried("addnode node4; put a 1; kill node3; removenode node4", "KV-E136", "restart node3");
     retried("addnode node4; put a 1; partition node3 | node1,node2,node4; removenode node4", "KV-E136", "heal");
+    retried("pause node3; removenode node3", "KV-E136", "heal");
+    let full_disk = "addnode node4; put a 1; put b 1; disk node3 full; removenode node4";
+    advised(full_disk, "KV-E136", "heal, then restart node3", "heal; restart node3; removenode node4");
 }
 
 #[test]
