@@ -206,3 +206,25 @@ fn e148_removed_copy_joins_as_new_node() {
     world.start(copy, &["--join", &node.address()]);
     world.await_members(copy, 2);
 }
+
+/// The first of two nodes is the only voter, so nobody can restore it.
+#[test]
+fn e204_only_voter_is_replaced() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    assert_eq!(put(nodes[0], "apple?consistency=all", "red"), 200);
+    world.kill(nodes[0]);
+    fs::remove_dir_all(world.directory(nodes[0].port)).unwrap();
+    world.start(nodes[0], &["--recover", "prefix", "--join", &nodes[1].address()]);
+    let removal = format!("removenode {} --force", nodes[0].port);
+    let advice = format!("stop {}, run {removal}", nodes[0].port);
+    world.until("it advises a removal", || {
+        text(&client(nodes[1], "repair", &[]).stderr).contains(&advice).then_some(())
+    });
+
+    world.kill(nodes[0]);
+    world.until("it is removed", || client(nodes[1], &removal, &[]).status.success().then_some(()));
+    fs::remove_dir_all(world.directory(nodes[0].port)).unwrap();
+    world.start(nodes[0], &["--join", &nodes[1].address()]);
+    assert_eq!(world.until("it has joined", || get(nodes[0], "apple?consistency=all")), "red");
+}

@@ -53,6 +53,8 @@ impl NodeLoop {
 
     fn try_rpc(&mut self, (request, reply, deadline): (RpcRequest, RpcResponder, Time)) {
         let (agent, changes) = (self.node.agent(), &self.changes);
+        // Gossip may still name a leader that has lost its vote since.
+        let leader = agent.leader().filter(|leader| !agent.has_lost_vote(*leader));
         // The leader's own tasks end soon, so it is worth waiting for them.
         let may_wait =
             changes.running.is_empty() && changes.queued.len() < MAX_QUEUED && self.now().monotonic < deadline;
@@ -63,18 +65,18 @@ impl NodeLoop {
                 let member = agent.adopted().record().members.iter().find(|member| *member.label == **label);
                 return drop(reply.send(Ok(RpcReply::Done(member.map(|it| self.join_response(it.id)).into()))));
             }
-            RpcRequest::Change(AdminChange::Remove { labels, force: true }) if may_wait && agent.leader().is_none() => {
+            RpcRequest::Change(AdminChange::Remove { labels, force: true }) if may_wait && leader.is_none() => {
                 return match self.appoint_voters(labels) {
                     Ok(()) => self.changes.queued.push((request, reply, deadline)),
                     Err(error) => drop(reply.send(Err(error))),
                 };
             }
             // An election is under way, or this node has just started and has not heard from the leader yet.
-            _ if may_wait && agent.leader().is_none() && self.node.missing_voters().is_empty() => {
+            _ if may_wait && leader.is_none() && self.node.missing_voters().is_empty() => {
                 return self.changes.queued.push((request, reply, deadline));
             }
             _ if !agent.election().is_leader() => {
-                let leader = agent.leader().and_then(|leader| self.addresses.get(leader)).cloned();
+                let leader = leader.and_then(|leader| self.addresses.get(leader)).cloned();
                 return drop(reply.send(leader.map(RpcReply::Redirect).ok_or_else(|| self.leaderless())));
             }
             RpcRequest::Join { label, address } => self.begin_join(label, address),
@@ -143,15 +145,21 @@ impl NodeLoop {
         let (topology, missing) = (self.topology(), self.node.missing_voters());
         let down = topology.record().members.iter().filter(|member| !self.is_alive(member.id));
         let down: Vec<&str> = down.map(|member| &*member.label).collect();
-        if missing.is_empty() || down.is_empty() {
-            return no_leader("this node knows no leader", "try again in a few seconds");
-        }
         let missing: Vec<String> = missing.into_iter().map(|voter| self.name(voter)).collect();
-        let mut remedy = format!("start {} again", down.join(", "));
         // A removal cannot begin while another change is in progress.
-        if topology.stage().is_none() {
-            remedy += &format!(", or remove nodes that are gone for good: removenode {} --force", down.join(" "));
-        }
+        let may_remove = topology.stage().is_none();
+        let (start, all_down) = (format!("start {} again", down.join(", ")), down.join(" "));
+        let remedy = match (missing.first(), down.is_empty(), may_remove) {
+            (Some(_), false, false) => start,
+            (Some(_), false, true) => {
+                format!("{start}, or remove nodes that are gone for good: removenode {all_down} --force")
+            }
+            // These voters are up, but have lost their votes. Any forced removal appoints others.
+            (Some(voter), true, true) => {
+                format!("stop {voter}, run removenode {voter} --force, and let it join with a new directory")
+            }
+            _ => return no_leader("this node knows no leader", "try again in a few seconds"),
+        };
         no_leader(&format!("{} cannot vote, and the other voters are no majority", missing.join(", ")), &remedy)
     }
 
