@@ -116,6 +116,19 @@ fn nodes_that_have_moved_find_each_other() {
     assert_eq!(get(moved[1], "key").as_deref(), Some("newer"));
 }
 
+/// Both nodes have moved, so only `--join` can bring them together. The contact starts second.
+#[test]
+fn silent_contact_is_asked_again() {
+    let mut world = World::new();
+    let nodes = world.cluster(2);
+    nodes.iter().for_each(|node| world.kill(*node));
+    let moved = [nodes[0].moved(), nodes[1].moved()];
+    world.start(moved[1], &["--join", &moved[0].address()]);
+    world.says(moved[1], "listening on");
+    world.restart(moved[0]);
+    world.until("they are a quorum", || (put(moved[0], "key", "value") == 200).then_some(()));
+}
+
 #[test]
 fn another_cluster_at_the_address_of_a_member_is_not_that_member() {
     let mut world = World::new();

@@ -388,7 +388,9 @@ impl<'a> Faults<'a> {
         // One that has not joined yet would begin a cluster of its own.
         let others: Vec<Node> = self.nodes.keys().copied().filter(|other| *other != node).collect();
         let contact = pick(&others, &mut self.rng).unwrap();
-        let node = if self.rng.below(4) == 0 { self.move_away(node) } else { node };
+        // If all moved at once, they could all lose each other's addresses. So the oldest stays where it is.
+        let may_move = self.nodes.keys().any(|other| other.first < node.first);
+        let node = if self.rng.below(4) == 0 && may_move { self.move_away(node) } else { node };
         self.world.start(node, &["--join", &contact.address()]);
         self.now_more(node, State::Runs, "starts, and asks ", &contact.port.to_string());
     }

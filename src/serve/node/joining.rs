@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use super::address_book::AddressBook;
 use super::data_dir::NodeDir;
+use super::event_loop::NodeInput;
+use super::handle::NodeHandle;
 use super::rpc::{JoinResponse, Rpc, RpcError, RpcRequest};
 use super::{NodeError, NodeSettings};
 use crate::clock::time::MonotonicClock;
@@ -122,6 +124,23 @@ fn find_peers(
         Err(StorageError::NoRoom { .. }) => Ok(()),
         saved => Ok(saved?),
     }
+}
+
+/// Asks `contact` for the addresses until it answers, and passes them to the running node.
+///
+/// The contact may have been silent when this node started. If all nodes have moved, there is no other way to find them.
+#[expect(clippy::disallowed_methods, reason = "only trying again can find a process that is back")]
+pub fn keep_asking(contact: &str, node: &NodeHandle) {
+    let cluster = Identity { node: None, ..node.identity };
+    let peers: Vec<PeerAddr> = loop {
+        match Rpc::new(RpcRequest::Peers).send(contact, Some(cluster)) {
+            Ok(peers) => break serde_json::from_value(peers).unwrap_or_default(),
+            Err(RpcError::OtherNode) => return,
+            Err(RpcError::Transport(_) | RpcError::Refused(_)) => thread::sleep(RETRY_DELAY),
+        }
+    };
+    // This fails only if the node has ended.
+    _ = node.inputs.send(NodeInput::Run(Box::new(move |node| node.merge_addresses(&peers))));
 }
 
 /// Asks the contacts to add this node to the ring, until one has begun that, refuses for good, or none answers.

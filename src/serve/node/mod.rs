@@ -163,6 +163,10 @@ fn serve(
     state.is_serving.store(true, Ordering::SeqCst);
     (settings.print)(&format!("listening on http://{address}"));
     let thread = thread::Builder::new().name("node".to_owned()).spawn(|| event_loop.run()).map_err(failed)?;
+    if let Some(contact) = settings.flags.join.clone() {
+        let node = handle.clone();
+        thread::Builder::new().spawn(move || joining::keep_asking(&contact, &node)).map_err(failed)?;
+    }
     // The server outlives the event loop, whose last operations still need messages from the peers.
     let ended = async {
         let mut is_stopping = false;
