@@ -342,10 +342,12 @@ impl AckHistory {
         })
     }
 
-    /// Returns true if power losses have taken a write from every node that confirmed it.
+    /// Returns true if power losses have taken a write from every node that confirmed it, or from the key's only
+    /// replica: the others that confirmed it have left the ring then.
     pub fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
         let confirmed = write.confirmed.as_slice();
-        !confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, write.version))
+        (!confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
+            || self.losses(key, write.version).any(|loss| loss.quorum == 1)
     }
 }
 

@@ -111,6 +111,15 @@ fn a_write_is_destroyed_when_everyone_who_confirmed_it_has_lost_it() {
     assert!(!acks.is_destroyed(&key("c"), &nobody), "no excuse for what nobody confirmed");
 }
 
+/// Node 2 has left the ring since it confirmed the write.
+#[test]
+fn loss_of_only_replica_destroys_write() {
+    let write = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2]));
+    let mut acks = AckHistory::default();
+    acks.on_power_loss(key("a"), UnsyncedLoss { quorum: 1, ..loss(1, write.version, Version::ZERO) });
+    assert!(acks.is_destroyed(&key("a"), &write));
+}
+
 /// Replicas that the key has gained or lost since do not change what a power loss took.
 #[test]
 fn a_majority_is_one_of_the_ring_at_the_loss() {
