@@ -127,6 +127,11 @@ impl Simulation {
         self.faults.is_paused(node) && observers.all(|observer| !self.is_believed_alive(*observer, node))
     }
 
+    /// Returns false if `node` drops a `key` that it has just confirmed: the change in which it was to gain it has aborted.
+    pub(super) fn keeps_confirmed(&self, node: NodeId, key: &Key) -> bool {
+        self.topology.stage().is_some() || self.topology.is_replica(node, key.token())
+    }
+
     /// Returns the topology that `node` has adopted.
     pub(super) fn topology_at(&self, node: NodeId) -> Option<Arc<Topology>> {
         Some(self.process(node)?.replica().topology())

@@ -270,11 +270,10 @@ impl Cluster {
     fn record_write(&mut self, node: NodeId, answer: &ClientAnswer) {
         let (Some(entry), Some(process)) = (&answer.written, self.simulation.process_mut(node)) else { return };
         let Some(start) = process.write_starts.remove(&answer.operation) else { return };
-        let (key, topology, now) = (&answer.key, &self.simulation.topology, self.simulation.now);
+        let (key, now) = (&answer.key, self.simulation.now);
         match &answer.outcome {
             Ok(Outcome::Stored { newer, .. }) => {
-                // If a change has aborted meanwhile, the node that was to gain the key has dropped it.
-                let holds = |node: &NodeId| topology.stage().is_some() || topology.is_replica(*node, key.token());
+                let holds = |node: &NodeId| self.simulation.keeps_confirmed(*node, key);
                 let confirmed = answer.confirmed.as_slice().iter().copied().filter(holds).collect();
                 let mut write = AckedWrite::new(entry, confirmed, answer.planned.all_replicas);
                 write.guarantee = Some((answer.planned.epoch, answer.level));

@@ -312,7 +312,9 @@ impl Cluster {
             (Body::Answer(Ok(Reply::Stored { .. })), RequestId::Task { .. }) => {
                 let Some(task) = node.task_of(&request_id) else { return };
                 match task.write() {
-                    Some((key, version)) if task.is_answered() => self.checkers.acks.on_confirmed(key, version, from),
+                    Some((key, version)) if task.is_answered() && self.simulation.keeps_confirmed(from, key) => {
+                        self.checkers.acks.on_confirmed(key, version, from);
+                    }
                     None if !task.has_confirmed(from) => self.clients.metrics.read_repairs += 1,
                     _ => {}
                 }
@@ -321,7 +323,9 @@ impl Cluster {
                 let Some((_, key, version)) = node.hints().kept(id).filter(|(target, ..)| *target == from) else {
                     return;
                 };
-                self.checkers.acks.on_confirmed(key, version, from);
+                if self.simulation.keeps_confirmed(from, key) {
+                    self.checkers.acks.on_confirmed(key, version, from);
+                }
             }
             _ => {}
         }
