@@ -211,6 +211,10 @@ impl Cluster {
             if let Some(observer) = &mut self.checkers.observer {
                 observer.elections.on_lost(id);
             }
+            if self.simulation.topology.record().voters == [id] {
+                // No other voter remembers the terms that it has led, so it may lead an earlier one next.
+                self.changes.term = 0;
+            }
         }
         let Some((topology, held)) = host.held_at_power_loss.take() else { return };
         host.was_disk_damaged = false;
