@@ -190,6 +190,11 @@ impl Cluster {
         self.blocked().unwrap_or(Error::ChangeInProgress { percent: self.change_percent() })
     }
 
+    /// Returns true if a ring change is in progress, and cannot get a leader without one of these nodes.
+    pub(crate) fn change_needs_any_of(&self, labels: &[String]) -> bool {
+        !self.has_no_change() && self.missing_voters().iter().any(|voter| labels.contains(&self.label(*voter)))
+    }
+
     /// Returns an error if the running change waits only for nodes that the operator has to bring back.
     pub(super) fn blocked(&self) -> Option<Error> {
         let running @ &ObservedChange { leader, .. } = self.changes.running.as_ref()?;

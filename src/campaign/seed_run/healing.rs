@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::{EarlyEnd, RunResult, SeedRun, violation};
 use crate::campaign::plan::{NemesisOp, Outage};
 use crate::cluster::{
-    Cluster, Fault, HealScope, LeaderReport, NodeReport, OpReport, OperationId, Probe, RequestOptions,
+    Cluster, DiskCorruption, Fault, HealScope, LeaderReport, NodeReport, OpReport, OperationId, Probe, RequestOptions,
 };
 use crate::command::render::counted;
 use crate::error::Error;
@@ -34,6 +34,11 @@ impl SeedRun<'_> {
         }
         if damaged.len() == self.labels().count() {
             // The only node takes its damaged file for a foreign one. Refusing is all that it can do.
+            return self.check();
+        }
+        if self.cluster.change_needs_any_of(&damaged) {
+            // This is outside the promise: such a node cannot be removed before the change has ended.
+            self.outcome.is_stranded = true;
             return self.check();
         }
         if let Some(outage) = self.plan.outage.filter(|_| !absent.is_empty()) {
@@ -130,6 +135,10 @@ impl SeedRun<'_> {
 
     /// Removes the nodes that have lost their votes, as an operator would, if they leave no majority of voters.
     fn remove_voters_without_votes(&mut self) -> RunResult {
+        if self.outcome.faults.contains_key(DiskCorruption::Backup.name()) {
+            // A node that runs on a backup loses its vote only when another node has noticed that.
+            self.wait_until(NOTICE_TIME, |_| false)?;
+        }
         if self.cluster.leader().lost_votes.is_empty() {
             return Ok(());
         }
@@ -253,6 +262,8 @@ type StartOperation<'a> = &'a dyn Fn(&mut Cluster, &[u8]) -> Result<OperationId,
 
 /// Within this time views agree (MEM-4), a leader is elected, and a ring change that was held up ends.
 pub(super) const TIMEOUT: Time = Time(20_000_000);
+/// Long enough for nodes that have just started to hear from each other.
+const NOTICE_TIME: Time = Time(3_000_000);
 /// The time between two looks at a condition that is awaited.
 pub(super) const POLL_INTERVAL: Time = Time(200_000);
 /// More than any clock error of a plan, except those of hours.
