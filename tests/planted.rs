@@ -56,7 +56,7 @@ enum Kind {
 }
 
 /// What `.ci/planted core` looks for.
-const CORE: [Bug; 26] = [
+const CORE: [Bug; 32] = [
     Bug::B01,
     Bug::B02,
     Bug::B05,
@@ -83,6 +83,12 @@ const CORE: [Bug; 26] = [
     Bug::L23,
     Bug::L24,
     Bug::L25,
+    Bug::L30,
+    Bug::L31,
+    Bug::L32,
+    Bug::L40,
+    Bug::L41,
+    Bug::L42,
 ];
 
 fn search(bug: Bug) -> Search {
@@ -146,7 +152,7 @@ fn search(bug: Bug) -> Search {
         Bug::L40 => runs(Profile::Network, 300, 400),
         Bug::L21 => runs(Profile::Skew, 1_000, 100),
         Bug::L30 => Search::Test("node::tests::recovery::rolled_back_founder_waits_for_the_others"),
-        Bug::L31 => Search::Test("node::tests::recovery::restore_survives_a_second_power_loss"),
+        Bug::L31 => runs(Profile::Disk, 300, 400),
         Bug::L32 => Search::Test("node::tests::recovery::lost_acknowledgement_does_not_count_after_restore"),
         Bug::L23 => runs(Profile::Membership, 300, 200),
     }

@@ -143,6 +143,9 @@ struct PlanGenerator {
     min_members: usize,
     /// The number of nodes that have yet to join before the faults begin.
     joins: usize,
+    /// The first node of a cluster that has grown from one. Bit rot hits it first, because the start of its log says
+    /// that it is alone.
+    founder: Option<String>,
     /// The node whose files were copied, and are put back next.
     backed_up: Option<String>,
     /// The remaining steps of a fault that has several.
@@ -175,6 +178,7 @@ impl PlanGenerator {
             min_to_damage: if config.recover_prefix { 1 } else { MIN_MEMBERS },
             min_members: MIN_MEMBERS.min(config.nodes + joins),
             joins,
+            founder: (joins > 0).then(|| "node1".to_owned()),
             backed_up: None,
             pending: VecDeque::new(),
             clocks: Some(streams.stream("clocks")).take_if(|rng| rng.below(3) > 0),
@@ -287,6 +291,9 @@ impl PlanGenerator {
             NemesisKind::Rot | NemesisKind::Wipe if !self.spares_disks && members.len() >= self.min_to_damage => {
                 self.spares_disks = true;
                 let damage = if kind == NemesisKind::Rot { DiskCorruption::Rot } else { DiskCorruption::Wiped };
+                let founder =
+                    self.founder.take().filter(|founder| members.contains(founder) && !down.contains(founder));
+                let node = founder.filter(|_| kind == NemesisKind::Rot).unwrap_or(node);
                 NemesisOp::Damage { node: add(down, node), damage }
             }
             // A single node has no witness.
