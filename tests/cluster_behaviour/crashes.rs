@@ -348,6 +348,22 @@ fn restored_voter_votes_again() {
     assert_sound(&mut cluster);
 }
 
+/// The leader learns only during the removal that node2 has lost its vote.
+#[test]
+fn only_voter_stays_without_successor() {
+    let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, Backing::Memory);
+    fill(&mut cluster, 3);
+    cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+    cluster.start_remove_node("node1", false).unwrap();
+    cluster.restart("node2").unwrap();
+    cluster.advance(Time(20_000_000));
+    assert_eq!(cluster.members(), ["node1", "node2"]);
+    // Now node2 is restored, and can take over.
+    cluster.remove_node("node1", false).unwrap();
+    assert_filled(&mut cluster, 3);
+    assert_sound(&mut cluster);
+}
+
 /// Two of three voters: nobody can be elected, and the operator is told what to do.
 #[test]
 fn where_most_voters_lost_their_promises_an_operator_appoints_others() {

@@ -137,7 +137,11 @@ impl Agent {
         let members = || record.members.iter().map(|member| member.id).filter(|&node| is_up(node));
         let voters = record.next_voters(&is_up, &|node| self.has_lost_vote(node)).map(|_| LeaderTask::ReplaceVoters);
         let foreign = members().filter(|&node| self.membership.self_report(node).condition.has_foreign_data);
-        let restorable = members().filter(|&node| self.is_recovering(node) && self.awaited_by(node).is_empty());
+        // A leader that has left the ring is about to end. A member that it restored would be left without any voter,
+        // while one that still lacks its vote gets it back when it is started alone.
+        let stays = record.members.iter().any(|member| member.id == self.me);
+        let restorable =
+            members().filter(|&node| stays && self.is_recovering(node) && self.awaited_by(node).is_empty());
         let is_backing_off = |task: &LeaderTask| {
             self.backoffs.get(task).is_some_and(|&(served, until)| now < until && served == self.incarnation_of(*task))
         };

@@ -13,6 +13,7 @@
 //!
 //! Until ReadBoth is published the change can abort, by publishing the old ring again. After that it only goes forward.
 //! A leaving node that falls silent before ReadBoth stays: a write acknowledged at level ONE may exist only there.
+//! It also stays if all other nodes have lost their votes.
 //!
 //! A forced removal may take away a majority of a range's owners, so only the new owners need a majority at a fence. Each
 //! new owner merges from all survivors, and the survivors merge from each other. Afterwards every quorum holds the
@@ -57,6 +58,10 @@ impl Rebalance {
                 self.abort(run, node);
             }
             return can_abort;
+        }
+        if let Some(node) = staying_without_vote(run) {
+            self.abort(run, node);
+            return true;
         }
         match (stage, &run.phase) {
             (Some(Stage::Fencing), ChangePhase::Fence) => publish_stage(run, Stage::Copying),
@@ -160,6 +165,15 @@ fn missing_at_fence(run: &ChangeRun) -> Option<NodeId> {
         Some(_) => is_leaving(run, node) || is_short(node),
         None => run.fenced.is_empty(),
     })
+}
+
+/// Returns a node that stays, if all that stay have lost their votes and the change can still abort. The new ring would
+/// have no voter.
+fn staying_without_vote(run: &ChangeRun) -> Option<NodeId> {
+    let (record, stage) = (run.topology.record(), run.topology.stage());
+    let can_abort = matches!(stage, Some(Stage::Fencing | Stage::Copying)) && !record.voters.is_empty();
+    let staying = || record.next_members().iter().map(|member| member.id);
+    staying().next().filter(|_| can_abort && staying().all(|node| run.lost_vote.contains(&node)))
 }
 
 /// Chooses the `old` owners that a new owner copies from (MOVE-2). An error names a silent node that is needed.
