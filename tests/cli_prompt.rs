@@ -114,8 +114,12 @@ fn a_long_advance_shows_how_far_it_is() {
 #[test]
 fn help_folds_at_the_edge_of_the_window() {
     let mut command = Command::new("sh");
-    command.args(["-c", "stty cols 50 rows 24; exec \"$0\" --help", env!("CARGO_BIN_EXE_kvsim")]);
-    let (help, _) = rest_of(on_terminal(temporary().path(), command));
+    // The terminal gets its default size just after the shell has started, so the shell waits for a line.
+    command.args(["-c", "read go; stty cols 50 rows 24; exec \"$0\" --help", env!("CARGO_BIN_EXE_kvsim")]);
+    let directory = temporary();
+    let mut terminal = on_terminal(directory.path(), command);
+    terminal.send("\n").expect("a key");
+    let (help, _) = rest_of(terminal);
     assert!(help.contains("--nodes") && help.lines().all(|line| line.len() <= 50), "{help}");
 }
 

@@ -437,6 +437,10 @@ fn who_is_left_without_promises_votes_once_it_is_started_alone() {
     let mut cluster = cluster_on(2, ClusterConfig { recover_prefix: true, ..small(9) }, on(&disk));
     fill(&mut cluster, 30);
     cluster.start_remove_node("node1", false).unwrap();
+    // Any earlier, the removal would abort.
+    while cluster.ring_change().is_some_and(|(stage, _)| stage != "reading both") {
+        cluster.step();
+    }
     cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
     cluster.restart("node2").unwrap();
     cluster.advance(Time(20_000_000));
