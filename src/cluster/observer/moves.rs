@@ -21,11 +21,20 @@ impl Checkers {
         // A clear or a repair may have deleted it since the node confirmed it.
         let is_deleted =
             |replica: &Replica| Some(version) <= observer.floor && replica.knows_deleted(key, version).is_some();
+        // A new owner drops a version below its donor's floor when it inherits that floor as a promise. The old owners
+        // confirm such a version only if all of them have it or a newer one, so the copy brings the key back.
+        let awaits_copy = |replica: &Replica| {
+            let promises = replica.store().floors(&[TokenRange::single(key.token())]);
+            Some(version) <= observer.floor
+                && replica.topology().stage() == Some(Stage::Copying)
+                && !answer.planned.replicas.contains(replica.id())
+                && promises.iter().any(|piece| version <= piece.promised)
+        };
         // A node past the epoch may have handed it over. One that is down or has lost data is taken at its word, also if a
         // damaged log hides the loss from the node itself.
         let holds = |node| {
-            sim.replica_at_epoch(node, epoch).is_none_or(|replica| sim.holds(node, key, version) || is_deleted(replica))
-                || self.acks.may_have_lost(sim, node, key, version)
+            let is_sound = |replica| sim.holds(node, key, version) || is_deleted(replica) || awaits_copy(replica);
+            sim.replica_at_epoch(node, epoch).is_none_or(is_sound) || self.acks.may_have_lost(sim, node, key, version)
         };
         let findings = observer.moves.on_acknowledged(&write, |node| answer.confirmed.contains(node) && holds(node));
         self.violations.report(sim, findings);
