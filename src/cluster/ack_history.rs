@@ -49,6 +49,8 @@ pub(super) struct UnsyncedLoss {
     pub kept: Version,
     /// A majority of the replicas that the key had then.
     pub quorum: usize,
+    /// True if the key had one replica then, and this node was it.
+    pub was_only_replica: bool,
 }
 
 /// The history of one key.
@@ -347,7 +349,7 @@ impl AckHistory {
     pub fn is_destroyed(&self, key: &Key, write: &AckedWrite) -> bool {
         let confirmed = write.confirmed.as_slice();
         (!confirmed.is_empty() && confirmed.iter().all(|node| self.has_lost(*node, key, write.version)))
-            || self.losses(key, write.version).any(|loss| loss.quorum == 1)
+            || self.losses(key, write.version).any(|loss| loss.was_only_replica)
     }
 }
 

@@ -11,6 +11,7 @@
 //!
 //! Caveat: the ack history learns what was lost only when the node restarts. Until then its copies are not checked.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ack_history::UnsyncedLoss;
@@ -28,9 +29,9 @@ use crate::sim::trace::TraceEvent;
 use crate::storage::StorageError;
 use crate::storage::disk::Disk;
 use crate::storage::log::SyncPolicy;
-use crate::storage::store::RecoveredState;
+use crate::storage::store::{Lookup, RecoveredState};
 use crate::topology::{Topology, TopologyCache};
-use crate::types::{Level, Time, Version};
+use crate::types::{Key, Level, Time, Version};
 
 /// The least time between two clock records, so that they stay a small part of a log.
 const CLOCK_INTERVAL: Time = Time(100_000);
@@ -72,7 +73,7 @@ impl Cluster {
 
     /// Kills a node, and notes what it has, so that the checkers can tell what its disk loses next.
     fn stop_before_loss(&mut self, id: NodeId, what: &'static str) {
-        let held = self.versions_at(id);
+        let held = self.versions_and_floors_at(id);
         self.checkers.probe_crash(&self.simulation, id);
         self.stop_process(id);
         self.checkers.on_power_loss(id);
@@ -80,6 +81,17 @@ impl Cluster {
             host.held_at_power_loss = Some((Arc::clone(&self.simulation.topology), held));
         }
         self.after_kill(id, what);
+    }
+
+    /// Returns the version of each key on a node. For a deleted key whose tombstone it has collected, that is its floor.
+    fn versions_and_floors_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
+        let (mut versions, Some(store)) = (self.versions_at(id), self.store(id)) else { return BTreeMap::new() };
+        for (key, _) in self.checkers.acks.acked().filter(|(_, write)| write.is_gone(self.latest_clock())) {
+            if let Ok(Lookup { found: None, floor, .. }) = store.version(store.epoch(), key) {
+                versions.insert(key.clone(), floor);
+            }
+        }
+        versions
     }
 
     /// Copies the synced part of a running node's files, for [`DiskCorruption::Backup`].
@@ -218,11 +230,12 @@ impl Cluster {
         }
         let Some((topology, held)) = host.held_at_power_loss.take() else { return };
         host.was_disk_damaged = false;
-        let kept = self.versions_at(id);
+        let kept = self.versions_and_floors_at(id);
         for (key, had) in held {
             let kept = kept.get(&key).copied().unwrap_or(Version::ZERO);
             let quorum = Level::Quorum.need(topology.replicas(key.token()).len());
-            self.checkers.acks.on_power_loss(key, UnsyncedLoss { node: id, had, kept, quorum });
+            let was_only_replica = quorum == 1 && topology.is_replica(id, key.token());
+            self.checkers.acks.on_power_loss(key, UnsyncedLoss { node: id, had, kept, quorum, was_only_replica });
         }
     }
 

@@ -21,7 +21,7 @@ fn replicas(numbers: &[u32]) -> Replicas {
 
 /// With three replicas.
 fn loss(node: u32, had: Version, kept: Version) -> UnsyncedLoss {
-    UnsyncedLoss { node: NodeId(node), had, kept, quorum: 2 }
+    UnsyncedLoss { node: NodeId(node), had, kept, quorum: 2, was_only_replica: false }
 }
 
 #[test]
@@ -116,7 +116,11 @@ fn a_write_is_destroyed_when_everyone_who_confirmed_it_has_lost_it() {
 fn loss_of_only_replica_destroys_write() {
     let write = AckedWrite::new(&entry(5, Some("5")), nodes(&[1, 2]), nodes(&[1, 2]));
     let mut acks = AckHistory::default();
-    acks.on_power_loss(key("a"), UnsyncedLoss { quorum: 1, ..loss(1, write.version, Version::ZERO) });
+    let loss = |node| UnsyncedLoss { quorum: 1, ..loss(node, write.version, Version::ZERO) };
+    acks.on_power_loss(key("a"), loss(2));
+    assert!(!acks.is_destroyed(&key("a"), &write), "node 1 has it");
+    let mut acks = AckHistory::default();
+    acks.on_power_loss(key("a"), UnsyncedLoss { was_only_replica: true, ..loss(1) });
     assert!(acks.is_destroyed(&key("a"), &write));
 }
 

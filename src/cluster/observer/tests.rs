@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::cluster::ack_history::UnsyncedLoss;
-use crate::cluster::{Backing, ClusterConfig, OperationId, RequestOptions};
+use crate::cluster::{Backing, ClusterConfig, OperationId, RequestOptions, Trap, TrapEffect};
 use crate::node::{ClientOp, ClientRequest, Durability, NodeOutput};
 use crate::protocol::envelope::{RequestId, RunId};
 use crate::protocol::message::Request;
@@ -183,10 +183,8 @@ fn what_is_dropped_its_owners_have_confirmed_or_have_lost() {
     let replica = cluster.nodes.get(&B).unwrap().process.as_ref().unwrap().replica();
     replica.store().discard(cluster.topology.epoch(), &[TokenRange::ALL]).unwrap();
     assert_eq!(check(&cluster), Some("MOVE-3"), "confirmed, and not there");
-    cluster
-        .checkers
-        .acks
-        .on_power_loss(key.clone(), UnsyncedLoss { node: B, had: version, kept: Version::ZERO, quorum: 2 });
+    let loss = UnsyncedLoss { node: B, had: version, kept: Version::ZERO, quorum: 2, was_only_replica: false };
+    cluster.checkers.acks.on_power_loss(key.clone(), loss);
     assert_eq!(check(&cluster), None, "what a power loss took it had had");
 }
 
@@ -440,4 +438,23 @@ fn a_dead_node_excuses_no_loss_of_what_it_never_had() {
     assert_eq!(caught(&cluster), [""; 0], "it once had every key");
     cluster.checkers.on_forced_removal(&cluster.simulation, &[NodeId(3)], &BTreeMap::new());
     assert_eq!(caught(&cluster), ["KV-1"]);
+}
+
+/// The joining node confirms a put after the client's answer, and that arrives after its join has aborted.
+#[test]
+fn aborted_joiner_is_no_holder() {
+    let (mut cluster, _) =
+        Cluster::open(ClusterConfig { nodes: 2, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+    cluster.start_add_node("joiner", 1.0).unwrap();
+    while cluster.topology_at(NodeId(3)).is_some_and(|topology| topology.stage().is_none()) {
+        assert!(cluster.step());
+    }
+    let effect = TrapEffect::Delay(Time(900_000));
+    cluster.set_trap(Trap { node: "joiner".to_owned(), message: "stored", nth: 1, effect }).unwrap();
+    cluster.put(b"a", b"1", &RequestOptions::default()).unwrap();
+    cluster.advance(Time(2_000));
+    cluster.kill("joiner").unwrap();
+    cluster.advance(Time(3_000_000));
+    let write = cluster.checkers.acks.newest(&Key::new(&b"a"[..]).unwrap()).unwrap();
+    assert!(cluster.members().len() == 2 && !write.confirmed.contains(NodeId(3)), "{:?}", write.confirmed);
 }
