@@ -8,6 +8,7 @@ mod basics;
 mod beliefs;
 mod bounds;
 mod campaigns;
+mod checkers;
 mod clients;
 mod clocks;
 mod crashes;

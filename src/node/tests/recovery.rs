@@ -125,6 +125,10 @@ fn repair_trusts_no_lost_tombstone() {
     net.hold_until(|_| false, |net| net.value(2, "apple").is_none());
     net.lose_power(2);
     assert!(net.value(2, "apple").is_some(), "the tombstone was not synced");
+    let changes = net.ended.len();
+    net.hold_until(|_| false, |net| net.ended.len() > changes);
+    let apple = Key::new(&b"apple"[..]).unwrap();
+    assert!(net.node(1).replica().store().peek(&apple).unwrap().is_some(), "the tombstone stays");
     net.advance(SETTLED);
     assert_eq!([1, 2, 3].map(|id| net.value(id, "apple")), [None, None, None]);
     assert!(!net.is_recovering(2));

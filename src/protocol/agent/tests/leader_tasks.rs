@@ -186,3 +186,20 @@ fn the_next_task_starts_as_soon_as_one_ends() {
     world.until(|world| world.ended(first).is_some());
     assert_eq!(world.begun(0), [(leader, LeaderTask::HandOff(leader)), (leader, LeaderTask::Restore(lost))]);
 }
+
+/// The restored node would have a vote, and no ring in which it is a voter.
+#[test]
+fn voter_outside_the_ring_restores_nobody() {
+    let mut world = World::new(3);
+    let leader = world.leader();
+    let lost = world.other_than(leader);
+    world.says(lost, RECOVERING);
+    world.until(|world| world.agents[&leader].is_recovering(lost));
+    let mut record = world.agents[&leader].election().committed().next_record();
+    record.members.retain(|member| member.id != leader);
+    record.voters = vec![leader];
+    let without_leader = Arc::new(Topology::new(record));
+    assert_eq!(world.agents[&leader].next_task(world.now), Some(LeaderTask::Restore(lost)));
+    world.with(leader, |agent, now, rng, out| agent.on_adopted(now, &without_leader, rng, out));
+    assert_ne!(world.agents[&leader].next_task(world.now), Some(LeaderTask::Restore(lost)));
+}

@@ -1,0 +1,126 @@
+//! Legal runs that a checker, or the healing of a campaign, once took for violations.
+//!
+//! Where the order of a few messages matters, a test tries many moments.
+
+use kvsim::campaign::plan::{NemesisOp, PlanOp, PlanRequest, PlanStep, SeedPlan};
+use kvsim::campaign::seed_run::{SeedOutcome, play};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskCorruption, HealScope, RequestOptions, Trap, TrapEffect};
+use kvsim::storage::log::SyncPolicy;
+use kvsim::types::{Level, Limits, Time};
+
+use NemesisOp::{BackUp, Join, Repair, Restart, Together};
+use PlanStep::{Advance, Nemesis};
+
+/// Plays the steps and the healing on a cluster of `nodes`. No invariant may be violated.
+#[track_caller]
+fn play_clean(nodes: usize, config: ClusterConfig, steps: Vec<PlanStep>) -> SeedOutcome {
+    let mut config = ClusterConfig { nodes, vnodes: 4, ..config };
+    // The healing waits for a repair.
+    config.agents.repair_every = Time(3_000_000);
+    let outcome = play(&SeedPlan { config, steps, outage: None, damages_all: false });
+    assert_eq!(outcome.violation, None);
+    outcome
+}
+
+fn recovering() -> ClusterConfig {
+    ClusterConfig { recover_prefix: true, sync: SyncPolicy::Always, ..ClusterConfig::default() }
+}
+
+fn request(key: &str, op: PlanOp) -> PlanStep {
+    PlanStep::Request(PlanRequest { key: key.to_owned(), level: Level::All, via: Some(node(1)), op })
+}
+
+fn node(number: u32) -> String {
+    format!("node{number}")
+}
+
+fn damage(number: u32, damage: DiskCorruption) -> PlanStep {
+    Nemesis(NemesisOp::Damage { node: node(number), damage })
+}
+
+fn at_first_ack(number: u32, effect: TrapEffect) -> Trap {
+    Trap { node: node(number), message: "stored", nth: 1, effect }
+}
+
+/// A put is sent again after its key was deleted, repaired and written anew. The joining node confirms it, and drops it
+/// when the first page brings the floor.
+#[test]
+fn new_owner_may_drop_overwritten_put() {
+    for moment in 0..20 {
+        let limits = Limits { page_keys: 1, ..Limits::DEFAULT };
+        let config = ClusterConfig { nodes: 2, vnodes: 4, limits, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.watch(true);
+        let all = RequestOptions { level: Some(Level::All), via: Some(node(1)), ..RequestOptions::default() };
+        (1..9).for_each(|key| drop(cluster.put(format!("dall{key}").as_bytes(), b"other", &all).unwrap()));
+        cluster.set_trap(at_first_ack(2, TrapEffect::Lose)).unwrap();
+        let (start, late) = (cluster.now(), cluster.start_put(b"dall0", b"old", &all).unwrap());
+        cluster.advance(Time(2_000));
+        cluster.delete(b"dall0", &all).unwrap();
+        cluster.repair().unwrap();
+        cluster.put(b"dall0", b"new", &all).unwrap();
+        // The put is sent again after 50 ms.
+        cluster.advance_part(start.plus(Time(40_000 + 500 * moment)));
+        cluster.start_add_node("node3", 1.0).unwrap();
+        cluster.set_trap(at_first_ack(3, TrapEffect::Delay(Time(1_500)))).unwrap();
+        cluster.advance(Time::SECOND);
+        assert!(matches!(cluster.take_answer(late), Some(Ok(_))));
+        assert_eq!(cluster.check().violations, [""; 0]);
+        let joiner_alone = RequestOptions { level: Some(Level::One), via: Some(node(3)), ..all };
+        [1, 2].into_iter().for_each(|other| cluster.kill(&node(other)).unwrap());
+        assert_eq!(cluster.get(b"dall0", &joiner_alone).unwrap().value.as_deref(), Some(&b"new"[..]));
+    }
+}
+
+/// The floor was all that was left of a delete from the future. Without it, a lower put is accepted.
+#[test]
+fn wiped_disk_takes_its_floor_along() {
+    let steps = vec![
+        Nemesis(NemesisOp::SkewAll(3_600_000_000)),
+        request("dall0", PlanOp::Delete),
+        Advance(Time(10_000)),
+        Nemesis(Repair),
+        Advance(Time(10_000)),
+        damage(1, DiskCorruption::Wiped),
+        Nemesis(Restart(node(1))),
+        Nemesis(NemesisOp::Heal(HealScope::All)),
+        Advance(Time::SECOND),
+        request("dall0", PlanOp::Put(1, None)),
+    ];
+    play_clean(1, recovering(), steps);
+}
+
+/// The only voter refuses its log in the middle of a join, and cannot be removed before that has ended.
+#[test]
+fn damaged_founder_strands_join() {
+    let stranded = (0..20).filter(|moment| {
+        let steps = vec![
+            Advance(Time::SECOND),
+            Nemesis(Join(node(2), 1.0)),
+            Advance(Time(500 * moment)),
+            damage(1, DiskCorruption::Wiped),
+        ];
+        play_clean(1, ClusterConfig::default(), steps).is_stranded
+    });
+    assert!(stranded.count() > 0);
+}
+
+/// The only voter loses its vote only when the other node has noticed the backup.
+#[test]
+fn healing_waits_until_backup_is_noticed() {
+    let mut steps = vec![Advance(Time::SECOND), Nemesis(BackUp(node(1))), request("all0", PlanOp::Put(1, None))];
+    steps.extend([Advance(Time::SECOND), damage(1, DiskCorruption::Backup)]);
+    play_clean(2, recovering(), steps);
+}
+
+/// A single node on a backup leads an earlier term again. The repair of its last process must still end.
+#[test]
+fn only_voter_may_lead_earlier_term() {
+    let mut steps = vec![Advance(Time::SECOND), Nemesis(BackUp(node(1)))];
+    for _ in 0..3 {
+        steps.push(Nemesis(NemesisOp::Kill { node: node(1), power_loss: false }));
+        steps.extend([Nemesis(Restart(node(1))), Advance(Time::SECOND)]);
+    }
+    steps.extend([Nemesis(Together(vec![Repair])), Advance(Time(1)), damage(1, DiskCorruption::Backup)]);
+    play_clean(1, recovering(), steps);
+}
