@@ -199,6 +199,11 @@ pub enum Error {
         .awaited.join(" and "), if .awaited.len() == 1 { "is" } else { "are" }, if .awaited.len() == 1 { "it" } else { "them" }, .awaited.first().map_or("", String::as_str)
     )]
     ReceiverRecovering { label: String, awaited: Vec<String> },
+    /// E136: a ring change was rolled back, because a node that it needs is up, but not restored yet.
+    #[error(
+        "KV-E136 node '{label}' has lost data and is not restored yet, and the change needs it: the ring is as before; try again in a few seconds (at the prompt: advance 10s)"
+    )]
+    ReceiverNotRestored { label: String },
     /// E136: a forced removal was rolled back, because a node that it needs is down too. `leavers` includes that node.
     #[error(
         "KV-E136 node '{label}' does not answer, and the change needs it: the ring is as before; restart {label} first, or remove it too: removenode {} --force", .leavers.join(" ")
@@ -241,6 +246,7 @@ impl Error {
             | Error::NotPaused { .. }
             | Error::ChangeAborted { .. }
             | Error::ReceiverRecovering { .. }
+            | Error::ReceiverNotRestored { .. }
             | Error::ReceiverDown { .. } => "KV-E136",
             Error::NotANumber { .. } | Error::Overflow { .. } => "KV-E137",
             Error::DiskFull { .. } | Error::ReplicaDisks { is_full: true, .. } => "KV-E120",

@@ -397,7 +397,7 @@ impl Cluster {
         (id == change.id).then_some(machine)
     }
 
-    /// Returns the error for a change that aborted because the node `silent` did not answer.
+    /// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
     fn aborted(&self, change: &ObservedChange, silent: NodeId) -> Error {
         let (label, keys, members) = (self.label(silent), self.live_keys(silent).len() as u64, self.ring_members());
         let mut leavers = [change.nodes(), vec![silent]].concat();
@@ -410,6 +410,8 @@ impl Cluster {
             Error::ReceiverDown { label, leavers: self.labels_of(&leavers) }
         } else if self.is_recovering(silent) && !awaited.is_empty() {
             Error::ReceiverRecovering { label, awaited: self.labels_of(&awaited) }
+        } else if self.is_recovering(silent) && self.is_believed_alive(change.leader, silent) {
+            Error::ReceiverNotRestored { label }
         } else {
             Error::ChangeAborted { label }
         }
@@ -435,4 +437,27 @@ fn trace_words(kind: ChangeKind) -> ((&'static str, &'static str), Option<NodeId
 /// Returns the name of a stage, or `settled` if the ring is not changing.
 pub fn stage_name(stage: Option<Stage>) -> &'static str {
     stage.map_or("settled", Stage::name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::{AdminCommand, Backing, ClusterConfig, DiskCorruption};
+
+    /// node2 answers, but has lost its vote. The leader learns that only during the removal.
+    #[test]
+    fn abort_names_the_node_that_is_not_restored() {
+        let config = ClusterConfig { nodes: 2, vnodes: 16, recover_prefix: true, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.await_leader().unwrap();
+        cluster.damage_disk("node2", DiskCorruption::Wiped).unwrap();
+        let removal = AdminCommand::RemoveNodes { labels: vec!["node1".to_owned()], force: false };
+        let mut job = cluster.start_admin(removal).unwrap();
+        assert!(cluster.poll_admin(&mut job).is_none());
+        cluster.restart_process("node2").unwrap();
+        cluster.advance(Time(10_000_000));
+        let error = cluster.poll_admin(&mut job).unwrap().err().unwrap();
+        assert!(matches!(&error, Error::ReceiverNotRestored { label } if label == "node2"), "{error}");
+        cluster.remove_node("node1", false).unwrap();
+    }
 }

@@ -150,11 +150,20 @@ fn e145_started_node_answers() {
     assert!(client(node, "put a 1", &[]).status.success());
 }
 
-/// The node names itself, because any other contact is tried for five seconds.
+#[test]
+fn e145_started_contact_admits_node() {
+    let (mut world, contact, node) = (World::new(), Node::new(), Node::new());
+    assert_advises(&world.refused(node.port, &["--join", &contact.address()]), "KV-E145", "start it first");
+    world.restart(contact);
+    world.start(node, &["--join", &contact.address()]);
+    world.await_members(node, 2);
+}
+
 #[test]
 fn e145_node_without_join_founds_cluster() {
     let (mut world, node) = (World::new(), Node::new());
-    assert_advises(&world.refused(node.port, &["--join", &node.address()]), "KV-E145", "leave --join out");
+    let advice = "name a node that runs already, or leave --join out";
+    assert_advises(&world.refused(node.port, &["--join", &node.address()]), "KV-E145", advice);
     world.restart(node);
 }
 
@@ -216,6 +225,8 @@ fn e204_only_voter_is_replaced() {
     world.kill(nodes[0]);
     fs::remove_dir_all(world.directory(nodes[0].port)).unwrap();
     world.start(nodes[0], &["--recover", "prefix", "--join", &nodes[1].address()]);
+    let (_, reason) = world.until("it answers", || Client::new().ask(nodes[0], "GET", "/kv/apple", b""));
+    assert!(reason.contains("has lost part of its log"), "{reason}");
     let removal = format!("removenode {} --force", nodes[0].port);
     let advice = format!("stop {}, run {removal}", nodes[0].port);
     world.until("it advises a removal", || {

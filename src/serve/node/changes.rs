@@ -199,13 +199,27 @@ impl NodeLoop {
                     let label = self.name(*silent);
                     Err(Error::ReceiverDown { leavers: labels.iter().chain([&label]).cloned().collect(), label })
                 }
-                (ChangeOutcome::Aborted { silent }, _) => Err(Error::ChangeAborted { label: self.name(*silent) }),
+                (ChangeOutcome::Aborted { silent }, _) => Err(self.aborted(*silent)),
             },
             (AgentEvent::ChangeAbandoned { change, .. }, _) if *change == running => {
                 Err(Error::Relayed { text: STEPPED_DOWN.to_owned() })
             }
             _ => return None,
         })
+    }
+
+    /// Returns the error for a change that aborted because the node `silent` did not answer, or has lost data.
+    fn aborted(&self, silent: NodeId) -> Error {
+        let (label, agent) = (self.name(silent), self.node.agent());
+        if !self.is_alive(silent) || !agent.is_recovering(silent) {
+            return Error::ChangeAborted { label };
+        }
+        let awaited: Vec<String> = agent.awaited_by(silent).into_iter().map(|node| self.name(node)).collect();
+        if awaited.is_empty() {
+            Error::ReceiverNotRestored { label }
+        } else {
+            Error::ReceiverRecovering { label, awaited }
+        }
     }
 
     fn join_response(&self, NodeId(number): NodeId) -> Json {

@@ -17,6 +17,11 @@ pub enum NodeError {
         "KV-E145 no node of a cluster answers at {address}: {why}; start it first, or leave --join out to found a cluster"
     )]
     NoContact { address: String, why: String },
+    /// `--join` names the port of the node itself.
+    #[error(
+        "KV-E145 --join {address} names this node itself; name a node that runs already, or leave --join out to found a cluster"
+    )]
+    OwnAddress { address: String },
     /// The cluster refuses the join. The text is that of its error, with the code.
     #[error("{0}")]
     Refused(String),

@@ -152,7 +152,7 @@ fn serve(
     let failed = |error: io::Error| NodeError::Port(port, error);
     // It would wait for its own answer.
     if let Some(address) = settings.flags.join.clone().filter(|join| join.ends_with(&format!(":{port}"))) {
-        return Err(NodeError::NoContact { address, why: "that is this node itself".to_owned() });
+        return Err(NodeError::OwnAddress { address });
     }
     let limits = HttpLimits { max_value: settings.config.max_value, ..HttpLimits::default() }.within_system();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(failed)?;
