@@ -29,7 +29,7 @@ use crate::storage::log::{Log, LogIdentity, LogOptions};
 use crate::storage::record::RecordBody;
 use crate::storage::store::StoreOptions;
 use crate::sync::Arc;
-use crate::topology::{Topology, TopologyCache};
+use crate::topology::{Topology, TopologyCache, TopologyRecord};
 use crate::types::rng::RngStreams;
 use crate::types::{Epoch, NodeId, Time, check_label};
 
@@ -41,6 +41,8 @@ pub struct NodeDir {
     /// The node's number according to its log; `None` before it has joined.
     pub number: Option<NodeId>,
     pub has_log: bool,
+    /// The last topology in its log; an empty one if there is none.
+    topology: Topology,
     /// True if the node is a member, and its log has lost every topology that says so.
     has_lost_ring: bool,
     /// A sentence about damage that the recovery of the log has found.
@@ -69,8 +71,9 @@ impl NodeDir {
             _ => return Err(NodeError::SeveralNodes { labels: labels.join(", "), directory: settings.place() }),
         };
         let (settings, has_log) = (settings.clone(), Log::exists(&*directory.disk, &label)?);
+        let (topology, has_lost_ring) = (Topology::empty(copies, vnodes), false);
         let mut dir =
-            NodeDir { directory, settings, label, number: None, has_log, has_lost_ring: false, recovery_note: None };
+            NodeDir { directory, settings, label, number: None, has_log, topology, has_lost_ring, recovery_note: None };
         let was_member = dir.directory.has_nodes();
         let has_lost_log = was_member && !has_log;
         if has_lost_log && !dir.settings.config.recover_prefix {
@@ -82,18 +85,18 @@ impl NodeDir {
             dir.has_log = true;
         }
         let (topology, is_rolled_back) = if dir.has_log { dir.read_log()? } else { (None, false) };
-        let topology = topology.unwrap_or_else(|| Topology::empty(copies, vnodes));
-        dir.number = topology.find(&dir.label).map(|member| member.id);
+        dir.topology = topology.unwrap_or(dir.topology);
+        dir.number = dir.topology.find(&dir.label).map(|member| member.id);
         if dir.number.is_none() && was_member {
-            dir.number = Some(dir.number_from_addresses(&topology, is_rolled_back)?);
+            dir.number = Some(dir.number_from_addresses(is_rolled_back)?);
             dir.has_lost_ring = true;
         }
         Ok(dir)
     }
 
-    /// Returns the number of a member whose last `topology` does not name it, if its log has lost the one that did.
-    fn number_from_addresses(&self, topology: &Topology, is_rolled_back: bool) -> Result<NodeId, NodeError> {
-        let (label, directory) = (self.label.to_string(), self.settings.place());
+    /// Returns the number of a member whose last topology does not name it, if its log has lost the one that did.
+    fn number_from_addresses(&self, is_rolled_back: bool) -> Result<NodeId, NodeError> {
+        let (label, directory, topology) = (self.label.to_string(), self.settings.place(), &self.topology);
         // An earlier node of the same name has a lower number.
         let own = self.load_addresses()?.0.into_values().rfind(|peer| peer.label == label);
         match own.filter(|own| is_rolled_back && own.node >= topology.record().next_node) {
@@ -161,13 +164,6 @@ impl NodeDir {
         contact: Option<NodeId>,
         now: Now,
     ) -> Result<Node, NodeError> {
-        let Manifest { copies, vnodes, .. } = self.directory.format;
-        let mut record = Topology::empty(copies, vnodes).record().clone();
-        // No other node is left to tell it the ring.
-        if is_founder || self.has_lost_ring && self.settings.is_alone {
-            (record.epoch, record.next_node, record.voters) = (Epoch(1), NodeId(id.0 + 1), vec![id]);
-            record.members = vec![Member { id, label: Arc::clone(&self.label), vnodes }];
-        }
         let cache_entries = self.settings.config.cache_entries;
         let config = NodeConfig {
             disk: Arc::clone(&self.directory.disk),
@@ -175,7 +171,7 @@ impl NodeDir {
             label: Arc::clone(&self.label),
             uid: self.uid(),
             store: StoreOptions { log: self.log_options(), cache_entries, shards: SHARDS },
-            topology: Arc::new(Topology::new(record)),
+            topology: Arc::new(Topology::new(self.first_topology(id, is_founder))),
             contact,
             agent: AgentOptions { change_timeout: CHANGE_TIMEOUT, ..AgentOptions::default() },
             hints: self.settings.config.hints,
@@ -197,6 +193,22 @@ impl NodeDir {
         }
         Ok(node)
     }
+
+    /// Returns the topology that the node adopts unless its log has a newer one: a ring of itself, or an empty one.
+    fn first_topology(&self, id: NodeId, is_founder: bool) -> TopologyRecord {
+        let Manifest { copies, vnodes, .. } = self.directory.format;
+        let (empty, next) = (Topology::empty(copies, vnodes).record().clone(), self.topology.next_record());
+        let (members, voters) = (vec![Member { id, label: Arc::clone(&self.label), vnodes }], vec![id]);
+        if is_founder || self.has_lost_ring && self.settings.is_alone {
+            // No other node is left to tell it the ring.
+            TopologyRecord { epoch: Epoch(1), next_node: NodeId(id.0 + 1), members, voters, ..empty }
+        } else if self.settings.is_alone && next.next_members() == members && next.voters != voters {
+            // The only voter was leaving when this node lost its vote, so it could not hand its own over.
+            TopologyRecord { members, voters, change: None, dead: Vec::new(), ..next }
+        } else {
+            empty
+        }
+    }
 }
 
 /// The shards of the node's table. Only one thread uses it.
@@ -204,3 +216,32 @@ const SHARDS: usize = 16;
 /// The silence after which a ring change is aborted, or goes on without that node. It is long, because the processes
 /// share one machine and its disk.
 const CHANGE_TIMEOUT: Time = Time(5_000_000);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::ClusterConfig;
+    use crate::protocol::message::Request;
+    use crate::serve::node::NodeFlags;
+
+    #[test]
+    fn last_member_votes_once_it_is_started_alone() {
+        let (directory, left, me) = (tempfile::tempdir().unwrap(), NodeId(1), NodeId(2));
+        let start = |is_alone| {
+            let (flags, data_dir) = (NodeFlags { port: 1, id: None, join: None }, Some(directory.path().into()));
+            let (config, print) = (ClusterConfig::default(), |_: &str| {});
+            let settings = NodeSettings { flags, data_dir, copies: None, vnodes: None, config, is_alone, print };
+            let dir = NodeDir::open(&settings, None).unwrap();
+            dir.open_node(me, dir.number.is_none(), None, Now::new(Time(0), Time::SECOND)).unwrap()
+        };
+        let node = start(false);
+        let record = TopologyRecord { voters: vec![left], ..node.replica().topology().next_record() };
+        node.replica().stage(Time(0), &Request::Fence { topology: Arc::new(Topology::new(record)) }).unwrap();
+        node.replica().mark_rolled_back().unwrap();
+        node.replica().store().sync().unwrap();
+        drop(node);
+        assert_eq!(start(false).missing_voters(), [left].into());
+        let node = start(true);
+        assert_eq!((&node.replica().topology().record().voters, node.outage()), (&vec![me], None));
+    }
+}
