@@ -30,12 +30,16 @@ impl JobBatch {
         JobBatch { keys, watched_keys, jobs: Vec::new(), early_replies: Vec::new(), replies: Vec::new() }
     }
 
-    /// Takes jobs that have no command on the whole store. Returns the keys to fetch, each once.
+    /// Takes jobs that have no command on the whole store. Returns the keys to fetch, each once. Fetch and load at most
+    /// [`KEYS_PER_FETCH`] at a time.
     pub fn begin(&mut self, jobs: Vec<Job>, now: Time, unix_now: Time) -> Vec<Key> {
         self.keys.begin(now, unix_now);
         self.jobs = jobs;
         let mut needed = Vec::new();
-        for Job { kind, .. } in &self.jobs {
+        // If not all values fit, the largest requests go without.
+        let mut smallest_first: Vec<&Job> = self.jobs.iter().collect();
+        smallest_first.sort_by_key(|job| job.reply_to.bytes.checked_ilog2());
+        for Job { kind, .. } in smallest_first {
             let read = kind.calls().filter(|call| call.reads()).flat_map(RedisCall::keys).chain(kind.watched_keys());
             read.filter(|key| self.keys.announce(key)).for_each(|key| needed.push(key));
         }
@@ -144,6 +148,8 @@ fn partial(error: &str, detail: &str) -> String {
     }
 }
 
+/// The most keys to fetch at once. Their values are in memory before the [`WorkingSet`] can refuse them.
+pub const KEYS_PER_FETCH: usize = 256;
 /// The words of an error for a write that reached no replica.
 const UNCHANGED: &str = "nothing was changed";
 /// The code of a request that was not started. Reads share its text, so that lacks [`UNCHANGED`].
@@ -151,7 +157,47 @@ const BUSY: &str = "KV-E203";
 
 #[cfg(test)]
 mod tests {
-    use crate::error::Error;
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::serve::redis::commands::look_up;
+    use crate::types::{Entry, Value, Version};
+
+    /// Runs the commands as one batch, on a store in which every key has a value of 1 MiB.
+    fn run_on_large_values<const N: usize>(commands: [String; N]) -> Vec<Resp> {
+        let jobs = commands.map(|line| {
+            let args: Vec<Bytes> = line.split(' ').map(|word| word.to_owned().into()).collect();
+            let kind = JobKind::One(RedisCall::new(look_up(&args, None).unwrap(), args));
+            Job { reply_to: ReplyTo { bytes: kind.size(), ..ReplyTo::default() }, kind }
+        });
+        let (mut batch, mut replies) = (JobBatch::new(1 << 20, WatchedKeys::default()), Vec::new());
+        let entry = Entry { value: Some(Value::from(vec![0; 1 << 20])), version: Version::ZERO, expires: None };
+        for key in batch.begin(jobs.into(), Time(0), Time(0)) {
+            batch.keys.load(&key, Ok(Some(entry.clone())));
+        }
+        let results = batch.run().iter().map(|_| Ok(())).collect();
+        batch.finish(results, &mut |_, reply| replies.push(reply));
+        replies
+    }
+
+    fn on_300_keys(command: &str) -> String {
+        (0..300).fold(command.to_owned(), |line, key| format!("{line} {key}"))
+    }
+
+    #[test]
+    fn largest_read_fails_if_values_do_not_fit() {
+        let replies = run_on_large_values([on_300_keys("mget"), "strlen other".to_owned()]);
+        assert!(matches!(&replies[0], Resp::Error(error) if error.starts_with("OOM ")));
+        assert_eq!(replies[1], Resp::Integer(1 << 20));
+    }
+
+    #[test]
+    fn keys_are_counted_and_deleted_without_their_values() {
+        let [exists, del, mget] = ["exists", "del", "mget"].map(on_300_keys);
+        let replies = run_on_large_values([exists, del, "set 299 new".to_owned(), mget]);
+        assert_eq!(replies[..2], [Resp::Integer(300), Resp::Integer(300)]);
+        assert!(matches!(&replies[3], Resp::Array(values) if values[299] == Resp::Value(b"new"[..].into())));
+    }
 
     #[test]
     fn a_busy_write_beside_others_of_its_command_is_indeterminate() {

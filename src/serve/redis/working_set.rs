@@ -2,10 +2,14 @@
 //!
 //! Every key that a command will read is fetched before the first command runs. The commands then see those entries and each
 //! other's writes. The writes go to the store when all commands have run.
+//!
+//! A short request can name more data than there is memory. So the set keeps values only up to a limit in bytes. Of further
+//! keys it keeps all but the value, which is enough for `DEL`, `EXISTS` and `WATCH`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::error::Error;
+use crate::serve::limits::MAX_CLIENT_MEMORY;
 use crate::types::{ByToken, Entry, Key, LimitError, Time, Value, Version};
 use crate::wire::resp::MAX_REQUEST_BYTES;
 
@@ -19,6 +23,10 @@ pub struct WorkingSet {
     max_value: usize,
     /// An entry that the batch has written has no version yet, and shows [`Version::MAX`].
     entries: HashMap<Key, Result<Option<Entry>, String>, ByToken<0>>,
+    /// The bytes of the fetched values in `entries`.
+    fetched_bytes: usize,
+    /// The keys whose values did not fit. Their entries have an empty value.
+    omitted: HashSet<Key, ByToken<0>>,
     /// The writes, in order.
     pub writes: Vec<QueuedWrite>,
     /// The index in the batch of the command that runs.
@@ -52,8 +60,9 @@ impl WorkingSet {
 
     /// Empties the set for a new batch, and keeps its memory.
     pub fn begin(&mut self, now: Time, unix_now: Time) {
-        (self.now, self.unix_now) = (now, unix_now);
+        (self.now, self.unix_now, self.fetched_bytes) = (now, unix_now, 0);
         self.entries.clear();
+        self.omitted.clear();
         self.writes.clear();
     }
 
@@ -65,16 +74,32 @@ impl WorkingSet {
     }
 
     /// Stores the result of fetching an announced key.
-    pub fn load(&mut self, key: &Key, fetched: Result<Option<Entry>, Error>) {
+    pub fn load(&mut self, key: &Key, mut fetched: Result<Option<Entry>, Error>) {
+        if let Ok(Some(Entry { value: Some(value), .. })) = &mut fetched {
+            if self.fetched_bytes + value.len() <= MAX_CLIENT_MEMORY {
+                self.fetched_bytes += value.len();
+            } else {
+                *value = Value::default();
+                self.omitted.insert(key.clone());
+            }
+        }
         if let Some(entry) = self.entries.get_mut(key) {
             *entry = fetched.map_err(|error| error.to_string());
         }
     }
 
-    /// Returns the value of an announced key. Fails if the key could not be fetched.
+    /// Returns the value of an announced key. Fails if the key could not be fetched, or its value did not fit.
     pub fn get(&self, key: &Key) -> Result<Option<LiveValue>, String> {
         let live = |entry: &Entry| Some(LiveValue { value: entry.visible(self.now)?.clone(), expires: entry.expires });
-        Ok(self.entry(key)?.and_then(live))
+        match self.entry(key)?.and_then(live) {
+            Some(_) if self.omitted.contains(key) => Err(READS_TOO_LARGE.to_owned()),
+            live => Ok(live),
+        }
+    }
+
+    /// Returns true if an announced key has a value. Fails if the key could not be fetched.
+    pub fn exists(&self, key: &Key) -> Result<bool, String> {
+        Ok(self.entry(key)?.is_some_and(|entry| entry.visible(self.now).is_some()))
     }
 
     /// Returns the version that `WATCH` compares: that of the live value, or [`Version::MAX`] after any write in this batch.
@@ -121,6 +146,7 @@ impl WorkingSet {
     fn write(&mut self, key: Key, value: Option<Value>, expires: Option<Time>) {
         if let Some(entry) = self.entries.get_mut(&key) {
             *entry = Ok(Some(Entry { value: value.clone(), version: Version::MAX, expires }));
+            self.omitted.remove(&key);
         }
         self.writes.push(QueuedWrite { command: self.running, key, value, expires });
     }
@@ -135,3 +161,6 @@ impl WorkingSet {
         self.unix_now.plus(at.since(self.now)).since(self.now.since(at))
     }
 }
+
+const READS_TOO_LARGE: &str =
+    "OOM the commands read more than 256 MiB at once, so this one has not run; ask for less at once";

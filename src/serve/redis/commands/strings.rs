@@ -92,7 +92,7 @@ impl SetOptions<'_> {
 
 pub fn setnx(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
     let key = parse_key(&args[1])?;
-    if keys.get(&key)?.is_some() {
+    if keys.exists(&key)? {
         return Ok(Resp::Integer(0));
     }
     keys.put(key, args[2][..].into(), None).map(|()| Resp::Integer(1))
@@ -124,7 +124,7 @@ pub fn mset(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
 pub fn msetnx(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
     let pairs = parse_pairs(args, keys)?;
     for (key, _) in &pairs {
-        if keys.get(key)?.is_some() {
+        if keys.exists(key)? {
             return Ok(Resp::Integer(0));
         }
     }
@@ -169,10 +169,10 @@ pub fn add(args: &[Bytes], keys: &mut WorkingSet, increment: i64) -> RespResult 
 pub fn del(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
     let named = parse_keys(&args[1..])?;
     // If one key cannot be read, none is deleted.
-    named.iter().try_for_each(|key| keys.get(key).map(drop))?;
+    named.iter().try_for_each(|key| keys.exists(key).map(drop))?;
     let mut deleted = 0;
     for key in named {
-        if keys.get(&key)?.is_some() {
+        if keys.exists(&key)? {
             keys.delete(key);
             deleted += 1;
         }
@@ -187,10 +187,10 @@ pub static DELETE_ALL: RedisCommand = table::writing("flushdb", -1, &[], table::
 });
 
 pub fn exists(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
-    let count = |key: &Key| keys.get(key).map(|live| i64::from(live.is_some()));
+    let count = |key: &Key| keys.exists(key).map(i64::from);
     parse_keys(&args[1..])?.iter().map(count).sum::<Result<_, _>>().map(Resp::Integer)
 }
 
 pub fn type_of(args: &[Bytes], keys: &mut WorkingSet) -> RespResult {
-    Ok(Resp::Simple(if keys.get(&parse_key(&args[1])?)?.is_some() { "string" } else { "none" }))
+    Ok(Resp::Simple(if keys.exists(&parse_key(&args[1])?)? { "string" } else { "none" }))
 }

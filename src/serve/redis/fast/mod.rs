@@ -23,7 +23,7 @@ use bytes::Bytes;
 
 use self::admin::StoreBackend;
 use self::readers::ReaderPool;
-use super::batch::JobBatch;
+use super::batch::{JobBatch, KEYS_PER_FETCH};
 use super::commands::{OK, StoreCall};
 use super::engine::{self, EngineStats, HttpCall, Job, JobKind, MAX_COUNTED, RedisCall, RedisEngine, ReplyTo, TxStep};
 use super::watched_keys::{KeyWatch, WatchedKeys};
@@ -69,7 +69,9 @@ impl FastEngine {
         let now = self.store.now();
         let keys = self.batch.begin(jobs, now, unix_time(now, wall_clock()));
         let access = self.store.batch();
-        self.readers.read(&access, keys, |key, fetched| self.batch.keys.load(key, fetched));
+        for keys in keys.chunks(KEYS_PER_FETCH) {
+            self.readers.read(&access, keys.to_vec(), |key, fetched| self.batch.keys.load(key, fetched));
+        }
         let writes = self.batch.run().iter();
         let writes = writes.map(|it| BatchWrite { key: it.key.clone(), value: it.value.clone(), expires: it.expires });
         // Persist before replying: `write` returns after the commits.

@@ -16,7 +16,7 @@ use crate::command::backend::BackendRequest;
 use crate::command::execute::request;
 use crate::command::{Command, CommandError, Execution, ParsedCommand, Response};
 use crate::error::Error;
-use crate::serve::redis::batch::JobBatch;
+use crate::serve::redis::batch::{JobBatch, KEYS_PER_FETCH};
 use crate::serve::redis::commands::{OK, StoreCall};
 use crate::serve::redis::engine::{self, HttpCall, Job, JobKind, RedisCall, ReplyTo, TxStep};
 use crate::serve::redis::{keyspace, prompt};
@@ -56,8 +56,10 @@ async fn run_on_keys(context: &TaskContext, kind: JobKind) -> Resp {
         (batch, keys)
     };
     let entry = |ReadReport { value, version, expires, .. }| version.map(|version| Entry { value, version, expires });
-    for (key, result) in keys.iter().zip(context.perform(keys.iter().cloned().map(KeyOp::Read).collect()).await) {
-        batch.keys.load(key, result.map(read_report).map(entry));
+    for keys in keys.chunks(KEYS_PER_FETCH) {
+        for (key, result) in keys.iter().zip(context.perform(keys.iter().cloned().map(KeyOp::Read).collect()).await) {
+            batch.keys.load(key, result.map(read_report).map(entry));
+        }
     }
     // A transaction may write a key more than once. Its writes start in order, so the last one wins.
     let writes = batch.run().iter().map(|write| KeyOp::Write(write.key.clone(), write.value.clone(), write.expires));
