@@ -88,12 +88,12 @@ impl Cluster {
         let record =
             node::appointment(&self.topology, &gone, &|id| self.health_of(id)).map_err(|_| self.no_leader())?;
         let topology = Arc::new(Topology::new(record));
-        for id in survivors {
+        for &id in &survivors {
             self.with_node(id, |node, now| node.adopt(now, &topology));
         }
-        for id in &gone {
+        for id in survivors.union(&gone) {
             if let Some(host) = self.simulation.nodes.get_mut(id) {
-                host.missed_appointment = Some(Arc::clone(&topology));
+                host.appointment = Some(Arc::clone(&topology));
             }
         }
         self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
@@ -104,12 +104,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Tells a restarted node of the appointment that it has missed.
+    /// Tells a restarted node of the last appointment, which it may have missed.
     ///
     /// The removal that follows an appointment can be interrupted, so the former voters can be started again. They may
-    /// be a majority of the old voters, and would then agree on a second line of topologies.
+    /// be a majority of the old voters, and would then agree on a second line of topologies. And a new voter may
+    /// have lost the appointment with its power, before it was synced.
     pub(super) fn tell_of_appointment(&mut self, id: NodeId) {
-        if let Some(topology) = self.nodes.get(&id).and_then(|host| host.missed_appointment.clone()) {
+        if let Some(topology) = self.nodes.get(&id).and_then(|host| host.appointment.clone()) {
             self.with_node(id, |node, now| node.adopt(now, &topology));
         }
     }

@@ -23,8 +23,8 @@ pub(super) struct Host {
     pub(super) held_at_power_loss: Option<(Arc<Topology>, BTreeMap<Key, Version>)>,
     /// The last backup of its files, and the epoch of its topology then.
     pub(super) backup: Option<(Epoch, BTreeMap<String, Vec<u8>>)>,
-    /// The topology in which an operator appointed voters while this node was down. Its next process must adopt it.
-    pub(super) missed_appointment: Option<Arc<Topology>>,
+    /// The topology in which an operator last appointed voters. Each new process of the node must adopt it.
+    pub(super) appointment: Option<Arc<Topology>>,
     /// True if its disk was corrupted since its last start.
     pub(super) was_disk_damaged: bool,
     /// True if it once mistook a corrupt log for a torn tail or started from a backup, and so lost data without knowing it.

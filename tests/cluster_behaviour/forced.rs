@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use kvsim::cluster::{DiskFault, HealScope, RequestOptions, RingChangeReport};
+use kvsim::cluster::{DiskFault, HealScope, RequestOptions, RingChangeReport, Trap, TrapEffect};
 use kvsim::error::Error;
 use kvsim::types::rng::Rng;
 use kvsim::types::{Level, Time};
@@ -59,6 +59,24 @@ fn a_dismissed_voter_that_returns_agrees_on_nothing() {
 
     cluster.restart("node2").unwrap();
     cluster.advance(Time(20_000_000));
+    assert_filled(&mut cluster, 10);
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn appointment_survives_a_power_loss_before_its_sync() {
+    let mut cluster = cluster_of(2, copies(3, 5));
+    fill(&mut cluster, 10);
+    cluster.advance(Time::SECOND);
+    cluster.kill("node1").unwrap();
+    let effect = TrapEffect::Kill { power_loss: true, down_for: Time(20_000) };
+    cluster.set_trap(Trap { node: "node2".to_owned(), message: Trap::DISK_SYNC, nth: 1, effect }).unwrap();
+    cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
+    cluster.remove_node("node1", true).unwrap_err();
+    cluster.set_interrupt(Arc::default());
+    cluster.advance(Time(20_000_000));
+    assert_eq!(cluster.leader().leader.as_deref(), Some("node2"));
+    cluster.remove_node("node1", true).unwrap();
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }
