@@ -86,7 +86,7 @@ impl Cluster {
     /// Returns the version of each key on a node. For a deleted key whose tombstone it has collected, that is its floor.
     fn versions_and_floors_at(&self, id: NodeId) -> BTreeMap<Key, Version> {
         let (mut versions, Some(store)) = (self.versions_at(id), self.store(id)) else { return BTreeMap::new() };
-        for (key, _) in self.checkers.acks.acked().filter(|(_, write)| write.is_gone(self.latest_clock())) {
+        for (key, _) in self.checkers.acks.keys().filter(|(_, history)| history.may_be_gone(self.latest_clock())) {
             if let Ok(Lookup { found: None, floor, .. }) = store.version(store.epoch(), key) {
                 versions.insert(key.clone(), floor);
             }

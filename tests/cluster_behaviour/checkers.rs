@@ -124,3 +124,19 @@ fn only_voter_may_lead_earlier_term() {
     steps.extend([Nemesis(Together(vec![Repair])), Advance(Time(1)), damage(1, DiskCorruption::Backup)]);
     play_clean(1, recovering(), steps);
 }
+
+/// The backup has a value whose tombstone all nodes have purged since. The others' floors keep it deleted.
+#[test]
+fn backup_may_hold_a_deleted_value() {
+    // The third node's confirmation of the delete is lost, so nothing is promised of that node.
+    for nodes in [2, 3] {
+        let mut steps =
+            vec![request("dall0", PlanOp::Put(1, None)), Advance(Time::SECOND), Nemesis(BackUp(node(nodes)))];
+        steps.push(Nemesis(NemesisOp::Trap(at_first_ack(3, TrapEffect::Lose))));
+        let delete =
+            PlanRequest { key: "dall0".to_owned(), level: Level::Quorum, via: Some(node(1)), op: PlanOp::Delete };
+        steps.extend([PlanStep::Request(delete), Advance(Time(10_000)), Nemesis(Repair), Advance(Time(100_000))]);
+        steps.extend([damage(nodes, DiskCorruption::Backup), Nemesis(Restart(node(nodes)))]);
+        play_clean(nodes as usize, recovering(), steps);
+    }
+}

@@ -140,8 +140,18 @@ impl CopyCensus<'_> {
         }
         let entry = |id| sim.store(id)?.peek(key).ok()?;
         let shows = |id| stale.contains(&id) && entry(id).is_some_and(|entry| entry.visible(sim.now).is_some());
-        let (id, version) = self.copies(key).find(|(id, _)| shows(*id))?;
+        let (id, version) = self.copies(key).find(|(id, _)| shows(*id) && !self.is_overruled(*id, key, deleted))?;
         Some(format!("KV-7 {}: {} shows version {version}, deleted at {deleted}", shown(key), sim.label(id)))
+    }
+
+    /// Returns true if a fault has taken the delete `version` from `node`, and the floor of another replica stands for it.
+    /// That floor hides the old copy from every read that asks both.
+    fn is_overruled(&self, node: NodeId, key: &Key, version: Version) -> bool {
+        let has_floor = |other| {
+            let lookup = self.sim.store(other).and_then(|store| store.version(store.epoch(), key).ok());
+            lookup.is_some_and(|lookup| lookup.found.is_none() && version <= lookup.floor)
+        };
+        self.acks.has_lost(node, key, version) && self.readable(key).any(has_floor)
     }
 
     /// REP-2: checks that the replicas of a key are equal.
@@ -180,8 +190,9 @@ impl CopyCensus<'_> {
         let (sim, mut unseen, mut destroyed) = (self.sim, 0_u64, 0_u64);
         let results = self.acks.acked().map(|(key, write)| {
             let (version, newest) = (write.version, self.copies(key).map(|(_, version)| version).max());
-            // A tombstone may go once nothing older is left.
-            if newest >= Some(version) || newest.is_none() && self.acks.get(key)?.may_be_gone(sim.latest_clock()) {
+            // A tombstone can be purged once nothing older is left. A backup may bring that back.
+            let is_purged = || self.copies(key).all(|(node, _)| self.is_overruled(node, key, version));
+            if newest >= Some(version) || is_purged() && self.acks.get(key)?.may_be_gone(sim.latest_clock()) {
                 return None;
             }
             if self
