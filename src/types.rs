@@ -286,6 +286,14 @@ named_enum! {
         Two = "two",
         /// Three.
         Three = "three",
+        /// Four.
+        Four = "four",
+        /// Five.
+        Five = "five",
+        /// Six.
+        Six = "six",
+        /// Seven: the most replicas that a key can have.
+        Seven = "seven",
         /// More than half of the replicas the key has now.
         #[default]
         Quorum = "quorum",
@@ -301,6 +309,10 @@ impl Level {
             Level::One => 1,
             Level::Two => 2,
             Level::Three => 3,
+            Level::Four => 4,
+            Level::Five => 5,
+            Level::Six => 6,
+            Level::Seven => 7,
             Level::Quorum => replicas / 2 + 1,
             Level::All => replicas.max(1),
         }

@@ -101,13 +101,10 @@ fn a_key_is_put_to_its_primary_and_read_from_there() {
     let said = cli::text(&output.stdout);
     let lines: Vec<&str> = said.lines().collect();
     assert_eq!(lines[0], format!("[{node}] PUT username = Alice"));
-    assert!(lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains(" (2 needed); "), "{said}");
+    assert!(lines[1].starts_with(&format!("stored on {node} ")) && lines[1].contains(" (2 of 3 needed); "), "{said}");
     assert!(!said.contains("virtual"), "{said}");
     assert_eq!(lines[2], "Alice");
-    assert!(
-        lines[3].starts_with(&format!("read from {node}; ")) && lines[3].contains(" answered too (2 needed); "),
-        "{said}"
-    );
+    assert!(lines[3].starts_with(&format!("read from {node} ")) && lines[3].contains(" (2 of 3 needed); "), "{said}");
     assert_eq!((lines[4], lines[6]), ("(nil)", "Alice"));
     assert_eq!((lines[7], lines.len()), (&*format!("[{node}] DEL username"), 9));
     let opening = cli::text(&output.stderr);
@@ -321,7 +318,7 @@ fn a_removal_has_the_words_and_figures_of_the_prompt() {
         text.lines().skip_while(|line| !line.starts_with("Node removed")).take(3).map(str::to_owned).collect()
     };
     let live = removal(run(&nodes, &commands, &[]));
-    assert_eq!(live[0], format!("Node removed: {} (128 tokens)", nodes[3].port));
+    assert_eq!(live[0], format!("Node removed: {} (128 virtual nodes)", nodes[3].port));
     assert!(live[1].contains(" of 360 copies (") && live[1].ends_with("fair share 25.0 %)"), "{live:?}");
     let joins: String = nodes.iter().map(|node| format!("addnode {}; ", node.port)).collect();
     let simulated = cli::kvsim(&std::env::temp_dir()).args(["--nodes", "0", "-c", &(joins + &commands)]).output();
@@ -374,7 +371,7 @@ fn a_prompt_on_live_nodes_is_the_prompt() {
             terminal.expect(*text).unwrap_or_else(|error| panic!("{text:?} does not come: {error}"));
         }
     };
-    talk("", &["3 nodes (", "Try: put apple 1 | get apple", "kvsim> "]);
+    talk("", &["3 nodes (", "Try put apple red, get apple", "kvsim> "]);
     talk("SET username Alice\r", &[&format!("[{node}] PUT username = Alice"), "kvsim> "]);
     talk("ge\tuser\t\r", &["Alice", &format!("read from {node}"), "kvsim> "]);
     talk("clear --data\r", &["Delete every key (1) on every node? [y/N] "]);

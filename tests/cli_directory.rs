@@ -241,7 +241,7 @@ fn a_log_from_a_backup_does_not_bring_a_deleted_key_back() {
     let log = log_of(folder.path(), "node2");
     let backup = fs::read(&log).expect("the log");
     let (_, out, said) = on_directory(folder.path(), "del a; put c 3; run 1s; repair", &[]);
-    assert!(out.contains("1 tombstone may go"), "{out}{said}");
+    assert!(out.contains("purged 1 tombstone"), "{out}{said}");
     fs::write(&log, backup).expect("the backup");
     // Without its marks the directory cannot tell that the log is old. The floors must protect the delete then.
     let data = log.ancestors().nth(2).expect("the data directory");

@@ -10,7 +10,8 @@ use kvsim::command::{help, parse};
 
 #[test]
 fn overview() {
-    insta::assert_snapshot!(help::text(help::HelpSubject::Everything, 80).join("\n"));
+    let lists = [help::HelpSubject::Basics, help::HelpSubject::Everything].map(|list| help::text(list, 80).join("\n"));
+    insta::assert_snapshot!(lists.join("\n\n--------\n\n"));
 }
 
 #[test]
@@ -58,7 +59,9 @@ fn errors_of_the_grammar() {
         "put a \"1",
         "put a it's",
         "put a \"1\"2",
-        "partition node1",
+        "partition node1 node2",
+        "put a \"C:\\data\"",
+        "show --key",
         "partition node1 |",
         "partition node1 -> node2 -> node3",
         "heal everything",
@@ -83,8 +86,10 @@ fn errors_of_the_grammar() {
 
 #[test]
 fn help_fits_a_screen_and_names_every_kind_of_event() {
-    assert!(help::text(help::HelpSubject::Everything, 80).len() <= 24);
-    assert!(help::text(help::HelpSubject::Everything, 80).iter().all(|line| line.len() < 80));
+    for first_screen in [help::text(help::HelpSubject::Basics, 80).join("\n"), printed("--help")] {
+        assert!(first_screen.lines().count() <= 22, "the command and the next prompt need a line each");
+        assert!(first_screen.lines().all(|line| line.len() <= 80), "{first_screen}");
+    }
     let events = kvsim::command::grammar::find("events").expect("events");
     let flag = events.flag("--kind").expect("--kind");
     for (kind, _) in kvsim::cluster::EVENT_KINDS {
@@ -97,6 +102,17 @@ fn printed(arguments: &str) -> String {
     let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
     assert_eq!((output.status.code(), text(&output.stderr)), (Some(0), String::new()), "{arguments}");
     text(&output.stdout)
+}
+
+#[test]
+fn program_explains_subcommands_prompt_commands_and_terms() {
+    assert_eq!(printed("help"), printed("--help"));
+    assert_eq!(printed("help serve"), printed("serve --help"));
+    assert!(printed("help quorum").starts_with("A quorum is a majority"));
+    assert!(printed("help addnode").contains("Example: addnode node4"));
+    assert!(["completions", "--interactive", "--cache-entries"].iter().all(|word| printed("help all").contains(word)));
+    let unknown = kvsim(&std::env::temp_dir()).args(["help", "qorum"]).output().expect("the program");
+    assert_eq!(text(&unknown.stderr), "KV-E401 help has nothing on 'qorum'\nhint: did you mean quorum?\n");
 }
 
 #[test]

@@ -112,6 +112,7 @@ fn ring_change() -> RingChangeReport {
         nodes: vec!["D".to_owned()],
         tokens: 128,
         moved_keys: 2_154,
+        named_keys: Vec::new(),
         copied: 2_154,
         minimum: 2_154,
         copies: 9_000,
@@ -286,6 +287,7 @@ fn answers() -> Vec<(&'static str, Response)> {
             Response::Where {
                 key: b"apple".to_vec(),
                 placement: Placement { hash: 0xab, token: u64::MAX, replicas: labels("node2 node3 node1") },
+                verbose: true,
             },
         ),
         (

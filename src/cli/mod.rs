@@ -5,6 +5,7 @@
 //!
 //! Tests: `tests/cli_exit.rs` (arguments, streams, exit codes) and `tests/cli_help.rs` (help, completions, man pages).
 
+mod help;
 mod queries;
 mod run;
 mod shared;
@@ -27,7 +28,7 @@ use crate::{bench, campaign, guide};
 /// Runs the program with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
     let typed: Vec<OsString> = std::env::args_os().collect();
-    let status = match command().try_get_matches_from(&typed) {
+    let status = match command().override_help(help::first_screen()).try_get_matches_from(&typed) {
         Ok(matches) => {
             let is_json = matches.get_one("format") == Some(&bench::Format::Json);
             let format = if is_json { OutputFormat::Json } else { OutputFormat::Text };
@@ -69,7 +70,9 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
 /// Checks that the subcommand goes with the flags that were given.
 fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     let (subcommand, has_commands) = (matches.subcommand_name(), matches.contains_id("commands"));
-    if matches.get_flag("demo") && (has_commands || subcommand.is_some()) {
+    if matches.get_flag("interactive") && (matches.get_flag("demo") || has_commands || subcommand.is_some()) {
+        Err("--interactive opens the prompt: leave out the command, -c and --demo".to_owned())
+    } else if matches.get_flag("demo") && (has_commands || subcommand.is_some()) {
         Err("--demo stands instead of a command or of -c: give one of them".to_owned())
     } else if has_commands && subcommand.is_some() {
         Err("-c stands instead of a command: give one of the two".to_owned())
@@ -82,12 +85,12 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     }
 }
 
-/// Adds a hint to the errors of `kvsim put a 1`, `kvsim help quorum` and `kvsim FILE`.
+/// Adds a hint to the errors of `kvsim put a 1` and `kvsim FILE`.
 fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else { return error };
-    let words = typed.iter().skip(1).skip_while(|word| **word != *unknown && *word != "help");
+    let words = typed.iter().skip(1).skip_while(|word| **word != *unknown);
     let line = words.map(|word| escape::word(word.as_encoded_bytes())).collect::<Vec<_>>().join(" ");
-    let hint = if grammar::find(&unknown).is_some() || line.starts_with("help ") {
+    let hint = if grammar::find(&unknown).is_some() {
         format!("type it at the prompt, or: kvsim -c '{line}'")
     } else if Path::new(&unknown).is_file() {
         format!("to run a script: kvsim run {line}")
@@ -101,7 +104,7 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
 ///
 /// Without a command it opens the prompt, on the cluster in ./kvsim-data.
 #[derive(Parser, Debug)]
-#[command(name = "kvsim", version, max_term_width = 100, after_long_help = AFTER_HELP)]
+#[command(name = "kvsim", version, max_term_width = 100, after_long_help = AFTER_HELP, disable_help_subcommand = true)]
 struct Cli {
     #[command(subcommand)]
     action: Option<CliCommand>,
@@ -109,6 +112,10 @@ struct Cli {
     /// Run these commands and end. In memory, unless --data-dir is given
     #[arg(short = 'c', value_name = "COMMANDS", allow_hyphen_values = true)]
     commands: Option<String>,
+
+    /// Open the prompt, even if the input is not a terminal
+    #[arg(long)]
+    interactive: bool,
 
     /// Show what kvsim does, chapter by chapter
     #[arg(long)]
@@ -189,6 +196,12 @@ enum CliCommand {
         /// The command
         #[arg(value_parser = subcommand_name)]
         command: Option<String>,
+    },
+    /// Explain a command or a term; `all` lists every command and option
+    Help {
+        /// A command of the program or of the prompt, or a term such as quorum
+        #[arg(value_name = "WORD")]
+        words: Vec<String>,
     },
 }
 

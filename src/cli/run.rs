@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal, Write};
 use std::process::{self, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{Cli, CliCommand, command};
+use super::{Cli, CliCommand, command, help};
 use crate::campaign::{self, CampaignConfig, CampaignStatus};
 use crate::command::escape;
 use crate::command::render::{json, split_hint};
@@ -17,12 +17,13 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Runs the subcommand of arguments that have been checked.
 pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatus> {
-    let Cli { action, commands, demo, no_pause, shared } = cli;
+    let Cli { action, commands, interactive, demo, no_pause, shared } = cli;
     let session = |input| shared.session(input, format);
     let typed = |commands: Option<String>| session(commands.map_or(LineSource::Standard, LineSource::Text));
     let done = |()| SessionStatus::Done;
     let Some(action) = action else {
-        return Ok(if demo { shell::demo(None, !no_pause, &typed(None)) } else { shell::run(&typed(commands)) }?);
+        let options = if interactive { session(LineSource::Prompt) } else { typed(commands) };
+        return Ok(if demo { shell::demo(None, !no_pause, &options) } else { shell::run(&options) }?);
     };
     Ok(match action {
         CliCommand::Run { file, demo: true, no_pause } => {
@@ -63,6 +64,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
             let list: String = guide::PAGES.iter().map(|(name, about, _)| format!("{name:<13}{about}\n")).collect();
             print(list.as_bytes()).map(done)?
         }
+        CliCommand::Help { words } => print(help::text(&words.join(" "))?.as_bytes()).map(done)?,
         CliCommand::Man { command: name } => {
             let (mut program, mut page) = (command(), Vec::new());
             program.build();

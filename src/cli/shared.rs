@@ -47,7 +47,7 @@ pub(super) struct SharedFlags {
     #[arg(long, value_name = "POLICY", global = true, default_value = "interval", value_parser = one_of(SyncPolicy::ALL, SyncPolicy::name))]
     sync: SyncPolicy,
 
-    /// How many replicas must answer a read or a write
+    /// How many replicas must answer a read or a write. A number, strong (quorum) and eventual (one) work too
     #[arg(long, value_name = "LEVEL", global = true, default_value = "quorum", value_parser = level(), ignore_case = true)]
     consistency: Level,
 
@@ -135,7 +135,8 @@ impl SharedFlags {
     pub(super) fn session(&self, input: LineSource, format: OutputFormat) -> SessionOptions {
         // Only the prompt has a default directory. A script must name its own.
         let default = std::env::var_os("KVSIM_DATA_DIR").filter(|name| !name.is_empty());
-        let default = matches!(input, LineSource::Standard).then(|| default.unwrap_or("./kvsim-data".into()).into());
+        let default = matches!(input, LineSource::Standard | LineSource::Prompt)
+            .then(|| default.unwrap_or("./kvsim-data".into()).into());
         let (config, directory, nodes) = (self.config(), self.directory(default), self.nodes.map(usize::from));
         let SharedFlags { replicas: copies, vnodes, bail, trust: trusts_scripts, .. } = *self;
         let save = self.save.clone();
@@ -199,7 +200,7 @@ fn supports(subcommand: &str, flag: &str) -> bool {
         // It runs no script, and with --fast no simulation.
         "serve" => !among("format bail trust save"),
         "serve --fast" => !among("format bail trust save seed timeout latency"),
-        "completions" | "guide" | "man" => false,
+        "completions" | "guide" | "man" | "help" => false,
         _ => true,
     }
 }
@@ -231,11 +232,9 @@ fn one_of<T: Copy + Send + Sync + 'static, const N: usize>(
     PossibleValuesParser::new(all.map(name)).try_map(parse)
 }
 
-/// Returns a parser of a consistency level: its name, or its number of replicas.
+/// Returns a parser of a consistency level, by any of its names.
 fn level() -> impl TypedValueParser<Value = Level> {
-    let counts =
-        [("one", "1"), ("two", "2"), ("three", "3")].map(|(name, count)| PossibleValue::new(name).alias(count));
-    let names = counts.into_iter().chain(["quorum", "all"].map(PossibleValue::new));
+    let names = Level::ALL.map(|level| PossibleValue::new(level.name()).aliases(grammar::level_aliases(level)));
     PossibleValuesParser::new(names).try_map(|word| grammar::level(&word).ok_or("unknown name"))
 }
 

@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use super::report::{NodeReport, NodeStatus, OperationCounts, Placement, StatsReport, StatusReport};
+use super::report::{
+    CopyState, NodeReport, NodeStatus, OperationCounts, Placement, ReplicaCopy, StatsReport, StatusReport,
+};
 use super::{Cluster, NodeId, OwnerReport, RingReport, Simulation, TokenReport};
 use crate::error::Error;
 use crate::node::Replica;
@@ -12,7 +14,7 @@ use crate::ring::{Member, Ring};
 use crate::storage::StorageError;
 use crate::storage::store::KeyListing;
 use crate::topology::Topology;
-use crate::types::{Entry, Epoch, Key, Token, TokenRange, Value, Version};
+use crate::types::{Entry, Epoch, Key, Time, Token, TokenRange, Value, Version};
 
 /// The most keys that [`Simulation::each_version`] reads at once.
 const PAGE_KEYS: usize = 1_000;
@@ -44,6 +46,30 @@ impl Cluster {
             (id, NodeReport { faults: self.faults_of(id), ..report })
         });
         StatsReport::of(nodes, &self.stored_keys(), self.topology.ring(), self.clients.counts())
+    }
+
+    /// Returns what each replica of a key holds, in preference order. Unlike a read, this changes nothing.
+    ///
+    /// # Errors
+    /// E130 for an invalid key, E135 if there are no nodes.
+    pub fn copies_of(&self, key: &[u8]) -> Result<Vec<ReplicaCopy>, Error> {
+        self.locate(key)?;
+        let key = Key::new(key)?;
+        let tasks = self.processes().flat_map(|(id, process)| process.node.tasks().map(move |task| (id, task)));
+        let writes: Vec<_> =
+            tasks.filter_map(|(id, task)| Some((id, task.write().filter(|it| *it.0 == key)?.1))).collect();
+        let copy = |&id: &NodeId| {
+            let (node, held) = (self.label(id), self.held_of(id, &key));
+            let is_sent = |&(from, version): &(NodeId, Version)| {
+                held.map(|(held, _)| held) < Some(version) && self.is_responsive(id) && !self.are_partitioned(from, id)
+            };
+            // Reading a version that is not in the log yet would write it, and so change the run.
+            if held.is_some_and(|(_, is_written)| !is_written) || held.is_none() && writes.iter().any(is_sent) {
+                return ReplicaCopy { node, state: CopyState::Arriving, value: None, version: None };
+            }
+            ReplicaCopy::of(node, self.store(id).and_then(|store| store.peek(&key).ok()), self.now)
+        };
+        Ok(self.topology.replicas(key.token()).as_slice().iter().map(copy).collect())
     }
 
     /// Returns each member as `nodetool status` shows it, sorted by label.
@@ -232,6 +258,22 @@ impl NodeReport {
             tombstones: stats.tombstones,
             ..NodeReport::default()
         }
+    }
+}
+
+impl ReplicaCopy {
+    /// Reports the entry that a replica has at the time `now`. `found` is `None` if the replica cannot be read.
+    pub fn of(node: String, found: Option<Option<Entry>>, now: Time) -> ReplicaCopy {
+        let state = match &found {
+            None => CopyState::Unknown,
+            Some(None) => CopyState::Missing,
+            Some(Some(Entry { value: None, .. })) => CopyState::Deleted,
+            Some(Some(entry)) if entry.visible(now).is_none() => CopyState::Expired,
+            Some(Some(_)) => CopyState::Stored,
+        };
+        let entry = found.flatten();
+        let value = entry.as_ref().and_then(|entry| entry.visible(now).cloned());
+        ReplicaCopy { node, state, value, version: entry.map(|entry| entry.version) }
     }
 }
 

@@ -21,7 +21,7 @@ use crate::types::{Epoch, Key, MAX_COPIES, Replicas, Time, Value};
 
 /// With fewer keys, chance decides how many get a new primary, and not the placement.
 const MIN_KEYS: usize = 100;
-/// The number of lost keys that a report names.
+/// The most lost or moved keys that a report names.
 const NAMED_KEYS: usize = 10;
 
 /// Compares the transfers of a ring change with the ones that are necessary.
@@ -68,6 +68,11 @@ impl MoveTracker {
             on_ring += u64::from(was.as_slice().first() != is.as_slice().first());
             by_modulo += u64::from(old.by_modulo(key).as_slice().first() != new.by_modulo(key).as_slice().first());
         }
+        let gains_replica =
+            |key: &&Key| !new.ring.owners(key.token()).without(&old.ring.owners(key.token())).is_empty();
+        let mut named_keys: Vec<Vec<u8>> =
+            keys.iter().filter(gains_replica).take(NAMED_KEYS + 1).map(|key| key.bytes().to_vec()).collect();
+        named_keys.sort_unstable();
         let tokens = |members: &[Member]| members.iter().map(|member| u32::from(member.vnodes)).sum::<u32>();
         // With no more nodes than copies, every node holds every key, whatever its weight.
         let all_hold_all = larger.len() <= usize::from(copies);
@@ -80,6 +85,7 @@ impl MoveTracker {
             nodes: members.iter().map(|member| member.label.to_string()).collect(),
             tokens: tokens(&members),
             moved_keys,
+            named_keys: if named_keys.len() > NAMED_KEYS { Vec::new() } else { named_keys },
             minimum,
             copies: stored.copies.values().sum::<u64>().max((keys.len() * after.len().min(copies.into())) as u64),
             fair_share,
@@ -131,19 +137,21 @@ impl MoveTracker {
         }
         let (wanted, members) = (usize::from(topology.record().copies), &topology.record().members);
         if (1..wanted).contains(&members.len()) && members.iter().all(|member| !self.members.contains(member)) {
-            report.notes.push(format!("{} a key, {wanted} wanted", counted(members.len(), "copy", "copies")));
+            report
+                .notes
+                .push(format!("each key has only {}, not {wanted}", counted(members.len(), "replica", "replicas")));
         }
         if !self.caught_up.is_empty() {
             let copies = counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
             report.notes.push(format!("{copies} that had missed a write"));
         }
         if report.copied < report.minimum && lost.is_empty() {
-            let why = "by clients' writes, or from a leader that is gone; or were deleted";
-            report.notes.push(format!("{} more had come before: {why}", report.minimum - report.copied));
+            let copies = counted((report.minimum - report.copied) as usize, "more copy", "more copies");
+            report.notes.push(format!("{copies} had arrived already, or had been deleted"));
         }
         if stored.keys.len() > self.keys {
             let keys = counted(stored.keys.len() - self.keys, "key was", "keys were");
-            report.notes.push(format!("{keys} written meanwhile, and went to the owners at once"));
+            report.notes.push(format!("{keys} written meanwhile, directly to the new replicas"));
         }
         report
     }

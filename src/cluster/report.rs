@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::Error;
 use crate::protocol::ring_change::RepairStats;
-use crate::types::{Epoch, Time, Value, Version, named_enum};
+use crate::types::{Epoch, Key, Time, Value, Version, named_enum};
 
 /// The result of opening a cluster.
 #[derive(Clone, Debug, Default)]
@@ -116,6 +116,8 @@ pub struct RingChangeReport {
     pub tokens: u32,
     /// The number of keys whose replica set changed.
     pub moved_keys: u64,
+    /// The keys that get a new replica, in byte order; empty if there are more than ten.
+    pub named_keys: Vec<Vec<u8>>,
     /// The number of copies transferred: distinct (key, receiver) pairs, counted at the receivers.
     pub copied: u64,
     /// The number of copies that had to be transferred, computed key by key.
@@ -141,7 +143,7 @@ pub struct RingChangeReport {
     pub lost: Vec<Vec<u8>>,
     /// True if a client of live nodes made the report. It cannot know `between_others`, `epoch` and the lost keys.
     pub is_remote: bool,
-    /// Notes such as "2 copies a key, 3 wanted".
+    /// Notes such as "each key has only 2 replicas, not 3".
     pub notes: Vec<String>,
     /// The duration of the change.
     pub took: Time,
@@ -308,6 +310,50 @@ pub struct RingReport {
     pub epoch: Epoch,
     /// A hash of tokens and owners, equal on all nodes of this epoch.
     pub hash: u64,
+}
+
+impl RingReport {
+    /// Returns the index of the token that owns a key: the first at or after its hash, or else the very first.
+    pub fn owner_index(&self, key: &Key) -> usize {
+        self.tokens.partition_point(|token| token.token < key.token().0) % self.tokens.len().max(1)
+    }
+
+    /// Returns the replicas of a key, in preference order.
+    pub fn replicas(&self, key: &Key) -> &[String] {
+        self.tokens.get(self.owner_index(key)).map_or(&[], |token| &token.replicas)
+    }
+}
+
+/// One replica's copy of a key.
+#[derive(Clone, Debug)]
+pub struct ReplicaCopy {
+    /// The label of the replica.
+    pub node: String,
+    /// The state of the copy.
+    pub state: CopyState,
+    /// The value, if the state is [`CopyState::Stored`].
+    pub value: Option<Value>,
+    /// The version of the value or the tombstone.
+    pub version: Option<Version>,
+}
+
+named_enum! {
+    /// The state of a [`ReplicaCopy`].
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub enum CopyState {
+        /// The replica has a value.
+        Stored = "stored",
+        /// The replica has a tombstone.
+        Deleted = "deleted",
+        /// The TTL of the value has ended.
+        Expired = "expired",
+        /// The replica has no version of the key.
+        Missing = "missing",
+        /// A write is on its way to the replica, or to its log.
+        Arriving = "arriving",
+        /// The replica is down, or cannot read its log.
+        Unknown = "unknown",
+    }
 }
 
 /// A member's share of the ring.

@@ -115,6 +115,16 @@ impl Cluster {
         self.run_until(|cluster| cluster.take_answer(id).map_or(Poll::Pending, Poll::Ready))
     }
 
+    /// Plays events until the operations so far have heard from all their replicas, or have timed out.
+    pub fn finish_operations(&mut self) {
+        let running = |cluster: &Cluster| {
+            let processes = cluster.processes().filter(|(id, _)| cluster.is_responsive(*id));
+            processes.flat_map(|(_, process)| process.node.tasks().map(|task| task.operation())).collect::<Vec<_>>()
+        };
+        let newest = running(self).into_iter().max();
+        while running(self).into_iter().any(|operation| Some(operation) <= newest) && self.step() {}
+    }
+
     fn wait_for_write(&mut self, id: OperationId) -> Result<WriteReport, Error> {
         let OpReport::Written(report) = self.wait(id)? else { unreachable!("a write ends with a write report") };
         Ok(report)

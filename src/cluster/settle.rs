@@ -97,10 +97,12 @@ impl Cluster {
         Some(match *outcome {
             ChangeOutcome::Complete(_) if !is_restore => return None,
             ChangeOutcome::Complete(ref moved) if moved.possible_loss => format!(
-                "{label} may have lost data, and has merged it from fewer replicas than a quorum needs: writes that \
-                 only the lost part held are gone"
+                "{label} cannot tell whether it lost data, and too few other replicas are intact to be sure of a full \
+                 restore"
             ),
-            ChangeOutcome::Complete(_) => format!("{label} may have lost data, and has merged it from its replicas"),
+            ChangeOutcome::Complete(_) => {
+                format!("{label} may have lost data, so it was restored from the other replicas")
+            }
             ChangeOutcome::Aborted { silent } => match (is_restore, silent == id, self.label(silent)) {
                 (true, true, _) => format!("{label} {limited}: it does not answer the leader"),
                 (true, false, other) => format!("{label} {limited} until {other} answers: {NOBODY_KNOWS}"),

@@ -4,10 +4,11 @@
 //! that a backend lacks are refused earlier (see [`alternative`](super::alternative)), so it need not implement them.
 
 use super::parse::FaultCommand;
-use super::{CommandError, Response, latency};
+use super::{CommandError, Response, UsageError, latency};
 use crate::cluster::{
     AdminCommand, AdminJob, AdminResult, ChangeUnderWay, Cluster, LeaderReport, MembersReport, NodeReport, OpReport,
-    OperationId, Placement, ReadReport, RequestOptions, RingPlan, RingReport, StatsReport, StatusReport, WriteReport,
+    OperationId, Placement, ReadReport, ReplicaCopy, RequestOptions, RingPlan, RingReport, StatsReport, StatusReport,
+    WriteReport,
 };
 use crate::error::{Error, reword_for_plan};
 use crate::types::{Levels, Time};
@@ -105,6 +106,14 @@ pub trait Backend {
         self.cluster().locate(key)
     }
 
+    /// Returns what each replica of a key holds. It repairs nothing.
+    fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, CommandError> {
+        Ok(self.cluster().copies_of(key)?)
+    }
+
+    /// Waits until the acknowledged writes have reached their other replicas too, if the backend can tell.
+    fn finish_writes(&mut self) {}
+
     /// Returns the state of each node.
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {
         Ok(self.stats_report()?.nodes)
@@ -173,7 +182,13 @@ pub trait Backend {
             FaultCommand::KillAt { id, at, power_loss } => cluster.kill_at(&id, at, power_loss)?,
             FaultCommand::Pause { id } => cluster.pause(&id)?,
             FaultCommand::Resume { id } => cluster.resume(&id)?,
-            FaultCommand::Partition { sides, is_one_way } => cluster.partition(&sides, is_one_way)?,
+            FaultCommand::Partition { mut sides, is_one_way } => {
+                if let [side] = &sides[..] {
+                    let rest: Vec<String> = cluster.members().into_iter().filter(|node| !side.contains(node)).collect();
+                    sides.push(Some(rest).filter(|rest| !rest.is_empty()).ok_or(UsageError::NoOtherSide)?);
+                }
+                cluster.partition(&sides, is_one_way)?
+            }
             FaultCommand::Heal { scope } => return Ok(Response::Healed(cluster.heal(scope))),
             FaultCommand::Drop { percent } => cluster.drop_messages(percent),
             FaultCommand::Duplicate { percent } => cluster.duplicate_messages(percent),
@@ -266,6 +281,10 @@ impl Backend for Cluster {
 
     fn cluster(&mut self) -> &mut Cluster {
         self
+    }
+
+    fn finish_writes(&mut self) {
+        self.finish_operations();
     }
 
     fn operation_id(pending: &SimulatedRequest) -> Option<OperationId> {

@@ -1,4 +1,4 @@
-//! `load FILE` and `dump FILE`: keys and values in a file, one `key<TAB>value` a line.
+//! Commands on many keys: `fill N`, and `load FILE` and `dump FILE` for a file with one `key<TAB>value` a line.
 //!
 //! The value is everything after the first tab, byte for byte. A line ends with `\n`. Times to live are not stored.
 //!
@@ -15,9 +15,11 @@ use std::path::Path;
 
 use super::backend::{Backend, BackendRequest, call};
 use super::error::{CommandError, lines_are};
+use super::render::counted;
 use super::response::{LoadProgress, Response};
 use super::{Milestone, ProgressFn, escape, files};
 use crate::cluster::RequestOptions;
+use crate::error::Error;
 use crate::types::{Key, Time};
 use crate::wire::resp;
 
@@ -27,6 +29,38 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const UTF_16_MARK: &[u8] = b"\xff\xfe";
 /// The number of keys between two reports of progress.
 const REPORT_EVERY: u64 = 500;
+/// The same for `fill`. A short one shows no bar.
+const FILL_REPORT_EVERY: u64 = 2_000;
+/// The most keys of a `fill`. A served cluster cannot be interrupted, and all keys are in memory.
+const MAX_FILL: usize = 1_000_000;
+
+/// Puts `key1` = `value1` and so on, in order. Stops at the first key that cannot be put.
+pub(super) fn fill(
+    backend: &mut impl Backend,
+    keys: usize,
+    options: &RequestOptions,
+    progress: ProgressFn<'_>,
+) -> Result<Response, CommandError> {
+    if !(1..=MAX_FILL).contains(&keys) {
+        return Err(Error::Setting { setting: "the number of keys", given: keys, least: 1, most: MAX_FILL }.into());
+    }
+    let (keys, mut took) = (keys as u64, Time(0));
+    for number in 1..=keys {
+        if backend.must_stop() {
+            let holds = format!(" after {}", counted(number - 1, "key"));
+            return Err(CommandError::Stopped { command: "fill", holds });
+        }
+        let (key, value) = (format!("key{number}"), format!("value{number}"));
+        let reply = call(backend, BackendRequest::Put(key.as_bytes(), value.as_bytes(), options));
+        took = took.plus(reply.map_err(|source| CommandError::Fill { number, source })?.written().took);
+        if number.is_multiple_of(FILL_REPORT_EVERY) {
+            progress(Milestone::Filled(number, keys))?;
+        }
+    }
+    // Otherwise `show` would find the last key on a quorum only.
+    backend.finish_writes();
+    Ok(Response::Filled { keys, took })
+}
 
 /// Puts the lines of a file in order. Holds one line in memory at a time.
 ///

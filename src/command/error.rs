@@ -8,7 +8,7 @@ use super::grammar::{self, Spec};
 use super::render::split_hint;
 use super::split::{MAX_LINE, MAX_WORDS, Word};
 use super::{escape, suggest, topics};
-use crate::error::Error;
+use crate::error::{Error, unchanged};
 
 /// E401: a line is not a valid command. Nothing was changed.
 ///
@@ -22,7 +22,7 @@ pub enum UsageError {
     #[error("KV-E401 unknown command '{typed}'; {}", did_you_mean(.meant.as_deref(), "help lists the commands"))]
     UnknownCommand { typed: String, meant: Option<String> },
     /// Neither a command nor a topic has this name.
-    #[error("KV-E401 help has nothing on '{typed}'; {}", did_you_mean(*.nearest, "help lists the commands and topics"))]
+    #[error("KV-E401 help has nothing on '{typed}'; {}", did_you_mean(*.nearest, "help all lists the commands and terms"))]
     UnknownTopic { typed: String, nearest: Option<&'static str> },
     /// An argument is missing. `commented` is true if a comment ended the statement.
     #[error("KV-E401 {} needs {name}; usage: {}{}", .spec.name, .spec.usage(), comment_hint(*.commented))]
@@ -53,6 +53,14 @@ pub enum UsageError {
     /// Text follows a closing quote without a space.
     #[error("KV-E401 a closing {} is followed by text: nothing of the line was run; put a space between, or quote the whole word", quote_name(*.quote))]
     TextAfterQuote { quote: char },
+    /// A backslash in double quotes begins no known escape.
+    #[error(
+        "KV-E401 unknown escape {typed} in double quotes: nothing of the line was run; write a backslash as \\\\, or use single quotes"
+    )]
+    UnknownEscape { typed: String },
+    /// A partition with one side names every node.
+    #[error("KV-E401 partition: no node is left for the other side; name fewer nodes")]
+    NoOtherSide,
     /// The line is longer than [`MAX_LINE`].
     #[error(
         "KV-E401 a line has at most {MAX_LINE} bytes: nothing of this one was run; load takes large data from a file"
@@ -78,7 +86,7 @@ pub enum UsageError {
     NothingToUndo { asked: usize, there: usize },
     /// The weight gives a node no token, or too many. A node of weight 1 has `vnodes` tokens.
     #[error(
-        "KV-E401 weight {weight} makes {tokens} tokens of {vnodes} a node; a node has 1 to {} tokens",
+        "KV-E401 weight {weight} times {vnodes} is {tokens} virtual nodes; choose a weight that gives 1 to {}",
         crate::types::MAX_VNODES
     )]
     BadWeight { weight: f64, tokens: f64, vnodes: u16 },
@@ -118,6 +126,8 @@ impl UsageError {
             Self::BadWeight { .. } => Some("addnode"),
             Self::NothingToUndo { .. } => Some("back"),
             Self::BadLatency { .. } => Some("latency"),
+            Self::NoOtherSide => Some("partition"),
+            Self::UnknownEscape { .. } => None,
             Self::UnclosedQuote { .. } | Self::TextAfterQuote { .. } | Self::LineTooLong | Self::TooManyWords => None,
         }
     }
@@ -138,6 +148,9 @@ pub enum CommandError {
     /// The cluster refused a line of a `load`. Lines count from 1, and the earlier ones are stored.
     #[error("{} line {line} of {path}: {}", .source.code(), with_progress(&message(.source), &lines_are(line.saturating_sub(1))))]
     Load { path: String, line: u64, source: Error },
+    /// The cluster refused the key with this `number` in a `fill`. The earlier keys are stored.
+    #[error("{} fill stopped at key{number}: {}", .source.code(), message(.source).replace(unchanged(true), ""))]
+    Fill { number: u64, source: Error },
     /// E142: `back` or `goto` could not replay the session. The session is unchanged.
     #[error("KV-E142 cannot go back: {why}: nothing was changed; {remedy}")]
     CannotUndo { why: String, remedy: &'static str },
@@ -173,7 +186,9 @@ impl CommandError {
     pub fn code(&self) -> Option<&'static str> {
         match self {
             CommandError::Usage(_) => Some("KV-E401"),
-            CommandError::Cluster(error) | CommandError::Load { source: error, .. } => Some(error.code()),
+            CommandError::Cluster(error)
+            | CommandError::Load { source: error, .. }
+            | CommandError::Fill { source: error, .. } => Some(error.code()),
             CommandError::File { .. } => Some("KV-E402"),
             CommandError::CannotUndo { .. } | CommandError::UndoFailed { .. } => Some("KV-E142"),
             CommandError::NeedsTime { .. } => Some("KV-E143"),

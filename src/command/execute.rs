@@ -16,6 +16,8 @@ pub type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
 pub enum Milestone {
     /// A `load` has read this much.
     Loaded(LoadProgress),
+    /// A `fill` has written the first number of keys out of the second.
+    Filled(u64, u64),
     /// An `advance` or a `goto` has played the first duration out of the second.
     Advanced(Time, Time),
 }
@@ -26,8 +28,8 @@ const EVENTS_PER_REPORT: u64 = 50_000;
 /// Executes `command`, and waits for its response.
 ///
 /// # Errors
-/// An error leaves the cluster unchanged, except for a write that timed out (E202) and a `load` that stopped in the
-/// middle. An unconfirmed [`Command::ClearData`] is refused: the terminal has to ask first. After an interrupt
+/// An error leaves the cluster unchanged, except for a write that timed out (E202) and a `load` or `fill` that
+/// stopped in the middle. An unconfirmed [`Command::ClearData`] is refused: the terminal has to ask first. After an interrupt
 /// ([`Cluster::set_interrupt`]), a long command ends with [`CommandError::Stopped`].
 pub fn execute(
     backend: &mut impl Backend,
@@ -36,6 +38,7 @@ pub fn execute(
 ) -> Result<Response, CommandError> {
     match command {
         Command::Load { path, options } => bulk::load(backend, &path, &options, progress).map(Response::Loaded),
+        Command::Fill { keys, options } => bulk::fill(backend, keys, &options, progress),
         Command::Dump { path, options } => bulk::dump(backend, &path, &options),
         Command::Advance { duration } => advance(backend.cluster(), duration, progress),
         Command::GoTo { time } if time >= backend.cluster().now() => {
@@ -117,8 +120,10 @@ pub(crate) fn request(command: &Command, nth: usize) -> Option<BackendRequest<'_
         Command::PutMany { pairs, options } => pairs.get(nth).map(|(key, value)| Put(key, value, options))?,
         _ if nth > 0 => return None,
         Command::Get { key, options, .. } | Command::Exists { key, options } => Get(key, options),
-        Command::ExplainGet { key, options } => Get(key, options),
-        Command::Put { key, value, options } | Command::ExplainPut { key, value, options } => Put(key, value, options),
+        Command::ExplainGet { key, options, .. } => Get(key, options),
+        Command::Put { key, value, options } | Command::ExplainPut { key, value, options, .. } => {
+            Put(key, value, options)
+        }
         Command::Delete { key, options } => Delete(key, options),
         Command::AddNode { id, weight, via } => {
             Admin(AdminCommand::AddNode { label: id.clone(), weight: *weight, via: via.clone() })
@@ -151,8 +156,8 @@ fn respond<B: Backend>(
             let mut put = |value| next().1.map(|reply| put_response(backend, reply, value, &options));
             Response::PutMany(pairs.into_iter().map(|(key, value)| KeyResult { key, result: put(value) }).collect())
         }
-        Command::ExplainPut { key, value, .. } => explained(backend, key, Some(value), next())?,
-        Command::ExplainGet { key, .. } => explained(backend, key, None, next())?,
+        Command::ExplainPut { key, value, verbose, .. } => explained(backend, key, Some(value), verbose, next())?,
+        Command::ExplainGet { key, verbose, .. } => explained(backend, key, None, verbose, next())?,
         Command::AddNode { .. } => next().1.map_err(|error| interrupted(backend, "addnode", error))?.done(),
         Command::RemoveNode { .. } => next().1.map_err(|error| interrupted(backend, "removenode", error))?.done(),
         Command::Restart { .. } => next().1.map_err(|error| interrupted(backend, "restart", error))?.done(),
@@ -160,7 +165,7 @@ fn respond<B: Backend>(
         Command::ClearData { .. } => next().1?.done(),
         Command::PlanAddNode { id, weight } => Response::Planned(backend.addition_plan(&id, weight)?),
         Command::PlanRemoveNode { ids } => Response::Planned(backend.removal_plan(&ids)?),
-        Command::Where { key } => Response::Where { placement: backend.placement(&key)?, key },
+        Command::Where { key, verbose } => Response::Where { placement: backend.placement(&key)?, key, verbose },
         Command::Keys { node } => Response::Keys {
             keys: backend.key_list(node.as_deref())?,
             notes: if node.is_none() { not_asked(backend) } else { Vec::new() },
@@ -168,6 +173,7 @@ fn respond<B: Backend>(
         Command::Count => Response::Count { keys: backend.key_count()?, notes: not_asked(backend) },
         Command::Nodes => Response::Nodes { nodes: backend.node_reports()?, change: backend.running_change() },
         Command::Show => Response::Show(backend.stats_report()?),
+        Command::ShowNamed { name, is_key, verbose } => show_named(backend, name, is_key, verbose)?,
         Command::Stats => Response::Stats(backend.stats_report()?),
         Command::Status { seen_by } => {
             let nodes = backend.status_reports(seen_by.as_deref())?;
@@ -176,7 +182,10 @@ fn respond<B: Backend>(
         }
         Command::Members { seen_by } => Response::Members(backend.members_report(seen_by.as_deref())?),
         Command::Leader => Response::Leader(backend.leader_report()?),
-        Command::Ring { tokens } => Response::Ring { ring: backend.ring_report(), tokens },
+        Command::Ring { key, tokens, verbose } => {
+            let key = key.map(Key::new).transpose().map_err(Error::from)?;
+            Response::Ring { ring: backend.ring_report(), key, tokens, verbose }
+        }
         Command::Metrics => backend.metrics_report()?,
         Command::Kill { id, power_loss } => backend.kill_node(id, power_loss)?,
         Command::Fault(fault) => backend.inject_fault(fault)?,
@@ -194,6 +203,22 @@ fn respond<B: Backend>(
         Command::Exit => Response::Exit,
         command => on_simulated(backend.cluster(), command)?,
     })
+}
+
+/// Lists the keys of the node called `name`, or else the copies of the key.
+fn show_named(
+    backend: &mut impl Backend,
+    name: Vec<u8>,
+    is_key: bool,
+    verbose: bool,
+) -> Result<Response, CommandError> {
+    let ring = backend.ring_report();
+    let Some(node) = ring.owners.iter().find(|owner| !is_key && owner.id.as_bytes() == name) else {
+        return Ok(Response::KeyCopies { copies: backend.replica_copies(&name)?, key: name, verbose });
+    };
+    let is_primary = |key: &Vec<u8>| Key::new(&key[..]).is_ok_and(|key| ring.replicas(&key).first() == Some(&node.id));
+    let (primaries, others) = backend.key_list(Some(&node.id))?.into_iter().partition(is_primary);
+    Ok(Response::NodeKeys { node: node.id.clone(), primaries, others })
 }
 
 /// Returns a note that names the nodes whose keys are missing from a list or a count.
@@ -233,6 +258,7 @@ fn explained<B: Backend>(
     backend: &mut B,
     key: Vec<u8>,
     put: Option<Vec<u8>>,
+    verbose: bool,
     (request, answer): FinishedRequest<B::Pending>,
 ) -> Result<Response, Error> {
     let Some((pending, began)) = request else { return answer.map(BackendReply::done) };
@@ -242,7 +268,7 @@ fn explained<B: Backend>(
         BackendReply::Done(response) => unreachable!("not the reply to an operation: {response:?}"),
     });
     let explanation = backend.cluster().explain(id, &key, began, report)?;
-    Ok(Response::Explained { key, put, explanation: Box::new(explanation) })
+    Ok(Response::Explained { key, put, explanation: Box::new(explanation), verbose })
 }
 
 fn advance(cluster: &mut Cluster, duration: Time, progress: ProgressFn<'_>) -> Result<Response, CommandError> {

@@ -8,7 +8,9 @@ use super::topics::{self, TOPICS, Topic};
 /// The subject of `help`.
 #[derive(Clone, Copy, Debug)]
 pub enum HelpSubject {
-    /// All commands.
+    /// The commands that a beginner needs.
+    Basics,
+    /// All commands and terms.
     Everything,
     /// One command.
     Command(&'static Spec),
@@ -20,6 +22,9 @@ impl HelpSubject {
     /// Finds the command or topic with this name, ignoring case.
     /// Given several words, it falls back to the first known one.
     pub fn find(name: &str) -> Option<HelpSubject> {
+        if name.eq_ignore_ascii_case("all") {
+            return Some(HelpSubject::Everything);
+        }
         let find = |word: &str| {
             grammar::find(word).map(HelpSubject::Command).or_else(|| topics::find(word).map(HelpSubject::Topic))
         };
@@ -29,16 +34,40 @@ impl HelpSubject {
 
 /// The width of help: one column less than an ordinary terminal.
 const WIDTH: usize = 79;
-/// The columns for the name of a group.
-const INDENT: usize = 7;
+/// The most columns for the syntax in a list. A longer syntax has a line of its own.
+const USAGE_WIDTH: usize = 21;
 
-const FOOTER: &str = "help COMMAND or TOPIC explains it, with an example. ; separates commands, # begins a comment.";
+/// The commands of the first screen. A new one has to replace another.
+const BASICS: [&str; 15] = [
+    "put",
+    "get",
+    "del",
+    "fill",
+    "nodes",
+    "show",
+    "stats",
+    "addnode",
+    "removenode",
+    "kill",
+    "restart",
+    "back",
+    "benchmark",
+    "demo",
+    "exit",
+];
+const MORE_HELP: [(&str, &str); 3] = [
+    ("help all", "list all commands: faults, time, lessons and more"),
+    ("help put", "explain a command, with an example"),
+    ("help quorum", "explain a term"),
+];
+const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. help WORD explains a command or a term.";
 
 /// Returns the lines of help for a window of `width` columns.
 pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
     let width = width.min(WIDTH);
     match subject {
-        HelpSubject::Everything => overview(width),
+        HelpSubject::Basics => basics(width),
+        HelpSubject::Everything => everything(width),
         HelpSubject::Command(spec) => explain(spec, width),
         HelpSubject::Topic(topic) => {
             let more = format!("More, in your shell: kvsim guide {}", topic.page);
@@ -50,11 +79,10 @@ pub fn text(subject: HelpSubject, width: usize) -> Vec<String> {
 /// Returns the lines that `help` adds on live nodes: they say which commands need a simulated cluster.
 pub fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
     let (prefix, width) = ("Simulated only: ", width.min(WIDTH));
+    let among = |names: Vec<&str>| flow(prefix, names.iter().filter(|name| alternative(name).is_some()), ", ", width);
     match subject {
-        HelpSubject::Everything => {
-            let names = SPECS.iter().map(|spec| spec.name).filter(|name| alternative(name).is_some());
-            flow(prefix, names, ", ", width)
-        }
+        HelpSubject::Basics => among(BASICS.into()),
+        HelpSubject::Everything => among(SPECS.iter().map(|spec| spec.name).collect()),
         HelpSubject::Command(spec) => {
             alternative(spec.name).map_or_else(Vec::new, |instead| fold(&format!("{prefix}{instead}"), width, 0))
         }
@@ -62,18 +90,41 @@ pub fn simulated_only(subject: HelpSubject, width: usize) -> Vec<String> {
     }
 }
 
-/// Lists every command without its flags, in groups: at most 24 lines of 80 columns.
-fn overview(width: usize) -> Vec<String> {
+/// Lists the basic commands, on one screen of 80 by 24.
+fn basics(width: usize) -> Vec<String> {
+    let commands = BASICS.into_iter().filter_map(grammar::find).flat_map(|spec| listed(spec, width));
+    let more = MORE_HELP.into_iter().flat_map(|(usage, brief)| row(usage, brief, width));
+    commands.chain([String::new()]).chain(more).collect()
+}
+
+/// Lists all commands under their headings, then the terms.
+fn everything(width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for group in HelpGroup::ALL {
-        let usages = SPECS.iter().filter(|spec| spec.group == group).map(Spec::short_usage);
-        lines.extend(flow(&format!("{:<INDENT$}", group.name()), usages, "   ", width));
+        lines.push(group.heading().to_owned());
+        lines.extend(SPECS.iter().filter(|spec| spec.group == group).flat_map(|spec| listed(spec, width)));
+        lines.push(String::new());
     }
-    let names = TOPICS.iter().filter_map(|topic| topic.names.first());
-    lines.extend(flow(&format!("{:<INDENT$}", "topics"), names, "  ", width));
+    lines.push("Terms".to_owned());
+    lines.extend(flow("  ", TOPICS.iter().filter_map(|topic| topic.names.first()), ", ", width));
     lines.push(String::new());
-    lines.extend(fold(FOOTER, width, 0));
+    lines.extend(fold(SYNTAX, width, 0));
     lines
+}
+
+fn listed(spec: &Spec, width: usize) -> Vec<String> {
+    row(&spec.short_usage(), spec.brief, width)
+}
+
+/// Returns a command with a few words beside it, or below it if there is no room.
+fn row(usage: &str, brief: &str, width: usize) -> Vec<String> {
+    let indent = if width < 2 * (USAGE_WIDTH + 4) { 6 } else { USAGE_WIDTH + 4 };
+    let usage = format!("  {usage}");
+    if usage.len() + 2 <= indent {
+        fold(&format!("{usage:indent$}{brief}"), width, indent)
+    } else {
+        [vec![usage], fold(&format!("{:indent$}{brief}", ""), width, indent)].concat()
+    }
 }
 
 /// Returns an empty line and the example.

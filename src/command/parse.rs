@@ -9,7 +9,7 @@ use super::{Query, UsageError};
 use crate::cluster::{ClientsOptions, DiskFault, HealScope, KillStage, RequestOptions};
 use crate::types::{Level, Time};
 
-/// A parsed command. Each variant is documented by its syntax.
+/// A parsed command. Each variant is documented by its syntax. A field `verbose` stands for `--verbose`.
 #[derive(Clone, Debug)]
 pub enum Command {
     /// `addnode ID [--weight W] [--via NODE]`. An ordinary node has weight 1.
@@ -25,9 +25,9 @@ pub enum Command {
     /// `repair`
     Repair,
     /// `explain put KEY VALUE`
-    ExplainPut { key: Vec<u8>, value: Vec<u8>, options: RequestOptions },
+    ExplainPut { key: Vec<u8>, value: Vec<u8>, options: RequestOptions, verbose: bool },
     /// `explain get KEY`
-    ExplainGet { key: Vec<u8>, options: RequestOptions },
+    ExplainGet { key: Vec<u8>, options: RequestOptions, verbose: bool },
     /// `put KEY VALUE`
     Put { key: Vec<u8>, value: Vec<u8>, options: RequestOptions },
     /// `get KEY [-q]`. With `quiet` only the value is printed.
@@ -40,10 +40,12 @@ pub enum Command {
     PutMany { pairs: Vec<(Vec<u8>, Vec<u8>)>, options: RequestOptions },
     /// `mget KEY ..`
     GetMany { keys: Vec<Vec<u8>>, options: RequestOptions },
+    /// `fill N`
+    Fill { keys: usize, options: RequestOptions },
     /// `load FILE`
     Load { path: PathBuf, options: RequestOptions },
     /// `where KEY`
-    Where { key: Vec<u8> },
+    Where { key: Vec<u8>, verbose: bool },
     /// `keys [NODE]`
     Keys { node: Option<String> },
     /// `count`
@@ -56,6 +58,8 @@ pub enum Command {
     Nodes,
     /// `show`
     Show,
+    /// `show NODE` or `show KEY`. Unless it `is_key`, the name of a node wins.
+    ShowNamed { name: Vec<u8>, is_key: bool, verbose: bool },
     /// `stats`
     Stats,
     /// `status [--as NODE]`
@@ -64,8 +68,8 @@ pub enum Command {
     Members { seen_by: Option<String> },
     /// `leader`
     Leader,
-    /// `ring [--tokens]`
-    Ring { tokens: bool },
+    /// `ring [KEY] [--tokens]`
+    Ring { key: Option<Vec<u8>>, tokens: bool, verbose: bool },
     /// `metrics`
     Metrics,
     /// `kill ID [--power-loss]`
@@ -108,7 +112,7 @@ pub enum Command {
     Source { path: PathBuf },
     /// `lesson [N|FILE]`. Without a name the lessons are listed.
     Lesson { name: Option<String> },
-    /// `help [COMMAND|TOPIC]`
+    /// `help [WORD]`
     Help { about: HelpSubject },
     /// `exit`
     Exit,
@@ -123,7 +127,7 @@ pub enum FaultCommand {
     Pause { id: String },
     /// `resume ID`
     Resume { id: String },
-    /// `partition A,B | C`, or one way: `partition A -> B`
+    /// `partition A,B | C`, or one way: `partition A -> B`. A single side is cut off from all other nodes.
     Partition { sides: Vec<Vec<String>>, is_one_way: bool },
     /// `heal [network|disk|clock|all]`
     Heal { scope: HealScope },
@@ -149,7 +153,10 @@ impl Command {
             | Command::Get { key, .. }
             | Command::Delete { key, .. }
             | Command::Exists { key, .. }
-            | Command::Where { key } => vec![key],
+            | Command::ExplainPut { key, .. }
+            | Command::ExplainGet { key, .. }
+            | Command::Ring { key: Some(key), .. }
+            | Command::Where { key, .. } => vec![key],
             Command::PutMany { pairs, .. } => pairs.iter().map(|(key, _)| key.as_slice()).collect(),
             Command::GetMany { keys, .. } => keys.iter().map(Vec::as_slice).collect(),
             _ => Vec::new(),

@@ -4,13 +4,14 @@ use super::help::HelpSubject;
 use crate::cluster::{
     ChangeUnderWay, CheckReport, ClientsOptions, ClientsReport, EventReport, Explanation, FaultReport, HealReport,
     LeaderReport, MembersReport, MetricsReport, NodeReport, OperationCounts, PairReport, Placement, PowerLossReport,
-    ReadReport, RepairReport, RestartReport, RingChangeReport, RingPlan, RingReport, StatsReport, StatusReport,
-    WriteReport,
+    ReadReport, RepairReport, ReplicaCopy, RestartReport, RingChangeReport, RingPlan, RingReport, StatsReport,
+    StatusReport, WriteReport,
 };
 use crate::error::Error;
-use crate::types::{Levels, Time};
+use crate::types::{Key, Levels, Time};
 
 /// The response of one command. Each variant names the command; `now` is always virtual time.
+/// With `verbose`, the text has hashes, versions and epochs too.
 #[derive(Debug)]
 pub enum Response {
     /// `addnode`
@@ -26,7 +27,7 @@ pub enum Response {
     /// `repair`
     Repaired(RepairReport),
     /// `explain`. `put` is the value, if the operation was a put.
-    Explained { key: Vec<u8>, put: Option<Vec<u8>>, explanation: Box<Explanation> },
+    Explained { key: Vec<u8>, put: Option<Vec<u8>>, explanation: Box<Explanation>, verbose: bool },
     /// `put`
     Put(PutResponse),
     /// `get`. With `quiet` only the value is printed.
@@ -39,10 +40,12 @@ pub enum Response {
     PutMany(Vec<KeyResult<PutResponse>>),
     /// `mget`
     GetMany(Vec<KeyResult<ReadReport>>),
+    /// `fill`, with the total duration of its puts
+    Filled { keys: u64, took: Time },
     /// `load`, while it runs and at its end
     Loaded(LoadProgress),
     /// `where`
-    Where { key: Vec<u8>, placement: Placement },
+    Where { key: Vec<u8>, placement: Placement, verbose: bool },
     /// `keys`, in byte order. The notes name the nodes that were not asked.
     Keys { keys: Vec<Vec<u8>>, notes: Vec<String> },
     /// `count`. The notes name the nodes that were not asked.
@@ -55,6 +58,10 @@ pub enum Response {
     Nodes { nodes: Vec<NodeReport>, change: Option<ChangeUnderWay> },
     /// `show`
     Show(StatsReport),
+    /// `show NODE`: the keys whose primary it is, and its other keys, each in byte order
+    NodeKeys { node: String, primaries: Vec<Vec<u8>>, others: Vec<Vec<u8>> },
+    /// `show KEY`, with the replicas in preference order
+    KeyCopies { key: Vec<u8>, copies: Vec<ReplicaCopy>, verbose: bool },
     /// `stats`
     Stats(StatsReport),
     /// `status`: the true state, or the view of the node `seen_by`. A node's view has no `change`.
@@ -63,8 +70,8 @@ pub enum Response {
     Members(MembersReport),
     /// `leader`
     Leader(LeaderReport),
-    /// `ring`. With `tokens` every token is listed.
-    Ring { ring: RingReport, tokens: bool },
+    /// `ring`, drawn around `key`. With `tokens` every token is listed instead.
+    Ring { ring: RingReport, key: Option<Key>, tokens: bool, verbose: bool },
     /// `metrics`
     Metrics(MetricsReport),
     /// `metrics` on live nodes

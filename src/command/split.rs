@@ -1,13 +1,17 @@
-//! Splits a line into statements and words, with the quoting rules of redis-cli.
+//! Splits a line into statements and words.
 //!
-//! `"..."` knows `\n \r \t \b \a \\ \"` and `\xHH`; `'...'` knows `\'`; outside quotes a backslash is an ordinary byte.
+//! Double quotes know the escapes of redis-cli: `\n \r \t \b \a \\ \"` and `\xHH`. Any other is an error. Single quotes
+//! hold anything but a single quote, as in the shell. Outside quotes a backslash is an ordinary byte.
 //! A quote may begin inside a word, but must end the word. Outside quotes, `;` and newlines separate statements, and
 //! `#` at the start of a word begins a comment that runs to the end of the line. Words need not be UTF-8.
+//!
+//! Text that was copied from a web page runs too: a no-break space is a space, and a prompt before a command is skipped.
 //!
 //! [`statements`] checks the whole line first, so that a line with an unclosed quote runs nothing. It then yields one
 //! statement at a time, which bounds its memory.
 
 use super::error::UsageError;
+use super::escape;
 use crate::wire::resp;
 
 /// One word of a statement.
@@ -69,26 +73,39 @@ impl<'a> Statements<'a> {
     /// Reads the next statement that has words.
     fn statement(&mut self) -> Result<Option<Statement>, UsageError> {
         let (mut words, mut commented) = (Vec::new(), false);
-        while let Some((&byte, rest)) = self.rest.split_first() {
+        while let Some(&byte) = self.rest.first() {
             match byte {
                 b';' | b'\n' if !words.is_empty() => break,
                 b'#' => {
                     commented = !words.is_empty();
-                    self.take_until(|byte| byte == b'\n');
+                    self.take_until(|rest| rest.starts_with(b"\n"));
                 }
-                _ if ends_word(byte) => self.rest = rest,
+                _ if let length @ 1.. = separator_length(self.rest) => self.rest = &self.rest[length..],
                 _ if words.len() == MAX_WORDS => return Err(UsageError::TooManyWords),
-                _ => words.push(self.word()?),
+                _ => {
+                    let word = self.word()?;
+                    let is_prompt = words.is_empty() && !word.quoted && PROMPTS.contains(&&word.bytes[..]);
+                    words.extend((!is_prompt).then_some(word));
+                }
             }
         }
         Ok((!words.is_empty()).then_some(Statement { words, commented }))
     }
 
     fn word(&mut self) -> Result<Word, UsageError> {
-        let mut bytes = self.take_until(|byte| ends_word(byte) || byte == b'"' || byte == b'\'').to_vec();
-        let [quote @ (b'"' | b'\''), rest @ ..] = self.rest else { return Ok(Word { bytes, quoted: false }) };
-        let (text, rest) = resp::quoted(*quote, rest).ok_or(UsageError::UnclosedQuote { quote: char::from(*quote) })?;
-        if rest.first().is_some_and(|next| !ends_word(*next)) {
+        let ends_word = |rest: &[u8]| rest.is_empty() || separator_length(rest) > 0;
+        let mut bytes = self.take_until(|rest| ends_word(rest) || matches!(rest, [b'"' | b'\'', ..])).to_vec();
+        let [quote @ (b'"' | b'\''), inner @ ..] = self.rest else { return Ok(Word { bytes, quoted: false }) };
+        let unclosed = || UsageError::UnclosedQuote { quote: char::from(*quote) };
+        let (text, rest) = if *quote == b'"' {
+            let (text, rest) = resp::quoted(*quote, inner).ok_or_else(unclosed)?;
+            check_escapes(&inner[..inner.len() - rest.len() - 1])?;
+            (text, rest)
+        } else {
+            let end = inner.iter().position(|byte| byte == quote).ok_or_else(unclosed)?;
+            (inner[..end].to_vec(), &inner[end + 1..])
+        };
+        if !ends_word(rest) {
             return Err(UsageError::TextAfterQuote { quote: char::from(*quote) });
         }
         bytes.extend(text);
@@ -96,16 +113,39 @@ impl<'a> Statements<'a> {
         Ok(Word { bytes, quoted: true })
     }
 
-    fn take_until(&mut self, is_end: impl Fn(u8) -> bool) -> &'a [u8] {
-        let end = self.rest.iter().position(|byte| is_end(*byte)).unwrap_or(self.rest.len());
+    /// Takes the bytes before the first position whose rest `is_end`.
+    fn take_until(&mut self, is_end: impl Fn(&[u8]) -> bool) -> &'a [u8] {
+        let end = (0..self.rest.len()).find(|at| is_end(&self.rest[*at..])).unwrap_or(self.rest.len());
         self.rest.split_off(..end).unwrap_or_default()
     }
 }
 
-fn ends_word(byte: u8) -> bool {
-    byte == b';' || byte.is_ascii_whitespace() || byte == VERTICAL_TAB
+/// Checks the text between double quotes. Redis drops the backslash of an unknown escape, which spoils `"C:\data"`.
+fn check_escapes(mut text: &[u8]) -> Result<(), UsageError> {
+    while let Some(at) = text.iter().position(|byte| *byte == b'\\') {
+        text = match &text[at + 1..] {
+            [b'n' | b'r' | b't' | b'b' | b'a' | b'\\' | b'"', rest @ ..] => rest,
+            [b'x', high, low, rest @ ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit() => rest,
+            unknown => {
+                let letter = escape::abbreviated(unknown).chars().take(1).collect::<String>();
+                return Err(UsageError::UnknownEscape { typed: format!("\\{letter}") });
+            }
+        };
+    }
+    Ok(())
 }
 
+/// Returns the length of the `;` or the space that `text` begins with, or 0.
+fn separator_length(text: &[u8]) -> usize {
+    match text {
+        [byte, ..] if *byte == b';' || byte.is_ascii_whitespace() || *byte == VERTICAL_TAB => 1,
+        _ if text.starts_with(NO_BREAK_SPACE) => NO_BREAK_SPACE.len(),
+        _ => 0,
+    }
+}
+
+const PROMPTS: [&[u8]; 3] = [b">", b"kvsim>", b"lesson>"];
+const NO_BREAK_SPACE: &[u8] = "\u{a0}".as_bytes();
 const VERTICAL_TAB: u8 = 0x0b;
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ pub fn find(name: &str) -> Option<&'static Topic> {
 }
 
 /// Returns the name of the command or topic that is nearest to `typed`.
-pub(super) fn nearest(typed: &str) -> Option<&'static str> {
+pub fn nearest(typed: &str) -> Option<&'static str> {
     let names = TOPICS.iter().flat_map(|topic| &topic.names).copied();
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names).chain(names))
 }

@@ -91,14 +91,14 @@ pub fn offset(text: &str) -> Option<i64> {
     i64::try_from(span.0).ok().map(|us| if text.starts_with('-') { -us } else { us })
 }
 
-/// Parses the sides of a partition: `a,b | c`, or `a -> b`. The flag is true for the second form, a one-way partition.
+/// Parses the sides of a partition: `a,b`, `a,b | c`, or `a -> b`. The flag is true for the last form, a one-way partition.
 pub fn sides(text: &str) -> Option<(Vec<Vec<String>>, bool)> {
-    let is_one_way = !text.contains('|');
+    let is_one_way = !text.contains('|') && text.contains("->");
     let sides = text.split(if is_one_way { "->" } else { "|" });
     let names = |side: &str| -> Vec<String> { side.split(',').map(|name| name.trim().to_owned()).collect() };
     let sides: Vec<Vec<String>> = sides.map(names).collect();
     let is_name = |name: &String| !name.is_empty() && !name.contains(char::is_whitespace);
-    let is_whole = sides.iter().flatten().all(is_name) && sides.len() >= 2 && (sides.len() == 2 || !is_one_way);
+    let is_whole = sides.iter().flatten().all(is_name) && (sides.len() == 2 || !is_one_way);
     is_whole.then_some((sides, is_one_way))
 }
 

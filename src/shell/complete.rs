@@ -54,7 +54,7 @@ pub fn word_at_end(text: &str) -> CursorWord<'_> {
     for (at, c) in text.char_indices() {
         match quote {
             Some(_) if escaped => escaped = false,
-            Some(open) => (escaped, quote) = (c == '\\', quote.filter(|_| c != open)),
+            Some(open) => (escaped, quote) = (c == '\\' && open == '"', quote.filter(|_| c != open)),
             None if c == ';' || c == '\n' => (words, start) = (Vec::new(), None),
             None if c.is_whitespace() => words.extend(start.take().map(|start| &text[start..at])),
             None => {
@@ -109,6 +109,7 @@ impl CursorWord<'_> {
             (_, Some(ArgKind::Node | ArgKind::Sides)) => names.nodes.clone(),
             (_, Some(ArgKind::NewNode)) => vec![free_id(&names.nodes)],
             (_, Some(ArgKind::Key)) => names.keys.iter().cloned().collect(),
+            (_, Some(ArgKind::NodeOrKey)) => names.nodes.iter().chain(&names.keys).cloned().collect(),
             (_, Some(ArgKind::Level)) => Level::ALL.iter().map(|level| level.name().to_owned()).collect(),
             (_, Some(ArgKind::Switch)) => vec!["on".to_owned(), "off".to_owned()],
             (_, Some(ArgKind::Scope)) => ["network", "disk", "clock", "all"].map(str::to_owned).into(),
@@ -132,7 +133,7 @@ impl CursorWord<'_> {
 }
 
 /// Returns the first of `node1`, `node2` and so on that is not taken.
-pub fn free_id(taken: &[String]) -> String {
+fn free_id(taken: &[String]) -> String {
     let is_free = |id: &String| !taken.iter().any(|known| known.eq_ignore_ascii_case(id));
     (1..).map(|number: u32| format!("node{number}")).find(is_free).unwrap_or_default()
 }

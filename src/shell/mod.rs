@@ -70,7 +70,7 @@ pub struct SessionOptions {
 impl SessionOptions {
     /// Returns true if a person types the lines at a prompt.
     fn is_interactive(&self) -> bool {
-        matches!(self.input, LineSource::Standard) && is_on_terminal()
+        matches!(self.input, LineSource::Prompt) || matches!(self.input, LineSource::Standard) && is_on_terminal()
     }
 
     fn printer(&self) -> Printer {
@@ -84,6 +84,8 @@ pub enum LineSource {
     /// The prompt if there is a terminal, otherwise standard input.
     #[default]
     Standard,
+    /// The prompt, even without a terminal.
+    Prompt,
     /// Standard input, as a script.
     Piped,
     /// A file.
@@ -172,7 +174,7 @@ pub fn run_into(options: &SessionOptions, output: Printer) -> Result<SessionStat
 pub fn run_live(flags: ClientFlags, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     let (mut client, opening) = LiveClient::connect(flags, options.config.clone())?;
     let mut output = options.printer();
-    output.greet(&opening, &client.take_notes(), options.is_interactive().then(|| client.suggestions()));
+    output.greet(&[opening], &client.take_notes(), options.is_interactive().then(|| client.suggestions()));
     let mut session = Session::new(Subject::Live(Box::new(client)), output);
     session.trusts_scripts = options.trusts_scripts;
     run_to_the_end(session, options)

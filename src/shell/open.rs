@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use super::complete::free_id;
 use super::save::SaveTarget;
 use super::session::{Session, Subject};
 use super::simulated::SimSession;
@@ -12,7 +11,7 @@ use crate::cluster::{Backing, Cluster, ClusterConfig, OpenReport};
 use crate::command::escape;
 use crate::command::render::counted;
 use crate::command::script_header::DEFAULT_NODES;
-use crate::error::Error;
+use crate::error::{Error, first_names};
 use crate::storage::directory::LockedDir;
 use crate::types::{Level, Levels};
 
@@ -35,8 +34,12 @@ pub fn session(options: &SessionOptions, mut output: Printer) -> Result<Session,
         let found = format!("{}, which has {} ({})", escape::path(path), plural(ids.len(), "node"), ids.join(", "));
         return Err(ShellError::Members(format!("--nodes {asked} contradicts {found}")));
     }
-    let suggestions = options.is_interactive().then(|| suggestions(&ids));
-    output.greet(&opening(cluster, &opened, directory), &opened.notes, suggestions);
+    let place = place(&opened, directory);
+    if options.is_interactive() {
+        output.greet(&banner(cluster, &ids, &place), &opened.notes, Some(suggestions(&ids)));
+    } else {
+        output.greet(&[opening(cluster, &place)], &opened.notes, None);
+    }
     let mut session = Session::new(Subject::Simulated(simulated), output);
     (session.save_at_end, session.data_dir) = (target, options.directory.clone());
     session.trusts_scripts = options.trusts_scripts;
@@ -47,28 +50,56 @@ fn node_ids(cluster: &Cluster) -> Vec<String> {
     cluster.nodes().into_iter().map(|node| node.id).collect()
 }
 
-/// Returns a line such as `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, ./kvsim-data (new)`.
-fn opening(cluster: &Cluster, opened: &OpenReport, directory: Option<&Path>) -> String {
+/// Returns the first line of a script: `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.
+fn opening(cluster: &Cluster, place: &str) -> String {
     let ClusterConfig { copies, seed, levels: Levels { read, write }, .. } = *cluster.config();
-    let (nodes, copies) = (cluster.nodes().len(), usize::from(copies));
-    let replicas = if nodes == 0 { copies } else { copies.min(nodes) };
-    let need = |level: Level| format!("{} {}", level.name(), level.need(replicas));
+    let need = |level: Level| format!("{} {}", level.name(), level.need(replicas(cluster)));
     let needs = if read == write { need(read) } else { format!("read {}, write {}", need(read), need(write)) };
+    let (nodes, copies) = (plural(cluster.members().len(), "node"), plural(copies.into(), "replica"));
+    format!("{nodes}, {copies}, {needs}, virtual time, seed {seed}, {place}")
+}
+
+/// Returns the first lines of the prompt.
+fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
+    let (ClusterConfig { seed, levels: Levels { read, write }, .. }, replicas) = (cluster.config(), replicas(cluster));
+    let names = if nodes.is_empty() { String::new() } else { format!(": {}", first_names(nodes, MAX_NAMED_NODES)) };
+    let waits = match [read, write].map(|level| level.need(replicas)) {
+        [read, write] if read == write => format!("A read or a write waits for {read}"),
+        [read, write] => format!("A read waits for {read}, and a write for {write}"),
+    };
+    vec![
+        format!("A simulated key-value cluster of {}{names}", plural(nodes.len(), "node")),
+        format!("Each key is stored on {}. {waits}.", plural(replicas, "node")),
+        format!("Data: {place}. Time is virtual; seed {seed}."),
+    ]
+}
+
+/// Returns the number of replicas that a key has now, or will have once there are nodes.
+fn replicas(cluster: &Cluster) -> usize {
+    let (nodes, copies) = (cluster.members().len(), usize::from(cluster.config().copies));
+    if nodes == 0 { copies } else { copies.min(nodes) }
+}
+
+/// Says where the data is.
+fn place(opened: &OpenReport, directory: Option<&Path>) -> String {
     let records = counted(opened.recovered.iter().map(|(_, records)| records).sum(), "record");
-    let place = match directory.map(escape::path) {
+    match directory.map(escape::path) {
         None => "in memory".to_owned(),
         Some(path) if opened.is_new => format!("{path} (new)"),
         Some(path) => format!("{path} (recovered: {records} in {})", plural(opened.recovered.len(), "log")),
-    };
-    format!("{}, {}, {needs}, virtual time, seed {seed}, {place}", plural(nodes, "node"), plural(copies, "replica"))
+    }
 }
 
-/// Returns commands for a new user that work on a cluster with these nodes.
+/// Returns the first steps for a new user, on a cluster with these nodes.
 fn suggestions(nodes: &[String]) -> String {
-    let keys = if nodes.is_empty() { "" } else { "put apple 1 | explain get apple | " };
-    let kill = nodes.get(1).map_or(String::new(), |node| format!("kill {node} | "));
-    format!("Try: {keys}addnode {} | {kill}help", free_id(nodes))
+    let first = if nodes.is_empty() { "addnode node1" } else { "put apple red" };
+    format!(
+        "Try {first}. Type help for the commands, demo for a tour, or lesson.\n\
+         To watch a cluster in your browser, run kvsim ui in your shell."
+    )
 }
+
+const MAX_NAMED_NODES: usize = 8;
 
 /// Returns `1 node` or `1024 nodes`. Unlike [`counted`], it does not group the digits.
 pub fn plural(number: usize, noun: &str) -> String {

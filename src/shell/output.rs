@@ -1,12 +1,13 @@
 //! Prints answers, errors, notes and progress bars, as text or JSON.
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal, Write};
 
 use anstream::{AutoStream, ColorChoice};
 use console::Term;
 use indicatif::{ProgressBar, ProgressStyle};
 
-use crate::command::render::{TextStyle, TextWriter, bytes, clock, json, text};
+use crate::command::render::{TextStyle, TextWriter, bytes, clock, grouped, json, text, tip};
 use crate::command::response::LoadProgress;
 use crate::command::{CommandError, Milestone, Response};
 
@@ -28,6 +29,8 @@ pub struct Printer {
     pub(super) notes: Box<dyn Write>,
     note_style: TextStyle,
     progress: Option<ProgressBar>,
+    /// The subjects of the tips that were shown.
+    tips: BTreeSet<&'static str>,
 }
 
 impl Printer {
@@ -43,7 +46,15 @@ impl Printer {
     /// Returns a printer to two streams that are no terminals.
     pub fn to(format: OutputFormat, answers: Box<dyn Write>, notes: Box<dyn Write>) -> Printer {
         let style = TextStyle::default();
-        Printer { format, answers, answer_style: style, notes, note_style: style, progress: None }
+        Printer {
+            format,
+            answers,
+            answer_style: style,
+            notes,
+            note_style: style,
+            progress: None,
+            tips: BTreeSet::new(),
+        }
     }
 
     /// Returns a printer that discards everything.
@@ -106,6 +117,7 @@ impl Printer {
     pub(super) fn bar(&mut self, milestone: Milestone) -> io::Result<()> {
         let (done, total, text) = match milestone {
             Milestone::Loaded(LoadProgress { bytes: (read, all), .. }) => (read, all, [read, all].map(bytes)),
+            Milestone::Filled(written, all) => (written, all, [written, all].map(grouped)),
             Milestone::Advanced(played, all) => (played.0, all.0, [played, all].map(clock)),
         };
         let style = || ProgressStyle::with_template("{wide_bar} {msg}").unwrap_or(ProgressStyle::default_bar());
@@ -121,11 +133,22 @@ impl Printer {
         self.progress.take().into_iter().for_each(|bar| bar.finish_and_clear());
     }
 
-    /// Prints the first lines of a session.
-    pub(super) fn greet(&mut self, opening: &str, notes: &[String], suggestions: Option<String>) {
-        self.notice(opening);
+    /// Prints the first lines of a session: what it runs on, the notes, and for a person what to try.
+    pub(super) fn greet(&mut self, opening: &[String], notes: &[String], suggestions: Option<String>) {
+        opening.iter().for_each(|line| self.notice(line));
         notes.iter().for_each(|note| self.note(note));
-        suggestions.iter().for_each(|line| self.notice(line));
+        let mut writer = TextWriter::new(fitted(self.note_style));
+        suggestions.iter().flat_map(|text| text.lines()).for_each(|line| writer.line(line));
+        self.write_note(&writer.into_bytes());
+    }
+
+    /// Prints the tip that goes with a response, unless one on its subject was printed before.
+    pub(super) fn tip(&mut self, response: &Response) {
+        if let Some(tip) =
+            tip(response).filter(|tip| self.format == OutputFormat::Text && self.tips.insert(tip.subject))
+        {
+            self.notice(&format!("tip: {}", tip.text));
+        }
     }
 
     /// Prints a dim line among the notes.

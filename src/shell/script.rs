@@ -33,7 +33,7 @@ impl Script {
         let (name, lines, waker): (_, Box<dyn Iterator<Item = _>>, _) = match source {
             LineSource::File(path) => return Script::open(path, is_trusted),
             LineSource::Text(text) => ("-c", Box::new(lines(Cursor::new(text.clone()))), None),
-            LineSource::Standard | LineSource::Piped => {
+            LineSource::Standard | LineSource::Prompt | LineSource::Piped => {
                 // Another thread reads, since a blocked read would not notice Ctrl-C.
                 let (sender, receiver) = sync_channel(LINES_AHEAD);
                 let (waker, input) = (sender.clone(), lines(BufReader::new(io::stdin())));

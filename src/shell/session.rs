@@ -16,6 +16,7 @@ use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Backend, Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
 use crate::serve::client::LiveClient;
+use crate::types::Key;
 
 /// The way to go on after a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -93,6 +94,8 @@ pub struct Session {
     /// The scripts that `source` is running, the outermost first.
     sourcing: Vec<PathBuf>,
     names: KnownNames,
+    /// The key that `ring` draws if it is given none.
+    last_key: Option<Vec<u8>>,
     is_timing: bool,
 }
 
@@ -111,6 +114,7 @@ impl Session {
             first_mistake: None,
             sourcing: Vec::new(),
             names: KnownNames::default(),
+            last_key: None,
             is_timing: false,
         }
     }
@@ -282,8 +286,15 @@ impl Session {
     }
 
     /// Executes a command that is allowed, records it and prints its answer.
-    fn run_command(&mut self, parsed: ParsedCommand, text: String, context: LineContext) -> io::Result<Flow> {
+    fn run_command(&mut self, mut parsed: ParsedCommand, text: String, context: LineContext) -> io::Result<Flow> {
         let name = parsed.spec.name;
+        match &mut parsed.command {
+            Command::Ring { key: key @ None, .. } => key.clone_from(&self.last_key),
+            command => {
+                let key = command.keys().pop().filter(|key| Key::new(*key).is_ok());
+                self.last_key = key.map(<[u8]>::to_vec).or(self.last_key.take());
+            }
+        }
         parsed.command.keys().into_iter().for_each(|key| self.names.use_key(key));
         // The `--save` of a query is checked before its long work.
         let confirm = |question: &str| self.editor.as_mut().is_some_and(|editor| editor.confirm(question));
@@ -314,6 +325,9 @@ impl Session {
             Ok(response) => {
                 self.failures += u64::from(!response.ok() && context.origin != LineOrigin::Lesson);
                 self.output.answer(name, &response)?;
+                if self.editor.is_some() && self.lesson.is_none() && context.number.is_none() {
+                    self.output.tip(&response);
+                }
                 match (&response, target) {
                     (Response::Findings(findings), Some(target)) => match target.write_findings(findings) {
                         Ok(saved) => self.output.answer_as_note(&saved),

@@ -89,9 +89,9 @@ impl SimSession {
             }
         }
         self.picture = match &answer {
-            Ok(Response::Ring { .. }) => Picture::Ring(None),
+            Ok(Response::Ring { key, .. }) => Picture::Ring(key.as_ref().map(|key| key.bytes().to_vec())),
             Ok(Response::Where { key, .. }) => Picture::Ring(Some(key.clone())),
-            Ok(Response::Explained { key, put, explanation }) => {
+            Ok(Response::Explained { key, put, explanation, .. }) => {
                 Picture::Svg(svg::explanation(key, put.as_deref(), explanation))
             }
             _ => return answer,

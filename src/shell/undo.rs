@@ -333,7 +333,7 @@ pub fn is_inspection(command: &Command) -> bool {
         C::PlanAddNode { .. } | C::PlanRemoveNode { .. } | C::Where { .. } | C::Keys { .. } | C::Count | C::Nodes
         | C::Show | C::Stats | C::Status { .. } | C::Members { .. } | C::Leader | C::Ring { .. } | C::Metrics
         | C::Events { .. } | C::Clock | C::Consistency { read: None, write: None } | C::ClearScreen | C::Timing { .. }
-        | C::History { .. } | C::Help { .. } | C::Exit
+        | C::ShowNamed { .. } | C::History { .. } | C::Help { .. } | C::Exit
     )
 }
 

@@ -77,7 +77,7 @@ impl Args {
     /// Checks that `word` is of this kind, and returns its normal spelling.
     fn check(&mut self, word: Vec<u8>, kind: ArgKind) -> Result<Vec<u8>, UsageError> {
         let text = match kind {
-            ArgKind::Key | ArgKind::Value => return Ok(word),
+            ArgKind::Key | ArgKind::Value | ArgKind::NodeOrKey => return Ok(word),
             ArgKind::Node | ArgKind::NewNode => Some(escape::abbreviated(&word)),
             _ => str::from_utf8(&word).ok().and_then(|text| kind.normalize(text)),
         };

@@ -28,7 +28,9 @@ pub struct Spec {
     pub repeats: usize,
     /// The flags. They may stand anywhere between the name and `--`.
     pub flags: &'static [Flag],
-    /// The description that `help` shows.
+    /// A few words on what it does, for the lists of commands.
+    pub brief: &'static str,
+    /// The description that `help COMMAND` shows.
     pub summary: &'static str,
     /// A line that works on a new cluster of three nodes.
     pub example: &'static str,
@@ -66,6 +68,8 @@ named_enum! {
         Node = "a node id",
         /// An id for a new node.
         NewNode = "a node id",
+        /// The id of a node, or else a key.
+        NodeOrKey = "a node id or a key",
         /// A key: any bytes.
         Key = "a key",
         /// A value: any bytes.
@@ -79,7 +83,7 @@ named_enum! {
         /// A number above zero.
         Weight = "a weight: a number above 0 and at most 4096 (1, 0.5, 2)",
         /// A consistency level.
-        Level = "a level (one, two, three or 1, 2, 3, quorum, all)",
+        Level = "a consistency level (1 to 7, quorum, all, strong, eventual)",
         /// A file.
         Path = "a file name",
         /// The number of a lesson, or a file.
@@ -95,7 +99,7 @@ named_enum! {
         /// `on` or `off`.
         Switch = "on or off",
         /// Sides of a partition: `node1,node2 | node3`, in any number of words.
-        Sides = "a partition with two sides (node1,node2 | node3; one way: node1 -> node2)",
+        Sides = "a partition (node1; node1,node2 | node3; one way: node1 -> node2)",
         /// The faults that `heal` ends.
         Scope = "one of network, disk, clock, all",
         /// A percentage: `5%`.
@@ -160,13 +164,13 @@ impl ArgKind {
             Self::Node | Self::NewNode | Self::Key | Self::Value | Self::Command | Self::Operation => vec![],
             Self::Duration | Self::Lifetime | Self::Count | Self::Weight | Self::Level | Self::Mix => vec![],
             Self::RingChange | Self::Switch | Self::Sides | Self::Scope | Self::Percent | Self::Factor => vec![],
-            Self::Offset | Self::DiskState | Self::Stage | Self::EventKind => vec![],
+            Self::Offset | Self::DiskState | Self::Stage | Self::EventKind | Self::NodeOrKey => vec![],
         }
     }
 }
 
 named_enum! {
-    /// The groups of `help`, in its order.
+    /// The groups of `help all`, in its order.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
     pub enum HelpGroup {
         /// Keys and values.
@@ -177,10 +181,30 @@ named_enum! {
         Look = "look",
         /// Commands that inject faults, and end them.
         Break = "break",
+        /// Virtual time, and clients that work while it passes.
+        Time = "time",
         /// Commands that help to choose a store. Each is also a subcommand of the program.
         Choose = "choose",
-        /// Virtual time, and the session itself.
-        Time = "time",
+        /// Commands that teach or measure, and leave the cluster alone.
+        Learn = "learn",
+        /// The session itself.
+        Session = "session",
+    }
+}
+
+impl HelpGroup {
+    /// Returns the heading above the group's commands.
+    pub fn heading(self) -> &'static str {
+        match self {
+            HelpGroup::Data => "Read and write",
+            HelpGroup::Ring => "Change the cluster",
+            HelpGroup::Look => "Look at the cluster",
+            HelpGroup::Break => "Inject faults",
+            HelpGroup::Time => "Control time",
+            HelpGroup::Choose => "Calculators",
+            HelpGroup::Learn => "Learn and measure",
+            HelpGroup::Session => "The session",
+        }
     }
 }
 
@@ -244,13 +268,26 @@ pub fn nearest(typed: &str) -> Option<&'static str> {
     suggest::nearest(typed, SPECS.iter().flat_map(Spec::names))
 }
 
-/// Parses a consistency level: its name in any case, or a number of replicas.
+/// Parses a consistency level, in any case: its name, a number of replicas, `strong` or `eventual`.
 pub fn level(name: &str) -> Option<Level> {
-    match name {
-        "1" => Some(Level::One),
-        "2" => Some(Level::Two),
-        "3" => Some(Level::Three),
-        _ => Level::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(name)),
+    let is_named = |level: &Level| {
+        level_aliases(*level).into_iter().chain([level.name()]).any(|known| known.eq_ignore_ascii_case(name))
+    };
+    Level::ALL.into_iter().find(is_named)
+}
+
+/// Returns the other names of a consistency level.
+pub fn level_aliases(level: Level) -> Vec<&'static str> {
+    match level {
+        Level::One => vec!["1", "eventual"],
+        Level::Two => vec!["2"],
+        Level::Three => vec!["3"],
+        Level::Four => vec!["4"],
+        Level::Five => vec!["5"],
+        Level::Six => vec!["6"],
+        Level::Seven => vec!["7"],
+        Level::Quorum => vec!["strong"],
+        Level::All => vec![],
     }
 }
 

@@ -1,39 +1,43 @@
-//! The table of all commands, in the order in which `help` lists them.
+//! The table of all commands. Within a group, `help all` lists them in this order.
 
-use super::HelpGroup::{self, Break, Choose, Data, Look, Ring, Time as Session};
+use super::HelpGroup::{self, Break, Choose, Data, Learn, Look, Ring, Session, Time};
 use super::{ArgKind, Args, Argument, Flag, Spec, level};
 use crate::cluster::{ClientsOptions, DiskFault, HealScope, KillStage};
 use crate::command::help::HelpSubject;
 use crate::command::parse::{Command, FaultCommand};
 use crate::command::units::{self, whole_number};
 use crate::command::{UsageError, escape};
-use crate::types::Time;
 
 /// All commands.
 pub static SPECS: &[Spec] = &[
-    command(Data, "put", &[KEY, VALUE])
+    command(Data, "put", "write a key", &[KEY, VALUE])
         .aliases(&["set"])
         .flags(&[TTL, CONSISTENCY, VIA])
-        .summary("Writes a value to the key's replicas. Waits until as many as the level asks for have it.")
+        .summary("Writes a value to the key's replicas. Waits until enough of them have stored it: by default a quorum, 2 of 3.")
         .example("put apple 1")
         .build(|args| Ok(Command::Put { key: args.bytes()?, value: args.bytes()?, options: args.request() })),
-    command(Data, "get", &[KEY])
+    command(Data, "get", "read a key", &[KEY])
         .flags(&[switch("-q", "prints only the value"), CONSISTENCY, VIA])
-        .summary("Reads a key from as many replicas as the level asks for. The newest version wins. (nil) if there is none.")
+        .summary("Reads a key from its replicas: by default from a quorum, 2 of 3. Prints the newest value, or (nil) if there is none.")
         .example("get apple")
         .build(|args| Ok(Command::Get { key: args.bytes()?, quiet: args.has("-q"), options: args.request() })),
-    command(Data, "del", &[KEY])
+    command(Data, "del", "delete a key", &[KEY])
         .aliases(&["remove"])
         .flags(&[CONSISTENCY, VIA])
         .summary("Deletes a key, by writing a tombstone to its replicas.")
         .example("del apple")
         .build(|args| Ok(Command::Delete { key: args.bytes()?, options: args.request() })),
-    command(Data, "exists", &[KEY])
+    command(Data, "fill", "write N keys, to have data to look at", &[required("N", ArgKind::Count)])
+        .flags(&[CONSISTENCY, VIA])
+        .summary("Writes the keys key1 to keyN, one after the other, with the values value1 to valueN. N is at most 1,000,000.")
+        .example("fill 1000")
+        .build(|args| Ok(Command::Fill { keys: args.value(count)?, options: args.request() })),
+    command(Data, "exists", "tell whether a key has a value", &[KEY])
         .flags(&[CONSISTENCY, VIA])
         .summary("Says whether a key has a value.")
         .example("exists apple")
         .build(|args| Ok(Command::Exists { key: args.bytes()?, options: args.request() })),
-    command(Data, "mput", &[KEY, VALUE])
+    command(Data, "mput", "write several keys", &[KEY, VALUE])
         .repeats(2)
         .flags(&[TTL, CONSISTENCY, VIA])
         .summary("Writes several keys, one after the other. Each succeeds or fails by itself.")
@@ -42,7 +46,7 @@ pub static SPECS: &[Spec] = &[
             let pairs = std::iter::from_fn(|| args.optional_bytes().zip(args.optional_bytes())).collect();
             Ok(Command::PutMany { pairs, options: args.request() })
         }),
-    command(Data, "mget", &[KEY])
+    command(Data, "mget", "read several keys", &[KEY])
         .repeats(1)
         .flags(&[CONSISTENCY, VIA])
         .summary("Reads several keys, one after the other. Each succeeds or fails by itself.")
@@ -51,22 +55,22 @@ pub static SPECS: &[Spec] = &[
             let keys = std::iter::from_fn(|| args.optional_bytes()).collect();
             Ok(Command::GetMany { keys, options: args.request() })
         }),
-    command(Data, "load", &[FILE])
+    command(Data, "load", "write the keys in a file", &[FILE])
         .flags(&[CONSISTENCY, VIA])
         .summary("Puts every line of a file: key, tab, value. Stops at the first line that cannot be put.")
         .example("put apple 1; dump apples.tsv; load apples.tsv")
         .build(|args| Ok(Command::Load { path: args.text()?.into(), options: args.request() })),
-    command(Data, "dump", &[FILE])
+    command(Data, "dump", "save all keys in a file", &[FILE])
         .flags(&[CONSISTENCY, VIA])
         .summary("Writes every key and its value to a new file, in the form that load reads.")
         .example("dump fruits.tsv")
         .build(|args| Ok(Command::Dump { path: args.text()?.into(), options: args.request() })),
-    command(Data, "keys", &[optional("NODE", ArgKind::Node)])
+    command(Data, "keys", "list all keys, or those of one node", &[optional("NODE", ArgKind::Node)])
         .summary("Lists all keys, or those that one node holds.")
         .example("keys node1")
         .build(|args| Ok(Command::Keys { node: args.optional_text() })),
-    command(Data, "count", &[]).summary("Counts the keys.").build(|_| Ok(Command::Count)),
-    command(Data, "clear", &[])
+    command(Data, "count", "count the keys", &[]).summary("Counts the keys.").build(|_| Ok(Command::Count)),
+    command(Data, "clear", "clear the screen; with --data, delete all keys", &[])
         .flags(&[
             switch("--data", "deletes every key; asks first on a terminal"),
             switch("--yes", "does not ask; needed in scripts"),
@@ -77,12 +81,12 @@ pub static SPECS: &[Spec] = &[
             (false, false) => Ok(Command::ClearScreen),
             (false, true) => Err(args.bad_flag("--yes", "goes with --data")),
         }),
-    command(Ring, "addnode", &[required("ID", ArgKind::NewNode)])
+    command(Ring, "addnode", "add a node; it takes over its share of the keys", &[required("ID", ArgKind::NewNode)])
         .flags(&[WEIGHT, option("--via", NAMED_NODE, "the node that it joins through, which must be up")])
         .summary("Adds a node and copies to it the keys that it now owns. Reads and writes go on.")
         .example("addnode node4")
         .build(|args| Ok(Command::AddNode { id: args.text()?, weight: args.weight(), via: args.flag_text("--via") })),
-    command(Ring, "removenode", &[NODE])
+    command(Ring, "removenode", "remove a node; the others take over its keys", &[NODE])
         .repeats(1)
         .flags(&[switch("--force", "for dead nodes: copies from the survivors; the rest is lost")])
         .summary("Hands a node's keys to their new owners, then removes the node. With --force, removes dead nodes.")
@@ -95,7 +99,7 @@ pub static SPECS: &[Spec] = &[
             }
             Ok(Command::RemoveNode { ids, force })
         }),
-    command(Ring, "plan", &[required("addnode|removenode", ArgKind::RingChange), optional("ID", ArgKind::NewNode)])
+    command(Ring, "plan", "show what adding or removing a node would move", &[required("addnode|removenode", ArgKind::RingChange), optional("ID", ArgKind::NewNode)])
         .repeats(1)
         .flags(&[
             WEIGHT,
@@ -110,46 +114,60 @@ pub static SPECS: &[Spec] = &[
                   --nodes it needs no ID, and compares bytes and hours for several numbers of virtual nodes.")
         .example("plan addnode --nodes 12 --data 2TB --bandwidth 100MB/s")
         .build(build_plan),
-    command(Ring, "repair", &[])
+    command(Ring, "repair", "make all replicas equal", &[])
         .summary("Compares the replicas of all keys and makes them equal. The newest versions win.")
         .build(|_| Ok(Command::Repair)),
-    command(Look, "explain", &[required("put|get", ArgKind::Operation), KEY, optional("VALUE", ArgKind::Value)])
-        .flags(&[TTL, CONSISTENCY, VIA])
-        .summary("Runs a put or a get and shows every message: when it was sent, when it arrived, which version won.")
+    command(Look, "explain", "run a put or a get, and show its messages", &[required("put|get", ArgKind::Operation), KEY, optional("VALUE", ArgKind::Value)])
+        .flags(&[TTL, CONSISTENCY, VIA, VERBOSE])
+        .summary("Runs a put or a get and shows every message: when it was sent, and when it arrived.")
         .example("explain put apple 1")
         .build(build_explain),
-    command(Look, "where", &[KEY])
-        .summary("Shows the nodes that hold a key, and its place on the ring.")
-        .example("where apple")
-        .build(|args| Ok(Command::Where { key: args.bytes()? })),
-    command(Look, "nodes", &[]).summary("Lists the nodes and their state.").build(|_| Ok(Command::Nodes)),
-    command(Look, "show", &[])
-        .summary("Draws a bar for each node: the keys it holds, and those whose primary it is.")
-        .build(|_| Ok(Command::Show)),
-    command(Look, "stats", &[])
-        .summary("Shows each node's keys, cache and log, and how many operations succeeded.")
+    command(Look, "nodes", "show which nodes are up", &[]).summary("Lists the nodes and their state.").build(|_| Ok(Command::Nodes)),
+    command(Look, "show", "show where the data is", &[optional("NODE|KEY", ArgKind::NodeOrKey)])
+        .flags(&[switch("--key", "the argument is a key, even if a node has that name"), VERBOSE])
+        .summary("Draws a bar for each node, with the copies of keys that it holds. With a node, lists its keys. With a key, shows what each replica holds; unlike get, this repairs nothing.")
+        .example("put apple red; show apple")
+        .build(|args| {
+            let (is_key, verbose) = (args.has("--key"), args.has(VERBOSE.name));
+            match args.optional_bytes() {
+                Some(name) => Ok(Command::ShowNamed { name, is_key, verbose }),
+                None if is_key => Err(args.missing("KEY")),
+                None => Ok(Command::Show),
+            }
+        }),
+    command(Look, "stats", "show what has happened", &[])
+        .summary("Shows how many operations succeeded, and each node's cache and log.")
         .build(|_| Ok(Command::Stats)),
-    command(Look, "status", &[])
+    command(Look, "where", "name the replicas of a key", &[KEY])
+        .flags(&[VERBOSE])
+        .summary("Names the replicas of a key, whether or not it has a value. The first is its primary.")
+        .example("where apple")
+        .build(|args| Ok(Command::Where { key: args.bytes()?, verbose: args.has(VERBOSE.name) })),
+    command(Look, "ring", "draw the hash ring", &[optional("KEY", ArgKind::Key)])
+        .flags(&[switch("--tokens", "lists the position of every virtual node, with its replicas"), VERBOSE])
+        .summary("Draws each node's share of the hash ring, and how a key finds its replicas on it. Without KEY, it takes the key that you used last.")
+        .example("ring apple")
+        .build(|args| {
+            let (tokens, verbose) = (args.has("--tokens"), args.has(VERBOSE.name));
+            Ok(Command::Ring { key: args.optional_bytes(), tokens, verbose })
+        }),
+    command(Look, "status", "list the nodes as Cassandra's nodetool does", &[])
         .flags(&[AS])
         .summary("Shows the nodes as Cassandra's nodetool does: up or down, log size, tokens, share of the ring.")
         .build(|args| Ok(Command::Status { seen_by: args.flag_text("--as") })),
-    command(Look, "members", &[])
+    command(Look, "members", "show what the nodes believe of each other", &[])
         .flags(&[AS])
         .summary("Shows which nodes are believed to be up, suspect or down. Phi says how likely it is that a node has failed; at 8 it is suspected.")
         .example("kill node2; advance 2500ms; members; members --as node3")
         .build(|args| Ok(Command::Members { seen_by: args.flag_text("--as") })),
-    command(Look, "leader", &[])
+    command(Look, "leader", "show the elected leader", &[])
         .summary("Shows the leader, its term and the voters, or why there is no leader.")
         .example("advance 1s; leader")
         .build(|_| Ok(Command::Leader)),
-    command(Look, "ring", &[])
-        .flags(&[switch("--tokens", "lists every token with its replicas")])
-        .summary("Draws the ring and the part that each node owns.")
-        .build(|args| Ok(Command::Ring { tokens: args.has("--tokens") })),
-    command(Look, "metrics", &[])
+    command(Look, "metrics", "show latencies, messages, hints and repairs", &[])
         .summary("Shows how long operations took, and what became of messages, hints and repairs.")
         .build(|_| Ok(Command::Metrics)),
-    command(Look, "events", &[OPTIONAL_COUNT])
+    command(Look, "events", "list the latest events", &[OPTIONAL_COUNT])
         .flags(&[
             option("--node", NODE, "only of this node"),
             option("--kind", required("K", ArgKind::EventKind), EVENT_KINDS_NAMED),
@@ -160,11 +178,11 @@ pub static SPECS: &[Spec] = &[
             let (node, kind) = (args.flag_text("--node"), args.flag_text("--kind"));
             Ok(Command::Events { limit: args.optional(count).unwrap_or(20), node, kind })
         }),
-    command(Look, "check", &[])
+    command(Look, "check", "check that no invariant is violated", &[])
         .flags(&[switch("--all", "lists every invariant, with how many things were checked")])
         .summary("Checks what is visible now: ring, logs, caches, replicas, and every acknowledged write.")
         .build(|args| Ok(Command::Check { lists: args.has("--all") })),
-    command(Break, "kill", &[NODE])
+    command(Break, "kill", "crash a node", &[NODE])
         .flags(&[
             switch("--power-loss", "its disk also loses what was not synced"),
             option(
@@ -182,21 +200,21 @@ pub static SPECS: &[Spec] = &[
                 None => Command::Kill { id, power_loss },
             })
         }),
-    command(Break, "restart", &[NODE])
+    command(Break, "restart", "start a node again; it recovers from its log", &[NODE])
         .summary("Starts a killed node again. It recovers from its log.")
         .example("kill node2; restart node2")
         .build(|args| Ok(Command::Restart { id: args.text()? })),
-    command(Break, "pause", &[NODE])
+    command(Break, "pause", "freeze a node", &[NODE])
         .summary("Stops a node's process without killing it. Up to 10000 messages wait for it.")
         .example("pause node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Pause { id: args.text()? }))),
-    command(Break, "resume", &[NODE])
+    command(Break, "resume", "let a frozen node go on", &[NODE])
         .summary("Lets a paused node go on. It first handles the messages that have waited.")
         .example("pause node2; resume node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Resume { id: args.text()? }))),
-    command(Break, "partition", &[required("A,B | C", ArgKind::Sides)])
+    command(Break, "partition", "cut the network between nodes", &[required("A,B [| C]", ArgKind::Sides)])
         .repeats(1)
-        .summary("Loses all messages between the sides; with A -> B only those from A to B. Nodes that are not named talk to both sides. Partitions add up.")
+        .summary("Loses all messages between the sides. With one side, the rest of the cluster is the other. A -> B loses only the messages from A to B. Nodes on no side can talk to both. Partitions add up.")
         .example("partition node1,node2 | node3")
         .build(|args| {
             let typed = args.texts().join(" ").into_bytes();
@@ -204,34 +222,34 @@ pub static SPECS: &[Spec] = &[
                 units::sides(&escape::escaped(&typed)).ok_or_else(|| args.invalid(&typed, ArgKind::Sides))?;
             Ok(Command::Fault(FaultCommand::Partition { sides, is_one_way }))
         }),
-    command(Break, "heal", &[optional("network|disk|clock|all", ArgKind::Scope)])
+    command(Break, "heal", "end the faults", &[optional("network|disk|clock|all", ArgKind::Scope)])
         .summary("Ends faults and lists them: all, or only those of the network, of disks or of clocks.")
         .example("heal network")
         .build(|args| {
             let scope = args.optional(|name| HealScope::ALL.into_iter().find(|scope| scope.name() == name));
             Ok(Command::Fault(FaultCommand::Heal { scope: scope.unwrap_or(HealScope::All) }))
         }),
-    command(Break, "drop", &[PERCENT])
+    command(Break, "drop", "lose some messages", &[PERCENT])
         .summary("Loses this share of the messages between nodes. 0% ends it.")
         .example("drop 5%")
         .build(|args| Ok(Command::Fault(FaultCommand::Drop { percent: args.value(units::percent)? }))),
-    command(Break, "duplicate", &[PERCENT])
+    command(Break, "duplicate", "deliver some messages twice", &[PERCENT])
         .summary("Delivers this share of the messages twice. 0% ends it.")
         .example("duplicate 1%")
         .build(|args| Ok(Command::Fault(FaultCommand::Duplicate { percent: args.value(units::percent)? }))),
-    command(Break, "latency", &[required("SPEC", ArgKind::Latency)])
+    command(Break, "latency", "set the delay of messages", &[required("SPEC", ArgKind::Latency)])
         .summary("Sets how long messages take, in ms: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+P%PART or file:PATH.")
         .example("latency mix:91.22%pareto:.235,10+8.78%exp:1.66")
         .build(|args| Ok(Command::Fault(FaultCommand::Latency { spec: args.text()? }))),
-    command(Break, "slow", &[NODE, required("Nx", ArgKind::Factor)])
+    command(Break, "slow", "slow a node down", &[NODE, required("Nx", ArgKind::Factor)])
         .summary("Makes a node's network and disk slower by this factor. 1x ends it.")
         .example("slow node2 10x")
         .build(|args| Ok(Command::Fault(FaultCommand::Slow { id: args.text()?, factor: args.value(units::factor)? }))),
-    command(Break, "skew", &[NODE, required("+D", ArgKind::Offset)])
+    command(Break, "skew", "set a node's clock ahead or behind", &[NODE, required("+D", ArgKind::Offset)])
         .summary("Sets a node's clock ahead (+400ms) or behind (-400ms). 0s ends it.")
         .example("skew node1 +400ms")
         .build(|args| Ok(Command::Fault(FaultCommand::Skew { id: args.text()?, us: args.value(units::offset)? }))),
-    command(Break, "disk", &[NODE, required("full|slow|failing|ok", ArgKind::DiskState)])
+    command(Break, "disk", "fill, slow down or break a node's disk", &[NODE, required("full|slow|failing|ok", ArgKind::DiskState)])
         .summary("Makes a node's disk full (the node becomes read-only), a hundred times slower, or fail its next sync (the node stops). ok ends it; a node that has stopped needs a restart.")
         .example("disk node1 slow")
         .build(|args| {
@@ -239,7 +257,7 @@ pub static SPECS: &[Spec] = &[
             let fault = args.optional(|name| DiskFault::ALL.into_iter().find(|fault| fault.name() == name));
             Ok(Command::Fault(FaultCommand::Disk { id, fault }))
         }),
-    command(Choose, "compare", &[])
+    command(Choose, "compare", "compare latency and stale reads for each quorum size", &[])
         .aliases(&["predict"])
         .flags(&[
             PRESET,
@@ -256,7 +274,7 @@ pub static SPECS: &[Spec] = &[
         ])
         .summary("Shows how slow and how stale each N, R and W is. A key has N replicas; a read waits for R of them, a write for W. Without a flag the delays are those of the simulated network.")
         .example("compare --preset lnkd-disk --trials 100k"),
-    command(Choose, "advise", &[])
+    command(Choose, "advise", "find the cheapest quorum sizes", &[])
         .flags(&[
             setting("--read-p999", "D", "999 of 1,000 reads must take at most this long"),
             setting("--write-p999", "D", "the same for writes"),
@@ -277,7 +295,7 @@ pub static SPECS: &[Spec] = &[
         ])
         .summary("Finds the cheapest N, R and W within your limits. It lists what is possible, and gives the reason against everything else.")
         .example("advise --preset ymmr --stale 1% --within 10ms --survive 1 --trials 50k"),
-    command(Choose, "balance", &[])
+    command(Choose, "balance", "show how evenly keys spread over the nodes", &[])
         .flags(&[
             setting("--nodes", "LIST", "cluster sizes, such as 10,100 (12, or the session's nodes)"),
             setting("--vnodes", "LIST", "virtual nodes to compare (1,16,64,256, and the session's)"),
@@ -292,7 +310,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Shows how evenly keys spread over the nodes. Compares the ring with jump hash, rendezvous hashing \
                   and Maglev: load, keys moved, memory.")
         .example("balance --nodes 10 --vnodes 1,16,256"),
-    command(Choose, "durability", &[])
+    command(Choose, "durability", "estimate the chance of losing a key", &[])
         .flags(&[
             setting("--nodes", "N", "nodes in the cluster (100, or the session's)"),
             setting("--dead", "K", "nodes that die at once: 50 or 1% (1%, but at least --replicas)"),
@@ -309,7 +327,7 @@ pub static SPECS: &[Spec] = &[
         .summary("Shows the chance that some key loses all its copies. Gives it for nodes that die at once, and for \
                   a year of failures and repairs.")
         .example("durability --nodes 60 --dead 4 --vnodes 1,16 --copysets 2"),
-    command(Choose, "inevitable", &[optional("SCRIPT", ArgKind::Path)])
+    command(Choose, "inevitable", "find the cause of a bad ending", &[optional("SCRIPT", ArgKind::Path)])
         .flags(&[
             setting("--ending", "KIND", "the kind of ending to explain: lost, stale, refused or violation"),
             setting("--key", "KEY", "explains an ending of this key"),
@@ -325,28 +343,28 @@ pub static SPECS: &[Spec] = &[
                   request, or name a script or a seed. It replays the run from many moments with other random \
                   numbers, and draws the chance of that ending. The cause is where the chance jumps.")
         .example("inevitable --seed 4 --profile beyond-budget --ops 30 --trials 10"),
-    command(Choose, "validate", &[optional("SOURCE", ArgKind::Text)])
+    command(Choose, "validate", "check the calculators against published figures", &[optional("SOURCE", ArgKind::Text)])
         .flags(&[SEED, THREADS, SAVE])
         .summary("Computes published figures again, and compares. SOURCE chooses one publication: pbs, jump, copysets, vnodes, tail or backblaze.")
         .example("validate backblaze"),
-    command(Session, "advance", &[required("D", ArgKind::Duration)])
+    command(Time, "advance", "let virtual time pass", &[required("D", ArgKind::Duration)])
         .summary("Lets virtual time pass.")
         .example("advance 5s")
         .build(|args| Ok(Command::Advance { duration: args.value(units::duration)? })),
-    command(Session, "step", &[OPTIONAL_COUNT])
+    command(Time, "step", "go on to the next event", &[OPTIONAL_COUNT])
         .summary("Goes on to the next event, or the next N, but at most 10 seconds.")
         .example("kill node2; step 3")
         .build(|args| Ok(Command::Step { count: args.optional(whole_number).unwrap_or(1).max(1) })),
-    command(Session, "back", &[OPTIONAL_COUNT])
+    command(Time, "back", "undo the last change", &[OPTIONAL_COUNT])
         .aliases(&["undo"])
         .summary("Undoes the last command that changed something, or the last N, by replaying the session up to there.")
         .example("removenode node3; back")
         .build(|args| Ok(Command::Back { count: args.optional(count).unwrap_or(1).max(1) })),
-    command(Session, "goto", &[required("TIME", ArgKind::Duration)])
+    command(Time, "goto", "go to a moment, forward or back", &[required("TIME", ArgKind::Duration)])
         .summary("Goes to a moment of virtual time, forward or back.")
         .example("advance 5s; goto 2s")
         .build(|args| Ok(Command::GoTo { time: args.value(units::duration)? })),
-    command(Session, "clients", &[required("N", ArgKind::Count)])
+    command(Time, "clients", "start clients that read and write meanwhile", &[required("N", ArgKind::Count)])
         .flags(&[
             option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
             option("--for", required("D", ArgKind::Lifetime), "how long, in virtual time (1s)"),
@@ -357,56 +375,56 @@ pub static SPECS: &[Spec] = &[
         .build(|args| {
             let (clients, level) = (args.value(count)?, args.request().level);
             let reads = args.flag("--mix", units::mix).unwrap_or(0.5);
-            let duration = args.flag("--for", units::duration).unwrap_or(Time::SECOND);
+            let duration = args.flag("--for", units::duration).unwrap_or(crate::types::Time::SECOND);
             Ok(Command::Clients(ClientsOptions { clients, reads, level, duration }))
         }),
-    command(Session, "clock", &[])
+    command(Time, "clock", "show the virtual time", &[])
         .summary("Shows virtual time, and a hash of all events: the same commands and seed give the same hash.")
         .build(|_| Ok(Command::Clock)),
-    command(Session, "consistency", &[optional("L", ArgKind::Level)])
+    command(Data, "consistency", "set how many replicas must answer", &[optional("L", ArgKind::Level)])
         .flags(&[option("--read", LEVEL, "for reads only"), option("--write", LEVEL, "for writes and deletes only")])
-        .summary("Shows or sets how many replicas must answer: one, two, three (or 1, 2, 3), quorum, all.")
+        .summary("Shows or sets how many replicas must answer a read or a write: a number, quorum or all. strong means quorum, and eventual means 1.")
         .example("consistency --read one --write quorum")
         .build(|args| {
             let both = args.optional(level);
             let [read, write] = ["--read", "--write"].map(|flag| args.flag(flag, level).or(both));
             Ok(Command::Consistency { read, write })
         }),
-    command(Session, "timing", &[required("on|off", ArgKind::Switch)])
-        .summary("Shows after each command how long it took by the wall clock, or no longer.")
+    command(Session, "timing", "time each command", &[required("on|off", ArgKind::Switch)])
+        .summary("Turns timing on or off. While it is on, each command prints how long it took by the wall clock.")
         .example("timing on")
         .build(|args| Ok(Command::Timing { on: args.text()? == "on" })),
-    command(Session, "history", &[OPTIONAL_COUNT])
+    command(Session, "history", "list the lines that you typed", &[OPTIONAL_COUNT])
         .summary("Shows the lines that were typed last, 20 unless you say how many.")
         .example("history 5")
         .build(|args| Ok(Command::History { limit: args.optional(count).unwrap_or(20) })),
-    command(Session, "benchmark", &[optional("OPS", ArgKind::Count)])
+    command(Learn, "benchmark", "measure the speed on this machine", &[optional("OPS", ArgKind::Count)])
         .summary("Measures this machine on clusters of its own, with OPS operations each (100000). kvsim benchmark measures more.")
         .example("benchmark 2000")
         .build(|args| Ok(Command::Benchmark { ops: args.optional(whole_number).unwrap_or(100_000) })),
-    command(Session, "demo", &[OPTIONAL_COUNT])
-        .summary("Shows what kvsim does, or one chapter of it, on clusters of its own.")
+    command(Learn, "demo", "watch a short tour", &[OPTIONAL_COUNT])
+        .summary("Plays a short tour, or one chapter of it, on a cluster of its own.")
         .example("demo 1")
         .build(|args| Ok(Command::Demo { chapter: args.optional(whole_number) })),
-    command(Session, "lesson", &[optional("N|FILE", ArgKind::Lesson)])
+    command(Learn, "lesson", "learn with questions and exercises", &[optional("N|FILE", ArgKind::Lesson)])
         .summary("Lists the lessons, or plays one on a cluster of its own. In a lesson you can also type hint, again, solution, next and leave.")
         .example("lesson 4")
         .build(|args| Ok(Command::Lesson { name: args.optional_text() })),
-    command(Session, "save", &[FILE])
+    command(Session, "save", "save the session as a page or a script", &[FILE])
         .flags(&[switch("--yes", "overwrites the file without asking")])
         .summary("Saves the session. The ending decides how: .html is a page that plays it, .kvsim the commands, .jsonl the events, .svg a picture of the last explain, where, ring or plot.")
         .example("put apple red; save apple.html")
         .build(|args| Ok(Command::Save { path: args.text()?.into(), confirmed: args.has("--yes") })),
-    command(Session, "source", &[FILE])
+    command(Session, "source", "run a script", &[FILE])
         .summary("Runs the commands of a script on this cluster.")
         .example("put apple red; save apple.kvsim; source apple.kvsim")
         .build(|args| Ok(Command::Source { path: args.text()?.into() })),
-    command(Session, "help", &[optional("COMMAND|TOPIC", ArgKind::Command)])
+    command(Learn, "help", "explain a command or a term", &[optional("WORD", ArgKind::Command)])
         .aliases(&["?"])
-        .summary("Lists the commands and topics, or explains one of them.")
+        .summary("Lists the basic commands, or explains a command or a term. help all lists every command and term.")
         .example("help quorum")
-        .build(|args| Ok(Command::Help { about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Everything) })),
-    command(Session, "exit", &[])
+        .build(|args| Ok(Command::Help { about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Basics) })),
+    command(Session, "exit", "leave", &[])
         .aliases(&["quit"])
         .summary("Syncs the logs and leaves. Ctrl-D does the same.")
         .build(|_| Ok(Command::Exit)),
@@ -429,12 +447,13 @@ fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
 
 fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
     let (is_put, key, options) = (args.text()? == "put", args.bytes()?, args.request());
+    let verbose = args.has(VERBOSE.name);
     match args.optional_bytes() {
-        Some(value) if is_put => Ok(Command::ExplainPut { key, value, options }),
+        Some(value) if is_put => Ok(Command::ExplainPut { key, value, options, verbose }),
         None if is_put => Err(args.missing("VALUE")),
         Some(value) => Err(args.extra(&value)),
         None if options.ttl.is_some() => Err(args.bad_flag(TTL.name, "goes with put")),
-        None => Ok(Command::ExplainGet { key, options }),
+        None => Ok(Command::ExplainGet { key, options, verbose }),
     }
 }
 
@@ -445,9 +464,9 @@ fn count(text: &str) -> Option<usize> {
 
 /// Starts a specification.
 /// By default the example is the bare name, and the command is a [`Query`](crate::command::Query).
-const fn command(group: HelpGroup, name: &'static str, arguments: &'static [Argument]) -> Spec {
+const fn command(group: HelpGroup, name: &'static str, brief: &'static str, arguments: &'static [Argument]) -> Spec {
     let build = Args::query;
-    Spec { name, aliases: &[], group, arguments, repeats: 0, flags: &[], summary: "", example: name, build }
+    Spec { name, aliases: &[], group, arguments, repeats: 0, flags: &[], brief, summary: "", example: name, build }
 }
 
 impl Spec {
@@ -515,7 +534,8 @@ const NODE: Argument = required("ID", ArgKind::Node);
 const WEIGHT: Flag =
     option("--weight", required("W", ArgKind::Weight), "its share of the ring: 2 is twice that of an ordinary node");
 const TTL: Flag = option("--ttl", required("D", ArgKind::Lifetime), "how long the value lives: 10ms, 5s, 2m");
-const CONSISTENCY: Flag = option("--consistency", LEVEL, "how many replicas must answer: one, two, three, quorum, all");
+const CONSISTENCY: Flag = option("--consistency", LEVEL, "how many replicas must answer: a number, quorum or all");
+const VERBOSE: Flag = switch("--verbose", "also prints hashes, versions and epochs");
 const AS: Flag = option("--as", NAMED_NODE, "as this node sees it; it must be up");
 const VIA: Flag =
     option("--via", NAMED_NODE, "the node that coordinates the request, instead of the first replica that is up");

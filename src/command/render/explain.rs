@@ -1,26 +1,28 @@
 //! `explain`: a sequence diagram with a lifeline for each node, and a row for each message when it arrives or is lost.
 
-use super::{TextWriter, metrics, timespan};
-use crate::cluster::{Explanation, MessageEnd, OpReport, Placement, TracedMessage};
+use super::{TextWriter, metrics, ring, timespan};
+use crate::cluster::{Explanation, MessageEnd, OpReport, TracedMessage};
 use crate::command::escape;
 use crate::types::Time;
 
 /// Explains a put of the value `put`, or a get.
-pub(super) fn explained(out: &mut TextWriter, key: &[u8], put: Option<&[u8]>, trace: &Explanation) {
-    let Explanation { placement: Placement { hash, token, replicas }, coordinator, messages, .. } = trace;
+pub(super) fn explained(out: &mut TextWriter, key: &[u8], put: Option<&[u8]>, trace: &Explanation, verbose: bool) {
+    let (Explanation { placement, coordinator, messages, .. }, replicas) = (trace, &trace.placement.replicas);
     match put {
         Some(value) => out.lead(&format!("PUT {} = {}", escape::word(key), escape::abbreviated(value))),
         None => out.lead(&format!("GET {}", escape::word(key))),
     }
-    out.line(&format!("hash {hash:016x}; the first token at or after it: {token:016x}"));
-    out.line(&format!("preference list {}; coordinator {coordinator}", replicas.join(" ")));
+    if verbose {
+        out.line(&ring::hash_line(placement));
+    }
+    out.line(&format!("replicas {}; coordinator {coordinator}", replicas.join(" ")));
     out.line("");
     diagram(out, &participants(trace), messages, trace.started, out.style.width);
     out.line("");
     for node in &trace.taken_for_dead {
         out.line(&format!("{node} was not asked: {coordinator} believes it is down"));
     }
-    outcome(out, trace);
+    outcome(out, trace, verbose);
     let mut not_asked = replicas.clone();
     not_asked.retain(|node| messages.iter().all(|message| message.to != *node) && !trace.taken_for_dead.contains(node));
     if !not_asked.is_empty() {
@@ -114,7 +116,7 @@ fn note(TracedMessage { what, sent, end, .. }: &TracedMessage, started: Time) ->
     }
 }
 
-fn outcome(out: &mut TextWriter, trace: &Explanation) {
+fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
     let took = timespan(trace.took);
     let quorum =
         |acks: &[String], all, needed| format!("{} ({} of {all}, {needed} needed)", acks.join(" "), acks.len());
@@ -124,9 +126,11 @@ fn outcome(out: &mut TextWriter, trace: &Explanation) {
             out.line(&format!("acknowledged after {took}: {} {have} it", quorum(&write.acks, all, write.needed)));
             overlap(out, write.needed, trace.levels.read.need(all), all);
             for node in &trace.hinted {
-                out.line(&format!("{} keeps a hint for {node}: the version, until it is back", trace.coordinator));
+                out.line(&format!("{} keeps a hint, and delivers the write when {node} is back", trace.coordinator));
             }
-            out.line(&format!("version {}", write.version));
+            if verbose {
+                out.line(&format!("version {}", write.version));
+            }
             if write.newer.is_some() {
                 out.line("a newer version hides it");
             }
@@ -138,14 +142,17 @@ fn outcome(out: &mut TextWriter, trace: &Explanation) {
             metrics::read_anomalies(out, read);
             let value = read.value.as_deref().map_or("deleted or expired".to_owned(), escape::abbreviated);
             out.line(&match (read.version, node_with_version(trace)) {
-                (Some(version), _) => format!("newest version among the answers: {version}, {value}"),
-                (_, Some(node)) => {
-                    format!("(nil): what {node} has was deleted, by the floor of another replica that lacks it")
+                (Some(version), _) if verbose => {
+                    format!("the answer with the newest timestamp: {value}, version {version}")
                 }
-                (None, None) => "none of them has a version: (nil)".to_owned(),
+                (Some(_), _) => format!("the answer with the newest timestamp: {value}"),
+                (_, Some(node)) => {
+                    format!("(nil): {node} has a value, but another replica knows that it was deleted")
+                }
+                (None, None) => "none of them has the key: (nil)".to_owned(),
             });
             if !read.repaired.is_empty() {
-                out.line(&format!("written back before the answer to: {}", read.repaired.join(" ")));
+                out.line(&format!("repaired before the answer: {}", read.repaired.join(" ")));
             }
         }
         Err(error) => out.failure(&error.to_string()),
@@ -165,7 +172,7 @@ fn node_with_version(trace: &Explanation) -> Option<&str> {
 /// Says whether a read of `r` replicas always overlaps a write to `w` of them. Says nothing for a single replica.
 fn overlap(out: &mut TextWriter, w: usize, r: usize, n: usize) {
     if n > 1 && w + r > n {
-        out.dim(&format!("write {w} + read {r} > {n} replicas: a read always meets one that has the write"));
+        out.dim(&format!("write {w} + read {r} > {n} replicas: they overlap, and the newest timestamp wins"));
     } else if n > 1 {
         out.dim(&format!("write {w} + read {r} <= {n} replicas: a read can miss the write and be stale"));
     }

@@ -11,8 +11,8 @@ use serde_json::{Map, Value, json};
 use super::{TimeBase, findings};
 use crate::cluster::{
     CheckReport, DiskFault, Explanation, Fault, FaultReport, LeaderReport, LostWrite, MemberViewReport, MessageEnd,
-    MetricsReport, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, RingChangeReport,
-    RingPlan, RingReport, StatusReport, TracedMessage, WriteReport, WriteSummary,
+    MetricsReport, NodeReport, OpReport, Placement, PlannedTraffic, ReadReport, RepairReport, ReplicaCopy,
+    RingChangeReport, RingPlan, RingReport, StatusReport, TracedMessage, WriteReport, WriteSummary,
 };
 use crate::command::error::{CommandError, message, without_code};
 use crate::command::escape;
@@ -79,7 +79,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::Planned(plan) => ring_plan(plan),
         Response::Removed { nodes, pairs, took, .. } => json!({ "nodes": nodes, "pairs": pairs, base.field(): took }),
         Response::Repaired(report) => repair(report, base),
-        Response::Explained { key, put, explanation } => explained(key, put.as_deref(), explanation),
+        Response::Explained { key, put, explanation, .. } => explained(key, put.as_deref(), explanation),
         Response::Put(put) => write(&put.report, Some(&put.value), base),
         Response::Get { read, .. } => get(read, base),
         Response::Deleted(report) => merge([write(report, None, base), json!({ "existed": report.existed })]),
@@ -87,7 +87,12 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         Response::PutMany(results) => key_results(results, |put| write(&put.report, Some(&put.value), base)),
         Response::GetMany(results) => key_results(results, |read| get(read, base)),
         Response::Loaded(load) => json!({ "keys": load.keys, "done": load.done, base.field(): load.took }),
-        Response::Where { key, placement } => merge([bytes("key", key), location(placement)]),
+        Response::Filled { keys, took } => json!({ "keys": keys, base.field(): took }),
+        Response::NodeKeys { node, primaries, others } => {
+            merge([json!({ "node": node }), key_lists("primaries", primaries), key_lists("others", others)])
+        }
+        Response::KeyCopies { key, copies, .. } => merge([bytes("key", key), json!({ "copies": list(copies, copy) })]),
+        Response::Where { key, placement, .. } => merge([bytes("key", key), location(placement)]),
         Response::Keys { keys, .. } => key_lists("keys", keys),
         Response::Count { keys, .. } => json!({ "count": keys }),
         Response::ClearScreen | Response::Exit => Value::Null,
@@ -105,7 +110,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }
         Response::Members(report) => json!({ "members": list(&report.members, member_view) }),
         Response::Leader(report) => leader(report),
-        Response::Ring { ring: report, tokens } => ring(report, *tokens),
+        Response::Ring { ring: report, tokens, .. } => ring(report, *tokens),
         Response::Metrics(report) => metrics(report),
         Response::NodeCounters(nodes) => json!({ "nodes": list(nodes, node_counters) }),
         Response::Killed { node, now } => json!({ "node": node, "virtual_us": now }),
@@ -189,6 +194,11 @@ fn key_lists(name: &str, keys: &[Vec<u8>]) -> Value {
     let binary: Value =
         keys.iter().filter(|key| str::from_utf8(key).is_err()).map(|key| STANDARD.encode(key)).collect();
     merge([Value::from_iter([(name, text)]), optional(&format!("{name}_base64"), binary)])
+}
+
+fn copy(ReplicaCopy { node, state, value, version }: &ReplicaCopy) -> Value {
+    let version = json!({ "version": version.map(|version| version.to_string()) });
+    merge([json!({ "node": node, "state": state.name() }), value_or_null(value.as_deref()), version])
 }
 
 fn location(Placement { hash, token, replicas }: &Placement) -> Value {
@@ -400,7 +410,7 @@ fn help(subject: HelpSubject) -> Value {
     match subject {
         HelpSubject::Command(spec) => command(spec),
         HelpSubject::Topic(topic) => json!({ "names": topic.names, "text": topic.text, "example": topic.example }),
-        HelpSubject::Everything => json!({ "commands": list(SPECS, command) }),
+        HelpSubject::Basics | HelpSubject::Everything => json!({ "commands": list(SPECS, command) }),
     }
 }
 

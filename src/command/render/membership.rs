@@ -1,4 +1,4 @@
-//! `leader` and `members`: the views that the nodes have of each other. Each suggests the next command to try.
+//! `leader` and `members`: the views that the nodes have of each other.
 
 use std::borrow::Borrow;
 
@@ -7,15 +7,15 @@ use crate::cluster::{LeaderReport, LeaderView, MemberViewReport, MembersReport, 
 use crate::error::first_names;
 
 pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
-    let (term, epoch) = (report.term, report.epoch.0);
+    let term = report.term;
     match &report.leader {
-        Some(leader) if report.is_ready => out.lead(&format!("{leader} leads term {term}, epoch {epoch}")),
-        Some(leader) => out.lead(&format!("{leader} leads term {term}, and has yet to have epoch {epoch} agreed on")),
+        Some(leader) if report.is_ready => out.lead(&format!("{leader} is the leader, in term {term}")),
+        Some(leader) => out.lead(&format!("{leader} is elected for term {term}, and waits for the voters")),
         None => {}
     }
     if let Some(NoLeaderReason { why, remedy }) = &report.absence {
         out.lead(&format!("no leader: {why}"));
-        out.line(&format!("term {term}, epoch {epoch}: the ring stays as it is; reads and writes need no leader"));
+        out.line("nodes cannot join or leave now; reads and writes need no leader");
         out.line(remedy);
     }
     let voters = report.voters.iter().map(|voter| match voter.state {
@@ -27,34 +27,30 @@ pub(super) fn leader(out: &mut TextWriter, report: &LeaderReport) {
         out.line(&format!("{node} has lost its vote with part of its log, and waits to be restored"));
     }
     if report.leader.is_some() && report.others.is_empty() {
-        out.line(&format!("known to every node that can be asked ({})", report.known_to.len()));
+        out.line("all running nodes know the leader");
     } else if report.leader.is_some() {
         out.line(&format!("known to {}", names(&report.known_to)));
-        out.line(&format!("not to the others: {}", Vec::from_iter(report.others.iter().map(leader_view)).join("; ")));
+        out.line(&Vec::from_iter(report.others.iter().map(leader_view)).join("; "));
     }
-    out.dim("next: members");
 }
 
 fn leader_view(LeaderView { node, leader, term }: &LeaderView) -> String {
     match leader {
-        Some(leader) if leader == node => format!("{node} takes itself for the leader, term {term}"),
-        Some(leader) => format!("{node} takes {leader} for the leader, term {term}"),
-        None => format!("{node} knows of none, term {term}"),
+        Some(leader) if leader == node => format!("{node} believes it is the leader, in term {term}"),
+        Some(leader) => format!("{node} believes {leader} is the leader, in term {term}"),
+        None => format!("{node} knows no leader"),
     }
 }
 
 pub(super) fn members(out: &mut TextWriter, report: &MembersReport) {
     if let (Some(_), Some(observer)) = (&report.seen_by, report.leaders.first()) {
         out.line(&leader_view(observer));
-        out.table(["member", "state", "phi", "incarnation", "epoch"], 2, report.members.iter().map(row));
-        return out.dim(&format!("next: status --as {}", observer.node));
+        return out.table(["member", "state", "phi", "incarnation", "epoch"], 2, report.members.iter().map(row));
     }
     match report.members[..] {
-        [] => out.line("no node can be asked"),
+        [] => out.line("no node is running"),
         _ => all_views(out, report),
     }
-    out.notes(&report.notes);
-    out.dim(if report.members.is_empty() { "next: nodes" } else { "next: leader" });
 }
 
 /// Shows a row for each member as most others see it, and below the table the observers that disagree.
@@ -83,14 +79,14 @@ fn all_views(out: &mut TextWriter, report: &MembersReport) {
     minorities.retain(|((_, observers), _)| !observers.is_empty());
     out.table(["member", "state", "highest phi", "incarnation", "epoch"], 2, rows);
     match &report.leaders[..] {
-        [only] => return out.line(&format!("only {} can be asked", only.node)),
-        all if minorities.is_empty() => out.line(&format!("all {} that can be asked agree on who is up", all.len())),
-        all => out.line(&format!("the {} that can be asked do not agree on who is up:", all.len())),
+        [only] => return out.line(&format!("only {} is running", only.node)),
+        all if minorities.is_empty() => out.line(&format!("all {} running nodes agree on who is up", all.len())),
+        all => out.line(&format!("the {} running nodes do not agree on who is up:", all.len())),
     }
     for ((state, observers), members) in super::group_by_key(minorities) {
-        let are = if members.len() == 1 { "is" } else { "are" };
-        let to = if members == observers && members.len() == 1 { "itself".to_owned() } else { names(&observers) };
-        out.line(&format!("{} {are} {state} to {to}", names(&members)));
+        let see = if observers.len() == 1 { "sees" } else { "see" };
+        let seen = if members == observers && members.len() == 1 { "itself".to_owned() } else { names(&members) };
+        out.line(&format!("{} {see} {seen} as {state}", names(&observers)));
     }
 }
 

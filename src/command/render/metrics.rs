@@ -22,7 +22,6 @@ pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
         ["node", "ok", "failed", "indeterminate", "in flight", "cache hits", "misses", "hints", "tombstones", "log"];
     out.table(header, 1, rows);
     out.dim("operations by the node that was asked; all since it was started");
-    out.dim("next: stats");
 }
 
 pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
@@ -53,7 +52,6 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     losses(out, "clock skew", &report.lost_to_skew, lost_to_skew);
     losses(out, "conflicts", &report.lost_to_conflict, lost_to_conflict);
     out.dim("times are virtual, of operations that were answered");
-    out.dim("next: stats");
 }
 
 /// Returns a line such as `5 hints: 3 delivered, 1 expired, 1 pending`.

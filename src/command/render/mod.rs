@@ -10,8 +10,11 @@ mod metrics;
 mod nodes;
 mod numbers;
 mod plot;
+mod ring;
 mod ring_change;
+mod show;
 pub mod text;
+mod tips;
 mod writer;
 
 pub use axis::{PlotLayout, bar_scale};
@@ -20,6 +23,7 @@ pub use findings::Column;
 pub use numbers::{bytes, chance, clock, counted, duration_literal, grouped, percent, significant, timespan};
 pub use plot::{clipped, widest};
 pub use text::TextStyle;
+pub use tips::{Tip, tip};
 pub use writer::{TextWriter, flow, fold, split_hint};
 
 use crate::types::Time;

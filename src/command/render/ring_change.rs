@@ -3,19 +3,17 @@
 use super::numbers::share;
 use super::{TextWriter, TimeBase, bytes, counted, grouped, percent};
 use crate::cluster::{NewPrimaries, PairReport, RepairReport, RingChangeReport, RingPlan};
+use crate::command::escape;
 use crate::protocol::ring_change::RepairStats;
 use crate::types::Time;
 
 pub(super) fn added(out: &mut TextWriter, report: &RingChangeReport) {
-    out.lead(&format!("Node added: {} ({})", report.nodes.join(", "), counted(report.tokens.into(), "token")));
+    out.lead(&format!("Node added: {} ({})", report.nodes.join(", "), counted(report.tokens.into(), "virtual node")));
     movement(out, report, ["moved", "got"]);
-    if out.style.terminal && report.new_primaries.is_none() {
-        out.dim("help hashing shows a join with many keys, against hash mod N");
-    }
 }
 
 pub(super) fn removed(out: &mut TextWriter, report: &RingChangeReport) {
-    out.lead(&format!("{} ({})", nodes_removed(&report.nodes), counted(report.tokens.into(), "token")));
+    out.lead(&format!("{} ({})", nodes_removed(&report.nodes), counted(report.tokens.into(), "virtual node")));
     movement(out, report, ["moved", "got"]);
 }
 
@@ -59,11 +57,11 @@ pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
 }
 
 pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
-    let RepairStats { groups, digests, tombstones, dropped } = report.compared;
+    let RepairStats { digests, tombstones, dropped, .. } = report.compared;
     match report.pairs.iter().map(|pair| pair.keys).sum() {
         0 if dropped > 0 => out.lead("the replicas are equal again"),
         0 if report.left_out.is_empty() => out.lead("nothing to repair: the replicas are equal"),
-        0 => out.lead("nothing to repair among those that were compared"),
+        0 => out.lead("nothing to repair among the nodes that answered"),
         repaired => out.lead(&format!("repaired {}", counted(repaired, "version"))),
     }
     transfers(out, &report.pairs, "version");
@@ -71,12 +69,12 @@ pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
         out.line(&format!("without {}: did not answer, or cannot write", report.left_out.join(" ")));
     }
     if dropped > 0 {
-        out.line(&format!("{} dropped that other replicas know to be deleted", counted(dropped, "value")));
+        out.line(&format!("dropped {} that the other replicas had deleted", counted(dropped, "value")));
     }
-    // Live nodes report no groups.
-    let ranges = if groups == 0 { String::new() } else { format!(" {} of ranges", counted(groups, "group")) };
-    let purged = if tombstones == 0 { String::new() } else { format!("; {} may go", counted(tombstones, "tombstone")) };
-    out.dim(&format!("compared{ranges} by {}{purged}; {}", counted(digests, "digest"), out.base.timespan(report.took)));
+    if tombstones > 0 {
+        out.line(&format!("purged {}", counted(tombstones, "tombstone")));
+    }
+    out.dim(&format!("compared {}; {}", counted(digests, "digest"), out.base.timespan(report.took)));
 }
 
 /// Shows the data that a change moves. The verbs are in the past tense, or in the conditional for a plan.
@@ -92,9 +90,13 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str
         let modulo = format!("with hash mod N, {}", grouped(by_modulo));
         out.line(&format!("{ring} ({}); {modulo} ({})", share(on_ring, keys), share(by_modulo, keys)));
     }
+    if report.copied > 0 && !report.named_keys.is_empty() {
+        let keys: Vec<String> = report.named_keys.iter().map(|key| escape::word(key)).collect();
+        out.line(&format!("keys that {moved}: {}", keys.join(" ")));
+    }
     transfers(out, &report.pairs, "key");
     if !report.is_remote {
-        out.line(&format!("{} between the other nodes", counted(report.between_others, "key")));
+        out.line(&format!("{} {moved} between the other nodes", counted(report.between_others, "key")));
     }
 }
 

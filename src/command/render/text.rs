@@ -1,8 +1,8 @@
 //! Text for people. The first line carries the answer; details are dim.
 
 use super::numbers::precise_clock;
-use super::{TextWriter, TimeBase, bytes, clock, counted, duration_literal, flow, grouped, percent};
-use super::{explain, faults, findings, group_by_key, membership, metrics, nodes, ring_change};
+use super::{TextWriter, TimeBase, bytes, clock, counted, flow, grouped, percent};
+use super::{explain, faults, findings, group_by_key, membership, metrics, nodes, ring, ring_change, show};
 use crate::cluster::{CheckReport, ClientsOptions, EventReport, PowerLossReport, ReadReport, WriteReport};
 use crate::command::error::{CommandError, without_code};
 use crate::command::response::{KeyResult, LoadProgress, PutResponse, Response};
@@ -12,7 +12,7 @@ use crate::types::Time;
 /// The properties of the output that text is written for.
 #[derive(Clone, Copy, Debug)]
 pub struct TextStyle {
-    /// True for a terminal. Values are then escaped too, long lines are folded, and hints are added.
+    /// True for a terminal. Values are then escaped too, and long lines are folded.
     pub terminal: bool,
     /// True if colour may be used.
     pub color: bool,
@@ -59,18 +59,21 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         }
         _ if lists_no_nodes(response) => {
             out.line("no nodes");
-            return out.dim("next: addnode node1");
+            return out.dim("hint: addnode node1");
         }
-        // These three write their notes themselves, before the line that suggests the next command.
-        Response::Show(stats) => return nodes::show(out, stats),
-        Response::Stats(stats) => return nodes::stats(out, stats),
-        Response::Members(report) => return membership::members(out, report),
+        Response::Show(stats) => show::cluster(out, stats),
+        Response::NodeKeys { node, primaries, others } => show::node(out, node, primaries, others),
+        Response::KeyCopies { key, copies, verbose } => show::key(out, key, copies, *verbose),
+        Response::Stats(stats) => nodes::stats(out, stats),
+        Response::Members(report) => membership::members(out, report),
         Response::NodeAdded(report) => ring_change::added(out, report),
         Response::NodeRemoved(report) => ring_change::removed(out, report),
         Response::Planned(plan) => ring_change::planned(out, plan),
         Response::Removed { nodes, pairs, took, .. } => ring_change::handed_over(out, nodes, pairs, *took),
         Response::Repaired(report) => ring_change::repaired(out, report),
-        Response::Explained { key, put, explanation } => explain::explained(out, key, put.as_deref(), explanation),
+        Response::Explained { key, put, explanation, verbose } => {
+            explain::explained(out, key, put.as_deref(), explanation, *verbose)
+        }
         Response::Put(response) => put(out, response),
         Response::Get { read, quiet } => get(out, read, *quiet),
         Response::Deleted(report) => deleted(out, report),
@@ -78,10 +81,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::PutMany(results) => key_results(out, results, "written", put_line),
         Response::GetMany(results) => key_results(out, results, "read", get_line),
         Response::Loaded(load) => loaded(out, load),
-        Response::Where { key, placement } => {
-            out.line(&format!("{} is on {}", escape::word(key), placement.replicas.join(" ")));
-            out.dim(&format!("hash {:016x}; owned by token {:016x}", placement.hash, placement.token));
-        }
+        Response::Filled { keys, took } => filled(out, *keys, *took),
+        Response::Where { key, placement, verbose } => ring::placement(out, key, placement, *verbose),
         Response::Keys { keys, .. } => list(out, keys, "key", |key| escape::word(key)),
         Response::Count { keys, .. } => out.line(&counted(*keys, "key")),
         Response::ClearScreen if out.style.terminal => out.clear_screen(),
@@ -89,11 +90,11 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Nodes { nodes, change } => nodes::nodes(out, nodes, change.as_ref()),
         Response::Status { nodes, seen_by, change } => nodes::status(out, nodes, seen_by.as_deref(), change.as_ref()),
         Response::Leader(report) => membership::leader(out, report),
-        Response::Ring { ring, tokens } => nodes::ring(out, ring, *tokens),
+        Response::Ring { ring, key, tokens, verbose } => ring::ring(out, ring, key.as_ref(), *tokens, *verbose),
         Response::Metrics(report) => metrics::metrics(out, report),
         Response::NodeCounters(nodes) => metrics::node_counters(out, nodes),
-        Response::Killed { node, now } => killed(out, node, None, *now),
-        Response::PowerLost { report, now } => killed(out, &report.node, Some(report), *now),
+        Response::Killed { node, .. } => killed(out, node, None),
+        Response::PowerLost { report, .. } => killed(out, &report.node, Some(report)),
         Response::Restarted(report) => restarted(out, &report.node, report.records),
         Response::Faulted(report) => faults::faulted(out, report),
         Response::Healed(report) => faults::healed(out, report),
@@ -115,8 +116,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
         Response::Consistency { levels, set: true } => out.line(&format!("consistency is now {levels}")),
         Response::Consistency { levels, set: false } => out.line(&format!("consistency {levels}")),
         Response::Checked { report, lists } => checked(out, report, *lists),
-        Response::Timing { on: true } => out.line("commands are timed from here on, by the wall clock"),
-        Response::Timing { on: false } => out.line("commands are no longer timed"),
+        Response::Timing { on: true } => out.line("timing is on"),
+        Response::Timing { on: false } => out.line("timing is off"),
         Response::History(lines) => list(out, lines, "line", |(number, line)| format!("{number:>5}  {line}")),
         Response::Dumped { keys, bytes: n } => out.line(&format!("dumped {}, {}", counted(*keys, "key"), bytes(*n))),
         Response::Help(subject) => help_text(out, *subject),
@@ -157,9 +158,6 @@ fn lists_no_nodes(response: &Response) -> bool {
 fn put(out: &mut TextWriter, put: &PutResponse) {
     put_line(out, put);
     write_details(out, "stored", &put.report);
-    if let Some((ttl, now)) = put.ttl.filter(|_| out.style.terminal) {
-        out.dim(&format!("time stands at {}; advance {} lets it expire", clock(now), duration_literal(ttl)));
-    }
 }
 
 /// Writes the first line of a put, and returns how long the put took. A long value is cut, and its size is added.
@@ -181,22 +179,27 @@ fn write_heading(operation: &str, report: &WriteReport) -> String {
     format!("[{}] {operation} {}", report.stored_on().first().unwrap_or(&"-"), escape::word(&report.key))
 }
 
-/// Writes a line such as `stored on node1 node3 (2 needed); node2 is down, hint kept; 1.2 ms virtual`.
+/// Writes a line such as `stored on node1 node3 (2 of 3 needed); node2 is down, hint kept; 1.2 ms virtual`.
+///
+/// A replica that is merely slower than the quorum is not named.
 fn write_details(out: &mut TextWriter, verb: &str, report: &WriteReport) {
-    let mut parts = vec![format!("{verb} on {} ({} needed)", report.stored_on().join(" "), report.needed)];
-    let unconfirmed = report.replicas.iter().filter(|node| !report.acks.contains(node)).map(|node| {
-        let why = report.unreachable.iter().find(|(unreachable, _)| unreachable == node).map(|(_, why)| why);
-        let hint = if report.hinted.contains(node) { ", hint kept" } else { "" };
-        ((why, hint), node.as_str())
+    let quorum = needed(report.needed, &report.replicas);
+    let mut parts = vec![format!("{verb} on {} {quorum}", report.stored_on().join(" "))];
+    let faulty = report.replicas.iter().filter(|node| !report.acks.contains(node)).filter_map(|node| {
+        let why = report.unreachable.iter().find(|(unreachable, _)| unreachable == node).map(|(_, why)| &**why);
+        let hint = report.hinted.contains(node).then_some(", hint kept");
+        Some(((why.or(hint.and(Some("believed to be down")))?, hint.unwrap_or_default()), node.as_str()))
     });
-    for ((why, hint), nodes) in group_by_key(unconfirmed) {
-        let [is, has] = if nodes.len() == 1 { ["is", "has"] } else { ["are", "have"] };
-        let state = why.map_or_else(|| format!("{has} not answered yet"), |why| format!("{is} {why}"));
-        parts.push(format!("{} {state}{hint}", nodes.join(" ")));
+    for ((why, hint), nodes) in group_by_key(faulty) {
+        parts.push(format!("{} {} {why}{hint}", nodes.join(" "), if nodes.len() == 1 { "is" } else { "are" }));
     }
     parts.push(out.base.timespan(report.took));
     parts.extend(report.newer.map(|_| "a newer version hides it".to_owned()));
     out.dim(&parts.join("; "));
+}
+
+fn needed(needed: usize, replicas: &[String]) -> String {
+    format!("({needed} of {} needed)", replicas.len())
 }
 
 fn get(out: &mut TextWriter, read: &ReadReport, quiet: bool) {
@@ -223,17 +226,14 @@ fn get_line(out: &mut TextWriter, read: &ReadReport) -> Time {
     read.took
 }
 
-/// Writes a line such as `read from node2; node1 answered too (2 needed); 1.1 ms virtual`.
+/// Writes a line such as `read from node2 node1 (2 of 3 needed); 1.1 ms virtual`. The first node had the value.
 fn read_details(out: &mut TextWriter, read: &ReadReport) {
     metrics::read_anomalies(out, read);
-    let from = match &read.acks[..] {
-        [] => "-".to_owned(),
-        [node] => node.clone(),
-        [node, others @ ..] => format!("{node}; {} answered too", others.join(" ")),
-    };
-    let mut line = format!("read from {from} ({} needed); {}", read.needed, out.base.timespan(read.took));
+    let from = read.acks.join(" ");
+    let mut line =
+        format!("read from {from} {}; {}", needed(read.needed, &read.replicas), out.base.timespan(read.took));
     if !read.repaired.is_empty() {
-        line += &format!("; written back to {}", read.repaired.join(" "));
+        line += &format!("; repaired {}", read.repaired.join(" "));
     }
     out.dim(&line);
 }
@@ -250,6 +250,12 @@ fn key_results<T>(out: &mut TextWriter, results: &[KeyResult<T>], verb: &str, wr
     out.dim(&format!("{succeeded} of {} {verb}; {}", counted(results.len() as u64, "key"), out.base.timespan(took)));
 }
 
+fn filled(out: &mut TextWriter, keys: u64, took: Time) {
+    let last = if keys > 1 { format!(" to key{keys}") } else { String::new() };
+    out.line(&format!("wrote {}: key1{last}", counted(keys, "key")));
+    out.dim(&out.base.timespan(took));
+}
+
 fn loaded(out: &mut TextWriter, load: &LoadProgress) {
     out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes.0)));
     if load.is_cleaned {
@@ -258,16 +264,12 @@ fn loaded(out: &mut TextWriter, load: &LoadProgress) {
     out.dim(&out.base.timespan(load.took));
 }
 
-fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>, now: Time) {
+fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>) {
     out.lead(&format!("{node} is down{}", if power_loss.is_some() { ": its power failed" } else { "" }));
     match power_loss.map(|report| report.unsynced_bytes) {
         Some(0) => out.dim("everything in its log was synced: nothing is lost"),
-        Some(size) => out.dim(&format!("{} of its log were not synced: some of them are gone, or all", bytes(size))),
+        Some(size) => out.dim(&format!("{} of its log were not synced, and may be lost", bytes(size))),
         None => {}
-    }
-    if out.style.terminal {
-        let advice = format!("advance 5s lets the others notice, restart {node} brings it back from its log");
-        out.dim(&format!("time stands at {}; {advice}", clock(now)));
     }
 }
 
@@ -279,7 +281,6 @@ fn clients_started(out: &mut TextWriter, options: &ClientsOptions, until: Time) 
     let (clients, reads) = (counted(options.clients as u64, "client"), percent(options.reads));
     let level = options.level.map_or(String::new(), |level| format!(" at {}", level.name()));
     out.line(&format!("{clients} at work{level}, {reads} reads, until {} of virtual time", clock(until)));
-    out.dim("they work while virtual time passes: try advance 1s");
 }
 
 fn went_back(out: &mut TextWriter, undone: &[String], now: Time) {

@@ -35,17 +35,31 @@ fn comments_begin_at_the_start_of_a_word() {
 #[test]
 fn double_quotes_decode_escapes() {
     assert_eq!(cut(r#"put "a b" "x;y#z""#), "[put][a b][x;y#z]");
-    assert_eq!(cut(r#"put a "\n\t\r\\\"\b\a\q""#), "[put][a][\n\t\r\\\"\u{8}\u{7}q]");
+    assert_eq!(cut(r#"put a "\n\t\r\\\"\b\a""#), "[put][a][\n\t\r\\\"\u{8}\u{7}]");
     assert_eq!(cut(r#"put a """#), "[put][a][]");
     assert_eq!(cut(r#"put a b"c d""#), "[put][a][bc d]");
-    let line = statements(br#"put a "\x00\xfF\x41\xzz\x4""#).unwrap().next().unwrap().unwrap();
-    assert_eq!(line.words[2].bytes, b"\x00\xff\x41xzzx4");
+    let line = statements(br#"put a "\x00\xfF\x41""#).unwrap().next().unwrap().unwrap();
+    assert_eq!(line.words[2].bytes, b"\x00\xff\x41");
+}
+
+#[test]
+fn unknown_escapes_are_errors() {
+    for (line, named) in [(r#"put a "C:\data""#, r"\d"), (r#"put a "\xzz""#, r"\x"), (r#"put a "\\\é""#, r"\é")] {
+        assert!(cut(line).starts_with(&format!("KV-E401 unknown escape {named} in")), "{}", cut(line));
+    }
+    assert!(!is_open(br#"put a "\q""#));
+}
+
+#[test]
+fn pasted_prompts_and_no_break_spaces_are_skipped() {
+    assert_eq!(cut("> put\u{a0}a 1\nkvsim> get a\u{a0}"), "[put][a][1] ; [get][a]");
+    assert_eq!(cut("put > 'a\u{a0}à'\u{a0}; >"), "[put][>][a\u{a0}à]");
 }
 
 #[test]
 fn single_quotes_are_literal() {
     assert_eq!(cut(r"put a 'x\n\x41 y'"), r"[put][a][x\n\x41 y]");
-    assert_eq!(cut(r"put a 'it\'s'"), "[put][a][it's]");
+    assert_eq!(cut(r"put dir 'C:\temp\'"), r"[put][dir][C:\temp\]");
     assert_eq!(cut(r"put a\b c\"), r"[put][a\b][c\]");
 }
 

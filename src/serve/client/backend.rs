@@ -9,12 +9,12 @@ use super::routing_table::cluster_of;
 use super::{LiveClient, NodeAddr};
 use crate::cluster::{
     AdminCommand, ChangeUnderWay, LeaderReport, LeaderView, MemberViewReport, MembersReport, NoLeaderReason,
-    NodeReport, NodeStatus, OpReport, OperationCounts, Placement, RingReport, StatsReport, StatusReport, StoredKeys,
-    VoterReport,
+    NodeReport, NodeStatus, OpReport, OperationCounts, Placement, ReplicaCopy, RingReport, StatsReport, StatusReport,
+    StoredKeys, VoterReport,
 };
-use crate::command::Response;
 use crate::command::backend::{Backend, BackendReply, BackendRequest};
 use crate::command::response::NodeCounters;
+use crate::command::{CommandError, Response};
 use crate::error::Error;
 use crate::storage::directory::node_uid;
 use crate::types::{Epoch, Key, Levels, MAX_VALUE_CAP, NodeId, Time};
@@ -78,6 +78,11 @@ impl Backend for LiveClient {
 
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
         Ok(self.routing.locate(&Key::new(key)?))
+    }
+
+    fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, CommandError> {
+        let instead = "where KEY names its replicas, and show NODE lists the keys of one";
+        Err(CommandError::NotLive { command: "show KEY", of: "live nodes", instead })
     }
 
     fn node_reports(&mut self) -> Result<Vec<NodeReport>, Error> {

@@ -108,7 +108,7 @@ impl LiveClient {
     /// Returns commands for a new user to try.
     pub fn suggestions(&self) -> String {
         let overview = if self.flags.is_static { "nodes" } else { "members" };
-        format!("Try: put apple 1 | get apple | where apple | {overview} | help")
+        format!("Try put apple red, get apple or {overview}. help lists the commands.")
     }
 
     /// Returns the sentences for the user that have collected since the last call.
@@ -162,17 +162,26 @@ impl LiveClient {
         for (peer, _) in pages.iter().filter(|(_, page)| page.is_none()) {
             self.notes.push(format!("{} does not answer", member_at(peer).unwrap_or(peer)));
         }
+        let mut separate = Vec::new();
         for ((peer, page), is_foreign) in pages.iter().zip(foreign) {
             if is_foreign && !self.flags.is_static {
-                self.notes.push(format!("{peer} is of another cluster: nothing is asked of it"));
+                separate.push(&*peer.label);
             } else if page.is_some() && member_at(peer).is_none() {
-                self.notes.push(format!("{peer} is not of that ring: no key is asked of it"));
+                self.notes.push(format!("{peer} is not in the ring, so it is not used"));
             }
+        }
+        if let Some(member) = members.first().filter(|_| !separate.is_empty()) {
+            let (nodes, address) = (listed(&separate), &member.address);
+            self.notes.push(format!("not used, because they are not in this cluster: {nodes}"));
+            self.notes.push(format!(
+                "to make one cluster, start them with --join {address} and a new --data-dir; to spread keys over \
+                 separate nodes, run kvsim client --static"
+            ));
         }
         Ok(())
     }
 
-    /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; epoch 9, leader a`.
+    /// Returns a line such as `2 of 3 nodes (a, b), 3 replicas, wall clock; leader a`.
     fn opening(&mut self) -> String {
         let (pages, all) = (self.pages(&self.routing.nodes(), "/status"), self.routing.members.len());
         let reached: Vec<&str> = pages.iter().filter(|(_, page)| page.is_some()).map(|(it, _)| &*it.label).collect();
@@ -181,8 +190,8 @@ impl LiveClient {
         let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status["term"].as_u64());
         let ring = match newest.and_then(|status| status["leader"].as_str()) {
             _ if self.flags.is_static => "a ring of the client's own".to_owned(),
-            Some(leader) => format!("epoch {}, leader {leader}", self.routing.epoch.0),
-            None => format!("epoch {}, no leader", self.routing.epoch.0),
+            Some(leader) => format!("leader {leader}"),
+            None => "no leader".to_owned(),
         };
         format!("{some_of}{nodes} ({}), {copies}, wall clock; {ring}", listed(&reached))
     }

@@ -188,8 +188,9 @@ fn a_peer_of_another_cluster_is_named_and_left_alone() {
     let mut client = client(&[&a.address, &b.address], false);
     assert_eq!(client.nodes(), ["a"]);
     let port = b.address.rsplit_once(':').unwrap().1;
-    let note = format!("node {port} ({}) is of another cluster: nothing is asked of it", b.address);
-    assert_eq!(client.take_notes(), [note]);
+    let notes = client.take_notes();
+    assert_eq!(notes[0], format!("not used, because they are not in this cluster: {port}"));
+    assert!(notes[1].contains(&format!("--join {}", a.address)) && notes[1].contains("--static"), "{notes:?}");
     client.refresh_at = Time(0);
     client.refresh();
     assert_eq!(client.nodes(), ["a"]);

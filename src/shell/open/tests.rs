@@ -1,12 +1,18 @@
 use super::*;
 
+fn greeting(nodes: usize, levels: Levels) -> String {
+    let (cluster, _) =
+        Cluster::open(ClusterConfig { nodes, levels, ..ClusterConfig::default() }, Backing::Memory).unwrap();
+    let ids = node_ids(&cluster);
+    format!("{}\n{}", banner(&cluster, &ids, "in memory").join("\n"), suggestions(&ids))
+}
+
 #[test]
-fn only_what_works_now_is_suggested() {
-    let suggested = |nodes| {
-        let config = ClusterConfig { nodes, ..ClusterConfig::default() };
-        suggestions(&node_ids(&Cluster::open(config, Backing::Memory).unwrap().0))
-    };
-    assert_eq!(suggested(3), "Try: put apple 1 | explain get apple | addnode node4 | kill node2 | help");
-    assert_eq!(suggested(1), "Try: put apple 1 | explain get apple | addnode node2 | help");
-    assert_eq!(suggested(0), "Try: addnode node1 | help");
+fn banner_describes_the_cluster_that_exists() {
+    let text = greeting(2, Levels { read: Level::One, write: Level::All });
+    assert!(
+        text.contains("2 nodes: node1, node2\nEach key is stored on 2 nodes. A read waits for 1, and a write for 2.")
+    );
+    assert!(greeting(20, Levels::default()).contains(" and 12 more\nEach key is stored on 3 nodes."));
+    assert!(greeting(0, Levels::default()).contains("Try addnode node1."));
 }

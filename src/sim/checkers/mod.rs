@@ -62,6 +62,10 @@ pub fn needed(level: Level, owners: &Replicas) -> usize {
         Level::One => 1,
         Level::Two => 2,
         Level::Three => 3,
+        Level::Four => 4,
+        Level::Five => 5,
+        Level::Six => 6,
+        Level::Seven => 7,
         Level::Quorum => owners.len() / 2 + 1,
         Level::All => owners.len(),
     };

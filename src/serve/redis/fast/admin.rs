@@ -15,8 +15,9 @@ use std::sync::{Arc, Mutex};
 
 use crate::clock::time::MonotonicClock;
 use crate::cluster::{
-    AdminCommand, ChangeUnderWay, NodeReport, OpReport, OperationCounts, Placement, ReadReport, RequestOptions,
-    RingPlan, RingReport, StatsReport, StatusReport, StoredKeys, WriteReport, network_event, stage_name,
+    AdminCommand, ChangeUnderWay, NodeReport, OpReport, OperationCounts, Placement, ReadReport, ReplicaCopy,
+    RequestOptions, RingPlan, RingReport, StatsReport, StatusReport, StoredKeys, WriteReport, network_event,
+    stage_name,
 };
 use crate::command::backend::{Backend, BackendReply, BackendRequest};
 use crate::command::{Command, CommandError, ParsedCommand, Response, execute};
@@ -214,6 +215,16 @@ impl Backend for StoreBackend {
 
     fn placement(&mut self, key: &[u8]) -> Result<Placement, Error> {
         Placement::of(&Key::new(key)?, &self.store.topology())
+    }
+
+    fn replica_copies(&mut self, key: &[u8]) -> Result<Vec<ReplicaCopy>, CommandError> {
+        self.placement(key)?;
+        let (key, topology) = (Key::new(key).map_err(Error::from)?, self.store.topology());
+        let copy = |&node: &NodeId| {
+            let found = self.store.replica(node).and_then(|replica| replica.store().peek(&key).ok());
+            ReplicaCopy::of(self.label(node), found, self.store.now())
+        };
+        Ok(topology.replicas(key.token()).as_slice().iter().map(copy).collect())
     }
 
     fn stats_report(&mut self) -> Result<StatsReport, Error> {

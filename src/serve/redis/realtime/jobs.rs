@@ -231,6 +231,7 @@ fn alternative(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Advance { .. } | Command::Step { .. } => "these nodes run in real time: just wait",
         Command::GoTo { .. } | Command::Back { .. } => "its time is that of this machine: the prompt (kvsim) goes back",
+        Command::Fill { .. } => "mput writes several keys, and redis-benchmark -t set -r 1000 many",
         Command::Benchmark { .. } => "redis-benchmark measures it; kvsim benchmark measures this machine",
         Command::Query(_) => crate::command::availability::INSTEAD_OF_QUERY,
         Command::Demo { .. } => "kvsim --demo shows it",

@@ -45,10 +45,10 @@ fn keys_are_answered_for_as_in_a_simulation() {
     let store = store();
     let primary = store.server_for_key("apple").unwrap();
     let copies = store.servers_for_key("apple").unwrap().join(" ");
-    assert_eq!(say(&store, "put apple 1"), format!("[{primary}] PUT apple = 1\nstored on {copies} (2 needed)"));
-    assert_says(&store, "get apple", &["1\n", &format!("read from {primary}; "), " answered too (2 needed)"]);
+    assert_eq!(say(&store, "put apple 1"), format!("[{primary}] PUT apple = 1\nstored on {copies} (2 of 3 needed)"));
+    assert_says(&store, "get apple", &["1\n", &format!("read from {primary} "), " (2 of 3 needed)"]);
     assert_says(&store, "exists apple", &["true\n"]);
-    assert_says(&store, "get apple --consistency all", &["answered too (3 needed)"]);
+    assert_says(&store, "get apple --consistency all", &["(3 of 3 needed)"]);
     assert_says(&store, "del apple", &[&format!("[{primary}] DEL apple\n")]);
     assert_says(&store, "del apple", &[&format!("[{primary}] DEL apple (it was not there)")]);
     assert_says(&store, "get apple", &["(nil)"]);
@@ -62,7 +62,7 @@ fn keys_are_answered_for_as_in_a_simulation() {
     assert_says(&store, "put apple 1 --via node9", &["KV-E133 no node is called 'node9'"]);
     assert_eq!(say(&store, "consistency"), "consistency quorum");
     assert_eq!(say(&store, "consistency all"), "consistency is now all");
-    assert_says(&store, "get key1", &["answered too (3 needed)"]);
+    assert_says(&store, "get key1", &["(3 of 3 needed)"]);
     assert_says(&store, "clear --data", &["KV-E401 clear --data deletes every key"]);
     assert_eq!(say(&store, "clear --data --yes"), "cleared 42 keys");
     assert_eq!(say(&store, "count"), "0 keys");
@@ -74,7 +74,7 @@ fn nodes_and_figures_are_shown() {
     assert_says(&store, "nodes", &["node   state  tokens\nnode1  up", "node5  up         16\n"]);
     assert_says(&store, "show", &["node1  █", "40 keys, 120 copies"]);
     let stats = say(&store, "stats");
-    assert!(stats.contains("40 keys, 120 copies; ") && stats.ends_with("next: repair"), "{stats}");
+    assert!(stats.contains("40 keys, 120 copies; ") && !stats.contains("operations"), "{stats}");
     assert_says(&store, "status", &["UN", "node5"]);
     assert_says(&store, "ring", &["node1"]);
 }
@@ -100,7 +100,7 @@ fn ring_changes_are_accounted_for() {
         &["joining", "would move ", "this is only a plan; addnode node6 does it"],
     );
     let added = say(&store, "addnode node6 --weight 2");
-    assert!(added.starts_with("Node added: node6 (32 tokens)\nmoved "), "{added}");
+    assert!(added.starts_with("Node added: node6 (32 virtual nodes)\nmoved "), "{added}");
     assert!(added.contains(" of 120 copies (") && added.contains("; fair share 28.6 %)\n"), "{added}");
     assert!(added.contains(" -> node6: ") && added.contains("\n0 keys between the other nodes"), "{added}");
     let held = store.keys_for_server("node6").unwrap().len();
@@ -109,9 +109,9 @@ fn ring_changes_are_accounted_for() {
     assert_says(&store, "addnode node7 --weight 0.001", &["KV-E401 weight 0.001"]);
     assert_says(&store, "addnode node7 --via node9", &["KV-E133"]);
     assert_says(&store, "plan removenode node6", &["leaving", "this is only a plan; removenode node6 does it"]);
-    assert_says(&store, "removenode node6", &["Node removed: node6 (32 tokens)\nmoved ", "node6 -> node"]);
+    assert_says(&store, "removenode node6", &["Node removed: node6 (32 virtual nodes)\nmoved ", "node6 -> node"]);
     assert_says(&store, "removenode node1 node2 --force", &["KV-E136", "one at a time"]);
-    assert_says(&store, "removenode node1 --force", &["Node removed: node1 (16 tokens)"]);
+    assert_says(&store, "removenode node1 --force", &["Node removed: node1 (16 virtual nodes)"]);
     assert_says(&store, "removenode node9", &["KV-E133"]);
     assert_eq!(store.servers(), ["node2", "node3", "node4", "node5"]);
     assert_eq!(store.len(), 40);

@@ -1,0 +1,54 @@
+//! `kvsim --help` and `kvsim help WORD`.
+
+use clap::error::ErrorKind;
+
+use super::{command, queries};
+use crate::command::error::without_code;
+use crate::command::help::{self, HelpSubject};
+use crate::command::render::split_hint;
+use crate::command::{UsageError, escape, topics};
+use crate::shell;
+
+/// Returns the text of `kvsim --help`: what a beginner needs, on one screen of 80 by 24.
+pub(super) fn first_screen() -> String {
+    let calculators = queries::specs().map(|spec| format!("  kvsim {:<13}{}\n", spec.name, spec.brief));
+    format!("{BASICS}\nCalculators:\n{}\n{MORE}", String::from_iter(calculators))
+}
+
+/// Returns the help on a subcommand, or else on a command of the prompt or a term.
+pub(super) fn text(word: &str) -> Result<String, clap::Error> {
+    let mut program = command();
+    program.build();
+    match (word, HelpSubject::find(word)) {
+        ("", _) => Ok(first_screen()),
+        (_, Some(HelpSubject::Everything)) => Ok(program.render_long_help().to_string()),
+        _ if let Some(subcommand) = program.find_subcommand_mut(word) => Ok(subcommand.render_long_help().to_string()),
+        (_, Some(subject)) => Ok(help::text(subject, shell::stdout_style().width).join("\n") + "\n"),
+        (_, None) => {
+            let typed = escape::abbreviated(word.as_bytes());
+            let error = UsageError::UnknownTopic { nearest: topics::nearest(&typed), typed }.to_string();
+            let (what, hint) = split_hint(&error);
+            let text = format!("{}\nhint: {}", without_code(what, Some("KV-E401")), hint.unwrap_or_default());
+            Err(clap::Error::raw(ErrorKind::InvalidValue, text))
+        }
+    }
+}
+
+const BASICS: &str = "\
+A distributed key-value store to learn from: type at it, break it, go back.
+
+  kvsim              open the prompt, on three nodes in ./kvsim-data
+  kvsim --demo       watch a short tour
+  kvsim benchmark    measure the speed on this machine
+  kvsim lesson       learn with questions and exercises
+  kvsim ui           watch a cluster in the browser
+  kvsim run FILE     run a script; kvsim -c 'put a 1; get a' runs one line
+  kvsim serve        serve a cluster to Redis clients
+  kvsim node PORT    run a node as a real process; kvsim client talks to it
+  kvsim simulate     test clusters under random faults
+";
+
+const MORE: &str = "\
+Options: --nodes N, --replicas N, --data-dir DIR, --ephemeral (keep no files)
+kvsim help all lists all commands and options; kvsim help quorum explains a term
+";

@@ -1,0 +1,186 @@
+//! `ring` and `where`: each node's share of the hash ring, and the walk from a key to its replicas.
+//!
+//! The picture has a row for each node, and shows a part of the ring from left to right, to scale.
+
+use super::numbers::shares;
+use super::{TextWriter, counted, significant, widest};
+use crate::cluster::{OwnerReport, Placement, RingReport};
+use crate::command::escape;
+use crate::types::Key;
+
+pub(super) fn placement(out: &mut TextWriter, key: &[u8], placement: &Placement, verbose: bool) {
+    out.line(&belongs_on(key, &placement.replicas));
+    if verbose {
+        out.dim(&hash_line(placement));
+    }
+}
+
+/// Returns the hash of a key, and the token that owns it.
+pub(super) fn hash_line(Placement { hash, token, .. }: &Placement) -> String {
+    format!("hash {hash:016x}; the next virtual node is at {token:016x}")
+}
+
+fn belongs_on(key: &[u8], replicas: &[String]) -> String {
+    format!("{} belongs on {}", escape::word(key), replicas.join(" "))
+}
+
+/// Draws the ring, or lists every token.
+pub(super) fn ring(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>, lists_tokens: bool, verbose: bool) {
+    if lists_tokens {
+        ring.tokens.iter().for_each(|token| out.line(&format!("{:016x}  {}", token.token, token.replicas.join(" "))));
+    } else {
+        picture(out, ring, key);
+    }
+    if lists_tokens || verbose {
+        let tokens = counted(ring.tokens.len() as u64, "token");
+        out.dim(&format!("{tokens}, epoch {}, ring hash {:016x}", ring.epoch.0, ring.hash));
+    }
+}
+
+fn picture(out: &mut TextWriter, ring: &RingReport, key: Option<&Key>) {
+    let replicas = key.map_or(&[][..], |key| ring.replicas(key));
+    out.lead(&summary(ring));
+    key.inspect(|key| out.line(&belongs_on(key.bytes(), replicas)));
+    out.line("");
+    let (label, width) = (widest(ring.owners.iter().map(|owner| &owner.id)), out.style.width.min(MAX_WIDTH));
+    let bar = if width < label + SHARE_WIDTH + BAR_WIDTH + MIN_COLUMNS + MARK_WIDTH + 3 { 0 } else { BAR_WIDTH };
+    let left = label + SHARE_WIDTH + bar + 2;
+    let window = RingWindow::of(ring, key, width.saturating_sub(left + 1 + MARK_WIDTH).max(2));
+    let titles = [format!("{:label$}  share{}", "", if bar > 0 { " of the ring" } else { "" }), String::new()];
+    let headings = window.as_ref().map(|window| window.headings(key)).unwrap_or_default();
+    for (title, heading) in titles.iter().zip(headings).filter(|(title, heading)| title.len() + heading.len() > 0) {
+        out.row(super::clipped(format!("{title:left$} {heading}").trim_end(), width).as_ref());
+    }
+    let largest = ring.owners.iter().map(|owner| owner.primary).fold(0.0, f64::max);
+    let percentages = shares(&Vec::from_iter(ring.owners.iter().map(|owner| owner.primary)));
+    let rows = Vec::from_iter(ring.owners.iter().zip(percentages).filter(|(owner, _)| is_shown(ring, owner, replicas)));
+    for (owner, share) in &rows {
+        let bars = "█".repeat((owner.primary / largest * bar.saturating_sub(1) as f64).ceil() as usize);
+        let arcs = window.as_ref().map_or(String::new(), |window| format!("|{}", window.row(&owner.id, replicas)));
+        let row = format!("{:label$}{share:>SHARE_WIDTH$} {bars}", owner.id);
+        out.row(format!("{row:left$}{arcs}").trim_end());
+    }
+    if let hidden @ 1.. = ring.owners.len() - rows.len() {
+        out.dim(&format!("and {}; status lists all", counted(hidden as u64, "more node")));
+    }
+    if window.is_some() {
+        out.line("");
+        out.dim("o is a virtual node, and --- the keys that it owns.");
+    }
+    match replicas.len() {
+        0 => {}
+        1 => out.dim("The first node clockwise from the key stores it."),
+        count => out.dim(&format!("The first {count} different nodes clockwise from the key store it.")),
+    }
+}
+
+/// Returns a line such as `5 nodes, 128 virtual nodes each, 3 replicas per key`.
+fn summary(ring: &RingReport) -> String {
+    let vnodes = match &ring.owners[..] {
+        [first, others @ ..] if !others.is_empty() && others.iter().all(|other| other.tokens == first.tokens) => {
+            counted(first.tokens.into(), "virtual node") + " each"
+        }
+        _ => counted(ring.tokens.len() as u64, "virtual node"),
+    };
+    let replicas = counted(ring.tokens.first().map_or(0, |token| token.replicas.len()) as u64, "replica");
+    format!("{}, {vnodes}, {replicas} per key", counted(ring.owners.len() as u64, "node"))
+}
+
+/// Returns true if a node gets a row. Of many nodes only the replicas do, and those with the largest and smallest share.
+fn is_shown(ring: &RingReport, owner: &OwnerReport, replicas: &[String]) -> bool {
+    let by_share = |one: &&OwnerReport, other: &&OwnerReport| one.primary.total_cmp(&other.primary);
+    let extremes = || [ring.owners.iter().min_by(by_share), ring.owners.iter().max_by(by_share)].into_iter().flatten();
+    ring.owners.len() <= MAX_NODES || replicas.contains(&owner.id) || extremes().any(|it| it.id == owner.id)
+}
+
+/// The part of the ring that is drawn. Distances count clockwise from its left edge, in hashes.
+struct RingWindow<'a> {
+    ring: &'a RingReport,
+    start: u64,
+    length: u128,
+    columns: usize,
+    /// The indexes of the tokens from the key to its last replica.
+    walk: Vec<usize>,
+}
+
+impl<'a> RingWindow<'a> {
+    /// Returns the whole of a small ring, or the part around the walk from `key`. A large ring without a key has none.
+    fn of(ring: &'a RingReport, key: Option<&Key>, columns: usize) -> Option<RingWindow<'a>> {
+        let is_small = ring.tokens.len() <= MAX_TOKENS;
+        let Some(key) = key else {
+            return is_small.then_some(RingWindow { ring, start: 0, length: WHOLE_RING, columns, walk: Vec::new() });
+        };
+        let (mut walk, last) = (Vec::new(), ring.replicas(key).last());
+        for index in (0..ring.tokens.len()).cycle().skip(ring.owner_index(key)).take(ring.tokens.len()) {
+            walk.push(index);
+            if ring.tokens[index].replicas.first() == last {
+                break;
+            }
+        }
+        let walked = u128::from(ring.tokens[*walk.last()?].token.wrapping_sub(key.token().0)) + 1;
+        let length = if is_small { WHOLE_RING } else { WHOLE_RING.min(walked * 3 / 2) };
+        let before = (length / 8).min((length - walked) / 2);
+        Some(RingWindow { ring, start: key.token().0.wrapping_sub(before as u64), length, columns, walk })
+    }
+
+    /// Returns the column of a hash; `None` outside the window.
+    fn column(&self, hash: u64) -> Option<usize> {
+        let distance = u128::from(hash.wrapping_sub(self.start));
+        (distance < self.length).then(|| (distance * self.columns as u128 / self.length) as usize)
+    }
+
+    /// Returns the two lines above the rows: the size of the window, and the position of the key.
+    fn headings(&self, key: Option<&Key>) -> [String; 2] {
+        let part = match self.length {
+            WHOLE_RING => "the whole ring".to_owned(),
+            length => format!("{} % of the ring", significant(100.0 * length as f64 / WHOLE_RING as f64)),
+        };
+        let pointer = key.and_then(|key| {
+            Some(format!("{}v {}", " ".repeat(self.column(key.token().0)?), escape::word(key.bytes())))
+        });
+        [part + ", clockwise -->", pointer.unwrap_or_default()]
+    }
+
+    /// Returns the row of `node`: its arcs, its tokens, and the rank of each token on the walk.
+    fn row(&self, node: &str, replicas: &[String]) -> String {
+        let tokens = &self.ring.tokens;
+        let is_own = |index: &usize| tokens[*index].replicas.first().is_some_and(|owner| owner == node);
+        let arc = |column: usize| {
+            let middle = self.length * (2 * column as u128 + 1) / (2 * self.columns as u128);
+            let hash = self.start.wrapping_add(middle as u64);
+            if is_own(&(tokens.partition_point(|token| token.token < hash) % tokens.len())) { '-' } else { ' ' }
+        };
+        let mut cells: Vec<char> = (0..self.columns).map(arc).chain([' '; MARK_WIDTH]).collect();
+        let column_of = |index: usize| self.column(tokens[index].token);
+        (0..tokens.len()).filter(is_own).filter_map(column_of).for_each(|column| cells[column] = 'o');
+        let rank = replicas.iter().position(|replica| replica == node).and_then(|rank| RANKS.get(rank));
+        for (nth, column) in self.walk.iter().copied().filter(is_own).filter_map(column_of).enumerate() {
+            let mark = format!(" {} ", if nth == 0 { rank.copied().unwrap_or_default() } else { "skip" });
+            let is_free = |at: &usize| cells[*at..*at + mark.len()].iter().all(|cell| matches!(cell, '-' | ' '));
+            // A rank moves past the tokens that are in its way. "skip" stands at its own token, or nowhere.
+            let last = if nth == 0 { self.columns } else { column + 1 };
+            if let Some(at) = (column + 1..=last).find(is_free) {
+                cells.splice(at..at + mark.len(), mark.chars());
+            }
+        }
+        cells.into_iter().collect()
+    }
+}
+
+const RANKS: [&str; crate::types::MAX_COPIES] = ["1st", "2nd", "3rd", "4th", "5th", "6th", "7th"];
+/// The number of hashes.
+const WHOLE_RING: u128 = 1 << 64;
+/// A ring with at most so many tokens is drawn whole.
+const MAX_TOKENS: usize = 24;
+/// In a ring with at most so many nodes, each gets a row.
+const MAX_NODES: usize = 12;
+const MAX_WIDTH: usize = 79;
+/// The columns for a percentage, for its bar, and for the longest mark behind a token.
+const SHARE_WIDTH: usize = 8;
+const BAR_WIDTH: usize = 12;
+const MARK_WIDTH: usize = 6;
+/// The bars give way if the ring would get fewer columns.
+const MIN_COLUMNS: usize = 30;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,90 @@
+//! `show`: where the data is, in the whole cluster, on one node, or of one key.
+
+use super::numbers::shares;
+use super::{TextWriter, counted, flow, grouped, nodes, widest};
+use crate::cluster::{CopyState, NodeReport, ReplicaCopy, StatsReport};
+use crate::command::escape;
+
+/// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest node.
+pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
+    let (keys, copies) = (counted(stats.keys, "key"), counted(stats.copies, "copy"));
+    out.lead(&format!("{keys}, stored as {copies} on {}", counted(stats.nodes.len() as u64, "node")));
+    let column = |title: &str, cells: Vec<String>| [vec![title.to_owned()], cells].concat();
+    let of_nodes = |cell: fn(&NodeReport) -> String| Vec::from_iter(stats.nodes.iter().map(cell));
+    let labels = column("node", of_nodes(|node| node.id.clone()));
+    let states = column("", of_nodes(|node| Some(nodes::state(node)).filter(|it| it != "up").unwrap_or_default()));
+    let mut numbers = vec![
+        column("copies", of_nodes(|node| if node.state == "down" { "?".to_owned() } else { grouped(node.keys) })),
+        column("primary for", of_nodes(|node| grouped(node.primaries))),
+        column("of all keys", shares(&Vec::from_iter(stats.nodes.iter().map(|node| node.share)))),
+    ];
+    let used = |numbers: &[Vec<String>]| numbers.iter().chain([&labels, &states]).map(|it| widest(it) + 2).sum();
+    while out.style.terminal && numbers.len() > 1 && used(&numbers) + MIN_BAR > out.style.width {
+        numbers.pop();
+    }
+    let room = out.style.width.saturating_sub(used(&numbers)).clamp(MIN_BAR, MAX_BAR);
+    let fullest = stats.nodes.iter().map(|node| node.keys).fold(1, u64::max);
+    let bars = column("", stats.nodes.iter().map(|node| bar(node, fullest, room)).collect());
+    let (label, widths) = (widest(&labels), Vec::from_iter(numbers.iter().map(widest)));
+    for (row, bar) in bars.iter().enumerate() {
+        let cells = numbers.iter().zip(&widths).map(|(cells, width)| format!("  {:>width$}", cells[row]));
+        out.row(format!("{:label$}  {bar:room$}{}  {}", labels[row], String::from_iter(cells), states[row]).trim_end());
+    }
+    out.dim(&format!("{PRIMARY} primary: the node is the key's first replica   {OTHER} other copies"));
+}
+
+/// Returns a bar that has `room` cells for `fullest` copies. A part that is not empty gets at least one cell.
+fn bar(node: &NodeReport, fullest: u64, room: usize) -> String {
+    let cells = |keys: u64| (u128::from(keys) * room as u128).div_ceil(fullest.into()) as usize;
+    let primary = cells(node.primaries.min(node.keys));
+    PRIMARY.repeat(primary) + &OTHER.repeat(cells(node.keys) - primary)
+}
+
+/// Lists the first keys of a node.
+pub(super) fn node(out: &mut TextWriter, node: &str, primaries: &[Vec<u8>], others: &[Vec<u8>]) {
+    out.lead(&format!("{node} holds {}", counted((primaries.len() + others.len()) as u64, "key")));
+    for (keys, role) in [(primaries, "as the primary"), (others, "as another replica")] {
+        if !keys.is_empty() {
+            out.line(&format!("{} {role}:", grouped(keys.len() as u64)));
+            let words = keys.iter().take(MAX_KEYS).map(|key| escape::abbreviated(escape::word(key).as_bytes()));
+            let rest = (keys.len() > MAX_KEYS).then(|| format!("and {} more", grouped((keys.len() - MAX_KEYS) as u64)));
+            flow("  ", words.chain(rest), " ", out.style.width.min(80)).iter().for_each(|line| out.row(line));
+        }
+    }
+    if primaries.len().max(others.len()) > MAX_KEYS {
+        out.dim(&format!("keys {node} lists them all"));
+    }
+}
+
+/// Shows what each replica holds, and marks those that are behind the others.
+pub(super) fn key(out: &mut TextWriter, key: &[u8], copies: &[ReplicaCopy], verbose: bool) {
+    let (name, newest) = (escape::word(key), copies.iter().filter_map(|copy| copy.version).max());
+    let is_absent = copies.iter().all(|copy| copy.state == CopyState::Missing);
+    out.lead(&if is_absent { format!("no replica has the key {name}") } else { format!("the replicas of {name}") });
+    let rows = copies.iter().enumerate().map(|(nth, ReplicaCopy { node, state, value, version })| {
+        let holds = match (state, value) {
+            (_, Some(value)) => escape::abbreviated(escape::word(value).as_bytes()),
+            (CopyState::Deleted, _) => "(deleted: a tombstone)".to_owned(),
+            (CopyState::Expired, _) => "(expired)".to_owned(),
+            (CopyState::Arriving, _) => "(a write is on its way)".to_owned(),
+            (CopyState::Unknown, _) => "(cannot be read: down or failed)".to_owned(),
+            (CopyState::Stored | CopyState::Missing, _) => "(nothing)".to_owned(),
+        };
+        let is_old = !matches!(state, CopyState::Arriving | CopyState::Unknown) && *version < newest;
+        let remarks = [
+            (nth == 0).then(|| "primary".to_owned()),
+            is_old.then(|| "out of date".to_owned()),
+            version.filter(|_| verbose).map(|version| format!("version {version}")),
+        ];
+        [node.clone(), holds, Vec::from_iter(remarks.into_iter().flatten()).join(", ")]
+    });
+    out.table(["node", "holds", ""], 3, rows);
+}
+
+const PRIMARY: &str = "█";
+const OTHER: &str = "░";
+/// The shortest and the longest bar for the fullest node, in columns.
+const MIN_BAR: usize = 8;
+const MAX_BAR: usize = 40;
+/// The most keys of each kind that `show NODE` lists, so that it fits a screen.
+const MAX_KEYS: usize = 50;

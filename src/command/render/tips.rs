@@ -1,0 +1,65 @@
+//! Tips for a person at the prompt: what to try after a command. They are no part of its response.
+
+use super::duration_literal;
+use crate::cluster::{DiskFault, Fault};
+use crate::command::response::{PutResponse, Response};
+use crate::protocol::hlc::MAX_AHEAD;
+
+/// A suggestion, which a session shows once.
+#[derive(Debug)]
+pub struct Tip {
+    /// Tips with the same subject count as one.
+    pub subject: &'static str,
+    /// The suggestion. Each command in it works on the cluster as it is.
+    pub text: String,
+}
+
+/// Returns the tip that goes with the response of a simulated cluster, if there is one.
+pub fn tip(response: &Response) -> Option<Tip> {
+    let (subject, text) = match response {
+        Response::Put(PutResponse { ttl: Some((ttl, _)), .. }) => {
+            ("ttl", format!("time stands still between commands; advance {} ends the TTL", duration_literal(*ttl)))
+        }
+        Response::NodeAdded(report) if report.copies < FEW_COPIES => {
+            ("join", "type fill 1000 before the next addnode, to see how few of many keys move".to_owned())
+        }
+        Response::Show(stats) if stats.keys == 0 && !stats.nodes.is_empty() => {
+            ("fill", "fill 1000 writes a thousand keys".to_owned())
+        }
+        Response::Killed { node, .. } => {
+            ("kill", format!("advance 5s gives the others time to notice; restart {node} brings it back"))
+        }
+        Response::ClientsStarted { options, .. } => {
+            ("clients", format!("they work while virtual time passes: advance {}", duration_literal(options.duration)))
+        }
+        Response::Faulted(report) if report.is_on => return of_fault(&report.fault),
+        _ => return None,
+    };
+    Some(Tip { subject, text })
+}
+
+/// Returns a command that shows the fault, and the command that ends it.
+fn of_fault(fault: &Fault) -> Option<Tip> {
+    let (subject, text) = match fault {
+        Fault::Partition { sides, .. } => {
+            let node = sides.iter().min_by_key(|side| side.len())?.first()?;
+            ("partition", format!("try put apple red --via {node}"))
+        }
+        Fault::Drop { .. } => ("drop", "lost messages are sent again: try explain put apple red".to_owned()),
+        Fault::Duplicate { .. } => ("duplicate", "try explain put apple red".to_owned()),
+        Fault::Latency(_) => ("latency", "try explain get apple".to_owned()),
+        Fault::Slow { .. } => ("slow", "try put apple red, then the same with --consistency all".to_owned()),
+        Fault::Skew { us, .. } if us.unsigned_abs() <= MAX_AHEAD.0 => {
+            ("skew", "a wrong clock can lose writes: lesson 8 shows how".to_owned())
+        }
+        Fault::Skew { node, .. } => ("large skew", format!("try put apple red --ttl 1s --via {node}, then get apple")),
+        Fault::Pause { node } => ("pause", format!("try put apple red --via {node}")),
+        Fault::ScheduledKill { .. } => ("kill at", "add or remove a node, then try events".to_owned()),
+        Fault::Disk { fault: Some(DiskFault::Slow), .. } => ("slow disk", "try explain put apple red".to_owned()),
+        Fault::Disk { .. } => ("disk", "try fill 100, then nodes".to_owned()),
+    };
+    Some(Tip { subject, text: text + "; heal ends the fault" })
+}
+
+/// With fewer copies than this, a join shows little of how they spread.
+const FEW_COPIES: u64 = 100;
