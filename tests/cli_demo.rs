@@ -39,13 +39,73 @@ fn it_prints_what_it_should() {
     assert_eq!(text(&shown.stdout), expected, "KVSIM_BLESS=1 accepts this output");
 }
 
+/// Returns the text of each chapter.
+fn chapters(seed: &str) -> Vec<String> {
+    let all = format!("\n{}", text(&kvsim(&["--demo", "--seed", seed]).stdout));
+    all.split("\n--- ").skip(1).map(str::to_owned).collect()
+}
+
+/// The question below a chapter needs a line too.
+#[test]
+fn demo_is_short_and_each_chapter_fits_a_screen() {
+    let chapters = chapters("1");
+    assert!(chapters.len() <= 7 && chapters.concat().split_whitespace().count() <= 900);
+    for chapter in chapters {
+        assert!(chapter.lines().count() < 24 && chapter.lines().all(|line| line.chars().count() <= 80), "{chapter}");
+        assert!(!chapter.contains("tip:") && !chapter.contains("KV-E"), "{chapter}");
+    }
+}
+
+/// The sentences of each chapter claim what these answers say.
+#[test]
+fn claims_hold_for_every_seed() {
+    for seed in ["1", "2", "3"] {
+        let chapters = chapters(seed);
+        let claims: [&[&str]; 6] = [
+            &["(2 of 3 needed)", "\nred\n"],
+            &["1,001 keys, stored as 3,003 copies on 3 nodes"],
+            &["\n0 keys moved between the other nodes", " ok, 0 failed, 0 indeterminate"],
+            &["node2 is down", "\ngreen\n"],
+            &["node2  red    primary, out of date"],
+            &["\nred\nstale: green was acknowledged ", "\ngreen\n", "repaired node2"],
+        ];
+        for (chapter, claims) in chapters.iter().zip(claims) {
+            claims.iter().for_each(|claim| assert!(chapter.contains(claim), "seed {seed}: {claim} in\n{chapter}"));
+        }
+        let primaries = chapters[2].lines().find(|line| line.contains("hash mod N, ")).expect("a comparison");
+        let percents = primaries.split('(').filter_map(|part| part.split_once(" %")?.0.parse::<f64>().ok());
+        let [on_ring, by_modulo] = Vec::from_iter(percents)[..] else { panic!("{primaries}") };
+        assert_eq!((by_modulo / on_ring).round(), 3.0, "{primaries}");
+    }
+}
+
+#[test]
+fn any_script_is_shown_as_a_demo() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let shown = |script: &str| {
+        let path = folder.path().join("mine");
+        fs::write(&path, script).expect("a file");
+        let output = kvsim(&["run", "--demo", path.to_str().expect("text")]);
+        text(&output.stdout) + &text(&output.stderr)
+    };
+    let story = shown(
+        "# chapter: A\n#: One,\n#: two.\nput a 1  # answers not shown\n# continue: B\nget a -q\n# chapter: C\ncount\n",
+    );
+    let expected = "--- 1 of 3: A ---\nOne, two.\nkvsim> put a 1  # answers not shown\n\n\
+        --- 2 of 3: B ---\nkvsim> get a -q\n1\n\n--- 3 of 3: C ---\nkvsim> count\n0 keys\n\n";
+    assert_eq!(story, expected);
+    assert!(shown("# nothing\n").contains("there is no command in it"));
+    assert!(shown("# continue: A\ncount\n").contains("line 1: `# continue:` has to follow a chapter"));
+    assert!(shown("count\n# continue: A\n# with: --nodes 2\n").contains("line 3: `# with:` cannot change"));
+}
+
 #[test]
 fn a_chapter_at_the_prompt_is_the_same_and_leaves_the_data_alone() {
     let all = text(&kvsim(&["--demo"]).stdout);
-    let script = kvsim(&["-c", "put apple mine; demo 7; get apple -q; count"]);
+    let script = kvsim(&["-c", "put apple mine; demo 5; get apple -q; count"]);
     assert!(script.status.success());
     let script = text(&script.stdout);
-    let chapter = all.split("--- ").find(|part| part.starts_with("7 of")).expect("a seventh chapter");
+    let chapter = all.split("--- ").find(|part| part.starts_with("5 of")).expect("a fifth chapter");
     assert!(script.contains(chapter), "{script}");
     assert!(script.ends_with("mine\n1 key\n"), "{script}");
 }
@@ -64,7 +124,7 @@ fn what_it_does_not_take_is_refused() {
         assert_eq!(refused.status.code(), Some(2), "{flags:?}");
         assert!(refused.stdout.is_empty() && !refused.stderr.is_empty(), "{flags:?}");
     }
-    let refused = kvsim(&["-c", "demo 17"]);
+    let refused = kvsim(&["-c", "demo 8"]);
     assert_eq!(refused.status.code(), Some(1));
     assert!(text(&refused.stderr).contains("KV-E401"), "{refused:?}");
 }

@@ -10,7 +10,7 @@ use kvsim::demo::{self, ChapterStep};
 use crate::cli::{kvsim, run, text};
 
 /// For each lesson a right solution that is not its own, and a wrong one that comes close.
-pub(crate) const SOLUTIONS: [(&str, &str); 10] = [
+pub(crate) const SOLUTIONS: [(&str, &str); 13] = [
     ("removenode node5; removenode node1", "removenode node2; removenode node5; removenode node1"),
     ("consistency one; put pear 1", "restart node1; put apple green"),
     ("kill node4; kill node3", "kill node4; kill node1"),
@@ -27,6 +27,12 @@ pub(crate) const SOLUTIONS: [(&str, &str); 10] = [
     ("skew node4 -100ms; put apple 2 --via node4", "skew node5 -100ms; put apple 2 --via node5"),
     ("partition node1,node2 | node3,node4,node5; advance 9s", "partition node1,node2,node3 | node4,node5; advance 9s"),
     ("addnode small --weight 0.1", "addnode node4"),
+    ("partition node3; put apple 2 --via node3", "partition node3; put apple 2 --via node3 --consistency one"),
+    (
+        "addnode v --weight 50; addnode w --weight 50; addnode x --weight 50; addnode y --weight 50; addnode z --weight 50",
+        "addnode big --weight 64",
+    ),
+    ("advance 1s; restart node2", "get apple; repair"),
 ];
 
 const OWN: &str = "# chapter: One\nput a 1\n# question: Why?\n# wrong: no\n# right: yes\n\
@@ -72,7 +78,26 @@ fn each_lesson_plays_to_its_end_with_its_own_solution() {
         let letter = lesson.steps.iter().find_map(correct).unwrap();
         let output = played(&format!("lesson {number}; {letter}; {wrong}; hint; solution"));
         let places = ["=> Right.", "missing:", "=> Solved.", "[end of the"].map(|part| output.find(part));
-        assert!(places[0].is_some() && places.is_sorted(), "{output}");
+        assert!(places[0].is_some() && places.is_sorted() && !output.contains("warning:"), "{output}");
+    }
+}
+
+/// A clock that is seconds ahead loses no write: the later one goes above it.
+#[test]
+fn write_that_is_read_back_is_not_lost() {
+    let output = played("lesson 8; c; skew node1 +5s; put apple a --via node1; put apple b --via node2; get apple");
+    assert!(output.contains("\nb\nread from") && !output.contains("Solved"), "{output}");
+}
+
+#[test]
+fn solution_that_misses_its_goal_gets_a_warning() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("own"), "# exercise: Kill.\n# goal: nodes_down = 2\n# solution: kill node1\n")
+        .unwrap();
+    for arguments in [&["-c", "lesson own; solution"][..], &["lesson", "own", "--save", "own.html"]] {
+        let output = kvsim(folder.path()).args(arguments).output().unwrap();
+        let said = text(&output.stdout) + &text(&output.stderr);
+        assert!(said.contains("warning: the lesson's own solution misses its goal: nodes_down = 2 (now: 1)"), "{said}");
     }
 }
 

@@ -88,13 +88,13 @@ fn tab_completes_commands_nodes_and_keys() {
     see(&mut terminal, "PUT banana = 1");
     see(&mut terminal, PROMPT);
     terminal.send("get b\t\r").expect("keys");
-    see(&mut terminal, "answered too (2 needed)");
+    see(&mut terminal, "(2 of 3 needed)");
     see(&mut terminal, PROMPT);
     terminal.send("addn\t\t\r").expect("keys");
     see(&mut terminal, "Node added: node4");
     see(&mut terminal, PROMPT);
     terminal.send("get banana --cons\tal\t\r").expect("keys");
-    see(&mut terminal, "answered too (3 needed)");
+    see(&mut terminal, "(3 of 3 needed)");
     see(&mut terminal, PROMPT);
     assert_eq!(leave(terminal), 0);
 }
@@ -223,8 +223,8 @@ fn of_a_pasted_session_only_the_commands_run() {
 fn lines_typed_while_a_command_runs_run_after_it() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    terminal.send("demo 12\r").expect("keys");
-    see(&mut terminal, "--- 12 of 16: ");
+    terminal.send("demo 3\r").expect("keys");
+    see(&mut terminal, "--- 3 of 7: ");
     terminal.send("put a 1\rcount\r").expect("keys");
     see(&mut terminal, "PUT a = 1");
     see(&mut terminal, "1 key");
@@ -237,12 +237,14 @@ fn lines_typed_while_a_command_runs_run_after_it() {
 fn ctrl_c_discards_the_lines_that_wait() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
-    for lines in ["demo 12\rput a 1\rput b 2\r", "\x1b[200~demo 12\nput a 1\nput b 2\n\x1b[201~\r"] {
+    for lines in
+        ["clock; advance 1000h\rput a 1\rput b 2\r", "\x1b[200~clock; advance 1000h\nput a 1\nput b 2\n\x1b[201~\r"]
+    {
         terminal.send(lines).expect("keys");
-        see(&mut terminal, "--- 12 of 16: ");
+        see(&mut terminal, "event hash");
         terminal.send("put c 3\r").expect("keys");
         terminal.send(CTRL_C).expect("a key");
-        see(&mut terminal, "demo stopped: the cluster is as it was");
+        see(&mut terminal, "stopped ");
         see(&mut terminal, PROMPT);
         terminal.send("count\r").expect("keys");
         see(&mut terminal, "0 keys");
@@ -255,7 +257,7 @@ fn ctrl_c_discards_the_lines_that_wait() {
     see(&mut terminal, "stopped before the rest of the line");
     see(&mut terminal, PROMPT);
     terminal.send("history\r").expect("keys");
-    see(&mut terminal, "  demo 12");
+    see(&mut terminal, "  clock; advance 1000h");
     see(&mut terminal, PROMPT);
     terminal.send("count\r").expect("keys");
     see(&mut terminal, "0 keys");
@@ -312,28 +314,33 @@ fn a_script_has_the_columns_that_the_window_has_room_for() {
 fn the_walkthrough_waits_after_each_chapter() {
     let folder = temporary();
     let mut terminal = spawn(folder.path(), &["--demo"]);
-    see(&mut terminal, "--- 1 of 16: ");
-    see(&mut terminal, MORE);
-    terminal.send("\r").expect("a key");
-    see(&mut terminal, "--- 2 of 16: ");
+    for (heading, answer) in
+        [("--- 1 of 7", "\r"), ("--- 2 of 7", "5\r"), ("--- 5 of 7", "l\r"), ("  6  A stale", "b\r")]
+    {
+        see(&mut terminal, heading);
+        see(&mut terminal, MORE);
+        terminal.send(answer).expect("keys");
+    }
+    see(&mut terminal, "--- 4 of 7: ");
     see(&mut terminal, MORE);
     // Two answers at once.
     terminal.send("\rq\r").expect("keys");
-    see(&mut terminal, "--- 3 of 16: ");
+    see(&mut terminal, "--- 5 of 7: ");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 0);
-    assert!(!rest.contains("4 of 16") && !rest.contains("That was it"), "{rest}");
+    assert!(rest.contains("out of date") && !rest.contains("6 of 7"), "{rest}");
 }
 
 #[test]
 fn ctrl_c_ends_the_walkthrough_within_a_chapter() {
     let folder = temporary();
-    let mut terminal = spawn(folder.path(), &["--demo", "--no-pause"]);
-    see(&mut terminal, "--- 3 of 16: ");
+    fs::write(folder.path().join("long"), "advance 1000h\n#= The end.\n").expect("a file");
+    let mut terminal = spawn(folder.path(), &["run", "--demo", "long"]);
+    see(&mut terminal, "kvsim> advance 1000h");
     terminal.send(CTRL_C).expect("a key");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 130);
-    assert!(!rest.contains("That was it"), "{rest}");
+    assert!(!rest.contains("The end"), "{rest}");
 }
 
 #[test]
@@ -341,13 +348,13 @@ fn a_chapter_at_the_prompt_goes_back_to_it() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
     terminal.send("demo 3\r").expect("keys");
-    see(&mut terminal, "--- 3 of 16: ");
-    see(&mut terminal, "=> With three replicas");
+    see(&mut terminal, "--- 3 of 7: ");
+    see(&mut terminal, "=> Only the new node");
     see(&mut terminal, PROMPT);
-    terminal.send("demo 12; count\r").expect("keys");
-    see(&mut terminal, "--- 12 of 16: ");
+    terminal.send("demo; count\r").expect("keys");
+    see(&mut terminal, MORE);
     terminal.send(CTRL_C).expect("a key");
-    see(&mut terminal, "demo stopped: the cluster is as it was");
+    see(&mut terminal, "stopped before the rest of the line");
     see(&mut terminal, PROMPT);
     terminal.send("put a 1; count\r").expect("keys");
     see(&mut terminal, "1 key");

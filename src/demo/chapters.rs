@@ -15,6 +15,8 @@ pub struct Chapter {
     /// The title.
     pub title: String,
     header: ScriptHeader,
+    /// True if it goes on with the cluster of the chapter before.
+    pub continues: bool,
     /// The files that its commands may use.
     pub access: FileAccess,
     /// The steps, in order.
@@ -60,6 +62,15 @@ impl Exercise {
 }
 
 impl ChapterStep {
+    /// Returns the lines that bring the cluster past the step.
+    pub fn commands(&self) -> &[String] {
+        match self {
+            ChapterStep::Type(line, _) => std::slice::from_ref(line),
+            ChapterStep::Exercise(exercise) => &exercise.solution,
+            _ => &[],
+        }
+    }
+
     /// Returns the text that a terminal shows for the step.
     pub fn paragraphs(&self) -> Vec<String> {
         match self {
@@ -101,6 +112,7 @@ impl Chapter {
             ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => append(begun),
             ("# question:", Some(Step::Question(question))) if has_same_mark => append(&mut question.text),
             ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => append(&mut exercise.text),
+            ("# with:", _) if self.continues => return Err("`# with:` cannot change a cluster that goes on".to_owned()),
             ("# with:", _) => self.header = ScriptHeader::read(&text, &self.access)?,
             ("#:", _) => self.steps.push(Step::Say(text)),
             ("#=", _) => self.steps.push(Step::Conclude(text)),
@@ -141,6 +153,11 @@ pub fn lessons() -> Vec<Chapter> {
     read(include_str!("lessons.kvsim"), "", &FileAccess::Any).unwrap_or_default()
 }
 
+/// Returns the index of the chapter that opens the cluster of the chapter at `index`.
+pub fn first_on_cluster(chapters: &[Chapter], index: usize) -> usize {
+    chapters[..=index].iter().rposition(|chapter| !chapter.continues).unwrap_or(0)
+}
+
 /// Returns true if a script has a question, an exercise or several chapters.
 pub fn is_lesson(script: &str) -> bool {
     let count =
@@ -167,8 +184,16 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
         let marked = MARKS.iter().find_map(|mark| Some((*mark, line.strip_prefix(mark)?.trim())));
         let located = |problem| format!("line {number}: {problem}");
         match marked {
-            Some(("# chapter:", title)) if chapter.steps.is_empty() => title.clone_into(&mut chapter.title),
+            Some(("# chapter:", title)) if chapter.steps.is_empty() => {
+                (chapter.title, chapter.continues) = (title.to_owned(), false);
+            }
             Some(("# chapter:", title)) => chapters.push(std::mem::replace(&mut chapter, new(title))),
+            Some(("# continue:", _)) if chapter.steps.is_empty() => {
+                return Err(located("`# continue:` has to follow a chapter".to_owned()));
+            }
+            Some(("# continue:", title)) => {
+                chapters.push(std::mem::replace(&mut chapter, Chapter { continues: true, ..new(title) }));
+            }
             Some((mark, text)) => chapter.add(mark, text, last_mark == Some(mark)).map_err(located)?,
             None if is_lesson && let Some(mark) = misspelt_mark(line) => {
                 return Err(located(format!("this comment looks like `{mark}`, which has to be written exactly so")));
@@ -199,8 +224,8 @@ pub fn read(script: &str, name: &str, access: &FileAccess) -> Result<Vec<Chapter
 }
 
 #[rustfmt::skip]
-const MARKS: [&str; 13] = [
-    "# chapter:", "# with:", "#:", "#=", "# question:", "# right:", "# wrong:", "# why:",
+const MARKS: [&str; 14] = [
+    "# chapter:", "# continue:", "# with:", "#:", "#=", "# question:", "# right:", "# wrong:", "# why:",
     "# exercise:", "# allowed:", "# goal:", "# hint:", "# solution:",
 ];
 /// The right answer of a question that has none yet.

@@ -1,12 +1,13 @@
-//! Lessons in a session. A lesson has a cluster of its own; the session's cluster waits until the lesson is left.
+//! The player of lessons and of the demo. A lesson has a cluster of its own; the session's cluster waits until the lesson is left.
 //!
 //! A lesson plays its steps up to a question or an exercise, and then the session reads lines as always. So it works in
-//! the same way at the prompt, in a pipe and in the browser.
+//! the same way at the prompt, in a pipe and in the browser. The demo is a lesson that never waits within a chapter.
 
 use std::mem;
 use std::path::Path;
 use std::rc::Rc;
 
+use super::Printer;
 use super::save::SessionExport;
 use super::script::{file_error, file_name, unreadable};
 use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
@@ -15,7 +16,7 @@ use super::undo::is_inspection;
 use crate::cluster::Backing;
 use crate::command::render::fold;
 use crate::command::{Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, files};
-use crate::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, MAX_WIDTH};
+use crate::demo::{self, Baseline, Chapter, ChapterStep as Step, Exercise, MAX_WIDTH, NextChapter};
 use crate::error::Error;
 use crate::sim::recording::QuizQuestion;
 
@@ -26,6 +27,7 @@ pub struct OpenLesson {
     /// The index of the step that waits for the user; past the last one at the end.
     step: usize,
     seed: u64,
+    is_demo: bool,
     baseline: Baseline,
     /// The cluster to which the session returns after the lesson.
     pub own_cluster: Box<SimSession>,
@@ -62,6 +64,7 @@ impl OpenLesson {
 
     fn help(&self) -> &'static str {
         match self.step() {
+            _ if self.is_demo => "",
             Some(Step::Question(_)) => "[type a letter; or next, leave]",
             Some(_) => "[type commands; or hint, again, solution, next, leave]",
             None if self.has_next_chapter() => "[end of the lesson: try more commands; or next, again, leave]",
@@ -105,19 +108,74 @@ impl Session {
         self.open_lesson(chapters.into(), first.unwrap_or(0), LESSON_SEED)
     }
 
-    /// Plays a chapter on a new cluster, up to its first question or exercise.
+    /// Plays a chapter up to its first question or exercise.
     pub fn open_lesson(&mut self, chapters: Rc<[Chapter]>, chapter: usize, seed: u64) -> Result<(), CommandError> {
+        self.open_chapter(chapters, chapter, seed, false)
+    }
+
+    /// Shows the chapter `only`, counted from 1. Without it, starts at the first and asks `next` after each.
+    pub fn play_demo(
+        &mut self,
+        chapters: &Rc<[Chapter]>,
+        only: Option<usize>,
+        seed: u64,
+        mut next: impl FnMut() -> NextChapter,
+    ) -> Result<(), CommandError> {
+        let mut number = only.unwrap_or(1);
+        loop {
+            self.open_chapter(Rc::clone(chapters), number - 1, seed, true)?;
+            number = loop {
+                match if only.is_some() || number == chapters.len() { NextChapter::End } else { next() } {
+                    NextChapter::Forward => break number + 1,
+                    NextChapter::Back => break (number - 1).max(1),
+                    NextChapter::Chapter(chosen) if (1..=chapters.len()).contains(&chosen) => break chosen,
+                    NextChapter::End => return Ok(()),
+                    _ => demo::titles(chapters).try_for_each(|line| self.print(&line))?,
+                }
+            };
+        }
+    }
+
+    fn open_chapter(
+        &mut self,
+        chapters: Rc<[Chapter]>,
+        chapter: usize,
+        seed: u64,
+        is_demo: bool,
+    ) -> Result<(), CommandError> {
+        let (title, kind) = (chapters[chapter].title.clone(), if is_demo { "" } else { "Lesson " });
+        self.print(&format!("--- {kind}{} of {}: {title} ---", chapter + 1, chapters.len()))?;
+        let first = demo::first_on_cluster(&chapters, chapter);
+        let is_before = |open: &OpenLesson| Rc::ptr_eq(&open.chapters, &chapters) && open.chapter + 1 == chapter;
+        if first < chapter && self.lesson.as_ref().is_some_and(is_before) {
+            self.return_to_checkpoint()?;
+        } else {
+            self.open_cluster(Rc::clone(&chapters), first, seed, is_demo)?;
+            for step in chapters[first..chapter].iter().flat_map(|earlier| &earlier.steps) {
+                step.commands().iter().try_for_each(|line| self.run_line(line, true))?;
+            }
+        }
+        if let (Some(lesson), Some(simulated)) =
+            (self.lesson.as_mut().filter(|_| first < chapter), self.subject.simulated())
+        {
+            (lesson.chapter, lesson.step) = (chapter, 0);
+            simulated.record_step(&Step::Say(title));
+        }
+        self.play(0)
+    }
+
+    /// Puts the session on the new cluster of a chapter.
+    fn open_cluster(&mut self, chapters: Rc<[Chapter]>, chapter: usize, seed: u64, is_demo: bool) -> Result<(), Error> {
         let (mut simulated, _) = SimSession::open(chapters[chapter].config(seed), Backing::Memory)?;
         simulated.set_interrupt(&self.interrupt);
         simulated.title.clone_from(&chapters[chapter].title);
-        self.print(&format!("--- Lesson {} of {}: {} ---", chapter + 1, chapters.len(), simulated.title))?;
         self.leave_lesson();
         if let Subject::Simulated(own_cluster) = &mut self.subject {
             let baseline = Baseline::of(&simulated.cluster);
             let own_cluster = mem::replace(own_cluster, simulated);
-            self.lesson = Some(OpenLesson { chapters, chapter, step: 0, seed, baseline, own_cluster });
+            self.lesson = Some(OpenLesson { chapters, chapter, step: 0, seed, is_demo, baseline, own_cluster });
         }
-        self.play(0)
+        Ok(())
     }
 
     pub fn leave_lesson(&mut self) {
@@ -131,7 +189,7 @@ impl Session {
     fn play(&mut self, mut forward: usize) -> Result<(), CommandError> {
         while let (Some(lesson), Some(simulated)) = (&mut self.lesson, self.subject.simulated()) {
             lesson.step += mem::replace(&mut forward, 1);
-            let Some(step) = lesson.step().cloned() else { break };
+            let (Some(step), is_demo) = (lesson.step().cloned(), lesson.is_demo) else { break };
             if let Step::Exercise(_) = step {
                 lesson.baseline = Baseline::of(&simulated.cluster);
             }
@@ -140,6 +198,9 @@ impl Session {
                 step => self.show(step)?,
             }
             match step {
+                Step::Question(_) | Step::Exercise(_) if is_demo => {
+                    self.say("[kvsim lesson FILE waits for your answer here]")?;
+                }
                 Step::Exercise(_) if self.unmet_goals().is_empty() => {
                     self.show(&Step::Conclude("Solved: its goals hold already.".to_owned()))?;
                 }
@@ -152,18 +213,24 @@ impl Session {
     }
 
     fn type_line(&mut self, line: &str, is_quiet: bool) -> Result<(), CommandError> {
-        let Some(lesson) = &self.lesson else { return Ok(()) };
-        let access = lesson.chapters[lesson.chapter].access.clone();
-        let context = LineContext { origin: LineOrigin::Lesson, access: Some(&access), is_quiet, ..Default::default() };
         self.print(&format!("kvsim> {line}"))?;
+        self.run_line(line, is_quiet)
+    }
+
+    fn run_line(&mut self, line: &str, is_quiet: bool) -> Result<(), CommandError> {
+        let Some(lesson) = &self.lesson else { return Ok(()) };
+        let (access, is_demo) = (lesson.chapters[lesson.chapter].access.clone(), lesson.is_demo);
+        let context = LineContext { origin: LineOrigin::Lesson, access: Some(&access), is_quiet, ..Default::default() };
         self.subject.simulated().into_iter().for_each(|simulated| simulated.script.is_lesson_typing = true);
         let flow = self.run(line.as_bytes(), context);
         self.subject.simulated().into_iter().for_each(|simulated| simulated.script.is_lesson_typing = false);
         if flow? == Flow::Interrupted {
             self.leave_lesson();
-            return Err(CommandError::Stopped {
-                command: "lesson",
-                holds: ": you are back at your own cluster".into(),
+            let holds = ": you are back at your own cluster".into();
+            return Err(if is_demo {
+                demo::stopped("demo")
+            } else {
+                CommandError::Stopped { command: "lesson", holds }
             });
         }
         Ok(())
@@ -211,7 +278,7 @@ impl Session {
             }
             (Solution, Some(Step::Exercise(exercise))) => {
                 self.return_to_checkpoint()?;
-                exercise.solution.iter().try_for_each(|line| self.type_line(line, false))?;
+                self.play_solution(&exercise.solution)?;
                 self.check_exercise()
             }
             (Next, Some(_)) => self.play(1),
@@ -223,6 +290,16 @@ impl Session {
             }
             _ => self.say(lesson.help()),
         }
+    }
+
+    /// Types the lesson's own solution, and warns if that does not solve the exercise.
+    fn play_solution(&mut self, solution: &[String]) -> Result<(), CommandError> {
+        solution.iter().try_for_each(|line| self.type_line(line, false))?;
+        let missing = self.unmet_goals().join(", ");
+        if !missing.is_empty() {
+            self.say(&format!("{MISSES_GOAL}: {missing}"))?;
+        }
+        Ok(())
     }
 
     /// Judges a choice, or shows the right answer, and goes on.
@@ -295,9 +372,14 @@ impl Session {
         Ok(Response::Marked { solved, exercises: total(chapters), unsolved, missing: self.unmet_goals() })
     }
 
-    /// Plays chapters to their ends without waiting, and returns them for `--save`.
-    pub fn export_chapters(&mut self, all: &Rc<[Chapter]>, seed: u64) -> Result<Option<SessionExport>, CommandError> {
-        let mut exported: Option<SessionExport> = None;
+    /// Plays chapters to their ends without waiting, and returns them for `--save`. Warnings go to `notes`.
+    pub fn export_chapters(
+        &mut self,
+        all: &Rc<[Chapter]>,
+        seed: u64,
+        notes: &mut Printer,
+    ) -> Result<Option<SessionExport>, CommandError> {
+        let (mut exported, mut missed): (Option<SessionExport>, _) = (None, Vec::new());
         for chapter in 0..all.len() {
             self.open_lesson(Rc::clone(all), chapter, seed)?;
             while let Some(step) = self.lesson.as_ref().and_then(|lesson| all[chapter].steps.get(lesson.step)) {
@@ -307,16 +389,23 @@ impl Session {
                         break;
                     }
                     self.say("Pause here to think. A solution follows.")?;
-                    solution.iter().try_for_each(|line| self.type_line(line, false))?;
+                    self.play_solution(solution)?;
+                    missed.extend(self.unmet_goals());
                 }
                 self.play(1)?;
             }
-            let Some(mut export) = self.subject.simulated().map(|simulated| simulated.export()) else { continue };
+            // Chapters on one cluster make one recording.
+            let goes_on = all.get(chapter + 1).is_some_and(|next| next.continues);
+            let simulated = self.subject.simulated().filter(|_| !goes_on);
+            let Some(mut export) = simulated.map(|simulated| simulated.export()) else { continue };
             if let Some(earlier) = exported {
                 export.recordings.splice(..0, earlier.recordings);
                 export.script = Err("each chapter has its own cluster, and a script has one");
             }
             exported = Some(export);
+        }
+        for goal in missed {
+            notes.notice(&format!("{MISSES_GOAL}: {goal}"));
         }
         Ok(exported)
     }
@@ -337,5 +426,6 @@ impl Session {
     }
 }
 
+const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
 /// The seed of a lesson that names none. It is not the session's: an exercise is the same for every student.
 pub const LESSON_SEED: u64 = 1;

@@ -1,21 +1,22 @@
 //! Runs on clusters of their own, which never touch the user's data: the demo, `kvsim lesson`, the prompt's
 //! `benchmark`, and `--save` of a campaign's seed.
 
-use std::io;
 use std::path::Path;
 use std::rc::Rc;
+use std::{io, mem};
 
 use super::lesson::{self, LESSON_SEED, check_range, read_chapters};
 use super::prompt::{self, LineEditor};
 use super::save::{SaveTarget, SessionExport, not_written};
 use super::script::{Script, file_error, file_name};
-use super::session::{Flow, LineContext, LineOrigin, Session};
-use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open, stdout_style};
+use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
+use super::simulated::SimSession;
+use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open};
 use crate::bench::{self, BenchError, Workload};
 use crate::campaign::{self, CampaignConfig};
-use crate::cluster::{Cluster, ClusterConfig};
+use crate::cluster::{Backing, Cluster, ClusterConfig};
 use crate::command::{CommandError, Response};
-use crate::demo::{self, Chapter, DemoPlayer, MAX_WIDTH};
+use crate::demo::{self, Chapter};
 use crate::page::svg;
 
 /// Runs `kvsim demo`: shows or saves the tour, or the script of `options`.
@@ -31,11 +32,12 @@ pub fn demo(only: Option<usize>, pauses: bool, options: &SessionOptions) -> Resu
     if let Some(path) = &options.save {
         return save_chapters(select(chapters, only.map(|number| number - 1)), path, options);
     }
-    let (seed, width, stop) = (options.config.seed, stdout_style().width, CtrlC::listen(None).flag());
+    let mut session = silent_session(options)?;
+    session.output = Printer::standard(OutputFormat::Text, true);
+    session.set_interrupt(CtrlC::listen(None));
     // One editor serves all questions, since it may have read the next answer already.
     let mut editor = pauses.then(LineEditor::for_questions).flatten();
-    let next = || prompt::next_chapter(editor.as_mut());
-    match (DemoPlayer { seed, width, stop, out: &mut io::stdout() }).play(&chapters, only, next) {
+    match session.play_demo(&chapters.into(), only, options.config.seed, || prompt::next_chapter(editor.as_mut())) {
         Err(CommandError::Stopped { .. }) => Ok(SessionStatus::Interrupted),
         Err(CommandError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(SessionStatus::Done),
         Err(CommandError::Output(error)) => Err(ShellError::Demo(error)),
@@ -89,14 +91,17 @@ pub fn save_seed(config: &CampaignConfig, path: &Path) -> Result<(), ShellError>
     Ok(())
 }
 
-/// Returns the chapter at `index` alone, or all without an index.
+/// Returns the chapter at `index` with those before it on its cluster, or all without an index.
 fn select(mut chapters: Vec<Chapter>, index: Option<usize>) -> Vec<Chapter> {
-    if let Some(index) = index { vec![chapters.swap_remove(index)] } else { chapters }
+    let Some(index) = index else { return chapters };
+    let first = demo::first_on_cluster(&chapters, index);
+    chapters.drain(first..=index).collect()
 }
 
 fn save_chapters(chapters: Vec<Chapter>, path: &Path, options: &SessionOptions) -> Result<SessionStatus, ShellError> {
     let target = SaveTarget::of_flag(path, None)?;
-    let export = silent_session(options)?.export_chapters(&chapters.into(), options.config.seed)?;
+    let notes = &mut Printer::standard(OutputFormat::Text, false);
+    let export = silent_session(options)?.export_chapters(&chapters.into(), options.config.seed, notes)?;
     export.map_or(Ok(SessionStatus::Done), |export| print("save", &target.write(export)?, options))
 }
 
@@ -109,26 +114,23 @@ fn print(command: &str, response: &Response, options: &SessionOptions) -> Result
     Ok(SessionStatus::of(response.ok()))
 }
 
-/// Runs the prompt's `demo [N]` with the session's seed. In JSON its lines are the answer; in text it prints them
-/// itself.
+/// Runs the prompt's `demo [N]` with the session's seed. It prints its lines itself, as a lesson does.
 pub fn demo_command(
     chapter: Option<u64>,
     cluster: &Cluster,
     output: &mut Printer,
     interrupt: &CtrlC,
     mut editor: Option<&mut LineEditor>,
-) -> Result<Option<Response>, CommandError> {
-    let (chapters, seed, stop) = (demo::tour(), cluster.config().seed, interrupt.flag());
-    let only = chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX));
+) -> Result<Response, CommandError> {
+    let (chapters, only) = (demo::tour(), chapter.map(|chapter| usize::try_from(chapter).unwrap_or(usize::MAX)));
     check_range(CHAPTER_NUMBER, only.unwrap_or(1), chapters.len())?;
-    if output.format == OutputFormat::Text {
-        output.end_progress();
-        let mut player = DemoPlayer { seed, width: output.style().width, stop, out: &mut output.answers };
-        return player.play(&chapters, only, || prompt::next_chapter(editor.as_deref_mut())).map(|()| None);
-    }
-    let mut text = Vec::new();
-    DemoPlayer { seed, width: MAX_WIDTH, stop, out: &mut text }.play(&chapters, only, || demo::NextChapter::Forward)?;
-    Ok(Some(Response::Demonstrated(String::from_utf8_lossy(&text).lines().map(str::to_owned).collect())))
+    let (empty, _) = SimSession::open(ClusterConfig { nodes: 0, ..ClusterConfig::default() }, Backing::Memory)?;
+    let mut session = Session::new(Subject::Simulated(empty), mem::replace(output, Printer::silent()));
+    session.set_interrupt(interrupt.clone());
+    let next = || prompt::next_chapter(editor.as_deref_mut());
+    let played = session.play_demo(&chapters.into(), only, cluster.config().seed, next);
+    *output = session.output;
+    played.map(|()| Response::Demonstrated(Vec::new()))
 }
 
 /// Runs the prompt's `benchmark [OPS]` on a cluster like the session's.

@@ -387,7 +387,7 @@ impl Session {
         let (cluster, is_prompt) = (&simulated.cluster, editor.is_some());
         Ok(Some(match parsed.command {
             Command::Lesson { .. } => lesson::list(),
-            Command::Demo { chapter } => return sandbox::demo_command(chapter, cluster, output, interrupt, editor),
+            Command::Demo { chapter } => sandbox::demo_command(chapter, cluster, output, interrupt, editor)?,
             Command::Benchmark { ops } => sandbox::benchmark(ops, cluster, output, interrupt, is_prompt)?,
             Command::Query(query) => {
                 let findings = query::answer(&query, Some(simulated), interrupt, self.trusts_scripts)?;

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { fileURLToPath } from "node:url";
 import { assertAccessible, button, eventsOf, json, node, pageTest, save, shows } from "./browser.js";
 
 const LOST_WRITE = [
@@ -195,8 +196,8 @@ pageTest("a saved lesson stops at its question, and says that exercises need kvs
   await assertAccessible(page);
 });
 
-pageTest("the demo has chapters", async (page) => {
-  await openAtEnd(page, save("demo"));
+pageTest("a page has a chapter for each cluster", async (page) => {
+  await openAtEnd(page, save("lesson", fileURLToPath(new URL("../../../demo/lessons.kvsim", import.meta.url))));
   const first = await page.title();
   await button(page, "Next chapter").click();
   assert.notEqual(await page.title(), first);
