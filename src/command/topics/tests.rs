@@ -40,8 +40,12 @@ fn each_example_works_on_a_new_cluster() {
         for statement in statements(topic.example.as_bytes()).unwrap() {
             let command = parse(statement.unwrap()).unwrap().command;
             let answer = execute(&mut cluster, command, &mut |_| Ok(()));
-            // One shows that the smaller side cannot write.
-            assert!(answer.is_ok() || topic.names == ["partition"], "{}: {answer:?}", topic.example);
+            // These show a write that has no quorum.
+            assert!(
+                answer.is_ok() || ["partition", "sloppy"].contains(&topic.names[0]),
+                "{}: {answer:?}",
+                topic.example
+            );
         }
     }
 }
