@@ -87,9 +87,15 @@ impl OpStats {
         let _ = took.map(|took| self.latencies.get_or_insert_with(histogram).record(took.0));
     }
 
-    /// Corrects the latencies for coordinated omission, given the `usual` time between two requests of a client.
-    pub(super) fn corrected(self, usual: Time) -> OpStats {
-        OpStats { latencies: self.latencies.map(|latencies| latencies.clone_correct(usual.0)), ..self }
+    /// Returns the number of operations that took longer than `threshold`, and the sum of their latencies.
+    pub(super) fn slower_than(&self, threshold: Time) -> (u64, Time) {
+        let Some(latencies) = &self.latencies else { return (0, Time(0)) };
+        let bound = latencies.highest_equivalent(threshold.0);
+        let slow = latencies.iter_recorded().filter(|bucket| bucket.value_iterated_to() > bound);
+        slow.fold((0, Time(0)), |(count, sum), bucket| {
+            let latency = latencies.median_equivalent(bucket.value_iterated_to());
+            (count + bucket.count_at_value(), sum.plus(Time(latency.saturating_mul(bucket.count_at_value()))))
+        })
     }
 
     pub(super) fn sum<'a>(parts: impl IntoIterator<Item = &'a OpStats>) -> OpStats {

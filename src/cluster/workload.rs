@@ -5,9 +5,9 @@
 //! coordinates, and the way there and back takes the network's time. Errors are counted, and the client goes on. The
 //! clients have their own random stream, so they do not shift the draws of the network.
 //!
-//! A waiting client sends nothing, so a pause would show as one slow request among thousands. The latencies are
-//! therefore corrected for coordinated omission (Gil Tene, HdrHistogram): a slow request also counts for those that
-//! its client would have sent meanwhile. A request that timed out counts with the time that its client waited.
+//! Latencies are reported as measured; a request that timed out counts with the time that its client waited. A waiting
+//! client sends nothing, so a long pause is only one slow request among thousands (coordinated omission). The report
+//! therefore lists such requests separately, as a [`Stall`].
 //!
 //! A read is stale if it misses a write that was acknowledged before the read began, according to the
 //! [ack history](super::ack_history). That cannot happen with quorum reads and writes, but it can at level ONE.
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use super::metrics::{OpStats, OpStatus};
-use super::report::{ClientsOptions, ClientsReport, OpReport};
+use super::report::{ClientsOptions, ClientsReport, OpReport, Stall};
 use super::{Cluster, OperationId, RequestOptions, SimEvent};
 use crate::error::Error;
 use crate::types::rng::Rng;
@@ -34,6 +34,10 @@ const KEYS: u64 = 1_000;
 const PACE: Time = Time(10);
 /// The time after which a client that was refused at once tries again.
 const PAUSE_AFTER_REFUSAL: Time = Time(1_000);
+/// A request stalls if it takes this many times the median. On a network that is always slow, none does.
+const STALL_FACTOR: u64 = 10;
+/// The lowest threshold of a stall. It is well above a read that has to ask another replica.
+const MIN_STALL: Time = Time(100_000);
 
 /// The simulated clients of a cluster.
 #[derive(Debug, Default)]
@@ -90,9 +94,16 @@ impl SimulatedClients {
     }
 
     fn report(self, now: Time) -> ClientsReport {
-        let usual = OpStats::sum([&self.reads, &self.writes]).report("all").p50.max(self.pace());
-        let operations = vec![self.writes.corrected(usual).report("put"), self.reads.corrected(usual).report("get")];
-        ClientsReport { clients: self.options.clients, took: now.since(self.started), operations, stale: self.stale }
+        let all = OpStats::sum([&self.reads, &self.writes]);
+        let threshold = Time(all.report("all").p50.0.saturating_mul(STALL_FACTOR)).max(MIN_STALL);
+        let (requests, waited) = all.slower_than(threshold);
+        ClientsReport {
+            clients: self.options.clients,
+            took: now.since(self.started),
+            operations: vec![self.writes.report("put"), self.reads.report("get")],
+            stall: (requests > 0).then_some(Stall { requests, threshold, waited }),
+            stale: self.stale,
+        }
     }
 }
 

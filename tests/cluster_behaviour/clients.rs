@@ -1,6 +1,6 @@
 //! Simulated clients.
 
-use kvsim::cluster::{ClientsOptions, ClusterConfig, RequestOptions};
+use kvsim::cluster::{ClientsOptions, ClientsReport, Cluster, ClusterConfig, RequestOptions};
 use kvsim::sim::latency::Latency;
 use kvsim::types::{Level, Time};
 
@@ -117,9 +117,16 @@ fn a_request_at_one_takes_the_way_to_its_node_and_back() {
     assert!(report.stale > 0, "{report:?}");
 }
 
-/// Each client has one slow request, among hundreds. What it would have asked meanwhile would have been slow, too.
+/// Runs clients to their end.
+fn report_of(cluster: &mut Cluster, options: ClientsOptions) -> ClientsReport {
+    cluster.start_clients(options).unwrap();
+    cluster.advance(options.duration.plus(Time(5_000_000)));
+    cluster.take_clients().unwrap()
+}
+
+/// Each client has one slow request among hundreds, which the percentiles hide. The longer pause ends in timeouts.
 #[test]
-fn a_pause_shows_in_the_percentiles() {
+fn a_pause_is_a_stall() {
     for pause in [Time(300_000), Time(5_000_000)] {
         let mut cluster = cluster_of(3, small(1));
         cluster.start_clients(ClientsOptions { duration: Time::SECOND, ..clients(10, 0.5) }).unwrap();
@@ -129,9 +136,35 @@ fn a_pause_shows_in_the_percentiles() {
         cluster.resume("node2").unwrap();
         cluster.advance(Time(5_000_000));
         let report = cluster.take_clients().unwrap();
+        assert!(report.operations.iter().all(|kind| kind.p50 < Time(20_000)), "{report:?}");
+        let stall = report.stall.unwrap();
+        assert_eq!((stall.requests, stall.threshold), (10, Time(100_000)));
+        let longest = pause.min(Time::SECOND).0;
+        assert!((longest / 2..longest + 10_000).contains(&(stall.waited.0 / 10)), "{report:?}");
+    }
+}
+
+#[test]
+fn a_steady_network_has_no_stall() {
+    for latency in [Latency::NETWORK, Latency::Constant { ms: 80.0 }] {
+        let mut cluster = cluster_of(3, ClusterConfig { latency, ..small(1) });
+        let report = report_of(&mut cluster, clients(5, 0.5));
+        assert!(report.stall.is_none() && report.operations[0].ok > 0, "{report:?}");
+    }
+}
+
+/// A slow node once made the clients report a median of 42 ms for puts that `metrics` had at 1 ms.
+#[test]
+fn clients_and_metrics_agree() {
+    let mut cluster = cluster_of(6, small(1));
+    cluster.slow("node1", 50.0).unwrap();
+    let report = report_of(&mut cluster, ClientsOptions { duration: Time(2_000_000), ..clients(20, 0.5) });
+    for (client, coordinator) in report.operations.iter().zip(cluster.metrics().operations) {
+        assert_eq!(client.ok, coordinator.ok);
+        // The client also waits for its own round trip, of about a millisecond.
         assert!(
-            report.operations.iter().all(|kind| kind.p95 > Time(100_000) && kind.p99 > Time(200_000)),
-            "{report:?}"
+            (coordinator.p50..coordinator.p50.plus(Time(2_000))).contains(&client.p50),
+            "{client:?} {coordinator:?}"
         );
     }
 }

@@ -29,8 +29,23 @@ pub struct ClientsReport {
     pub took: Time,
     /// `put` and `get`.
     pub operations: Vec<OperationMetrics>,
+    /// The requests that took far longer than the median, if there were any.
+    pub stall: Option<Stall>,
     /// The number of reads that missed a write which was acknowledged before they began.
     pub stale: u64,
+}
+
+/// Requests of simulated clients that took far longer than the median.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Stall {
+    /// The number of requests.
+    pub requests: u64,
+    /// The latency that each exceeded: ten times the median, and at least 100 ms.
+    #[serde(rename = "threshold_virtual_us")]
+    pub threshold: Time,
+    /// The sum of their latencies.
+    #[serde(rename = "waited_virtual_us")]
+    pub waited: Time,
 }
 
 /// The metrics of a cluster since it was opened.

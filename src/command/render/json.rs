@@ -129,7 +129,7 @@ fn fields(response: &Response, base: TimeBase) -> Value {
         }),
         Response::ClientsEnded(report) => json!({
             "done": true, "clients": report.clients, "operations": report.operations,
-            "stale": report.stale, "virtual_us": report.took,
+            "stall": report.stall, "stale": report.stale, "virtual_us": report.took,
         }),
         Response::Clock { now, event_hash } => json!({ "virtual_us": now, "event_hash": hex(*event_hash) }),
         Response::Events(events) => json!({ "events": events }),

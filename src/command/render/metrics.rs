@@ -3,7 +3,8 @@
 use super::numbers::{precise_clock, share};
 use super::{TextWriter, bytes, clock, counted, grouped, timespan};
 use crate::cluster::{
-    ClientsReport, LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, ReadReport, WriteSummary,
+    ClientsReport, LossesReport, LostWrite, MetricsReport, NodeMetrics, OperationMetrics, ReadReport, Stall,
+    WriteSummary,
 };
 use crate::command::escape;
 use crate::command::response::NodeCounters;
@@ -51,7 +52,7 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     out.line(&hints(&report.hints));
     losses(out, "clock skew", &report.lost_to_skew, lost_to_skew);
     losses(out, "conflicts", &report.lost_to_conflict, lost_to_conflict);
-    out.dim("times are virtual, of operations that were answered");
+    out.dim("latency of successful operations at the coordinator, in virtual time");
 }
 
 /// Returns a line such as `5 hints: 3 delivered, 1 expired, 1 pending`.
@@ -125,12 +126,18 @@ pub(super) fn clients_ended(out: &mut TextWriter, report: &ClientsReport) {
     let clients = counted(report.clients as u64, "client");
     out.lead(&format!("{clients} ended: {ok} ok, {failed} failed, {unknown} indeterminate"));
     by_kind(out, &report.operations);
+    if let Some(Stall { requests, threshold, waited }) = report.stall {
+        let (requests, threshold) = (counted(requests, "request"), timespan(threshold));
+        let share = share(waited.0, report.took.0.saturating_mul(report.clients as u64));
+        out.line(&format!("stall: {requests} took over {threshold} and used {share} of the clients' time"));
+    }
     match counted(report.stale, "stale read") {
         _ if report.stale == 0 => out.dim("no stale reads"),
-        reads => out.line(&format!("{reads}: a newer version had been acknowledged before they began")),
+        reads => out.line(&format!("{reads} missed an acknowledged write")),
     }
     let per_second = sum(|op| op.ok).saturating_mul(1_000_000) / report.took.0.max(1);
-    out.dim(&format!("{} a second for {}, virtual", counted(per_second, "operation"), timespan(report.took)));
+    let (rate, took) = (counted(per_second, "operation"), timespan(report.took));
+    out.dim(&format!("{rate} per second for {took} virtual; latency at the client"));
 }
 
 fn by_kind(out: &mut TextWriter, operations: &[OperationMetrics]) {
@@ -152,8 +159,8 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
 }
 
 fn row(op: &OperationMetrics) -> [String; 9] {
-    // Only operations that succeeded have a latency.
-    let latency = |time| if op.ok == 0 { "-".to_owned() } else { timespan(time) };
+    // Simulated clients also record the latency of a timeout.
+    let latency = |time| if op.ok == 0 && op.max == Time(0) { "-".to_owned() } else { timespan(time) };
     let [mean, p50, p95, p99, max] = [op.mean, op.p50, op.p95, op.p99, op.max].map(latency);
     [op.name.to_owned(), grouped(op.ok), grouped(op.failed), grouped(op.indeterminate), mean, p50, p95, p99, max]
 }

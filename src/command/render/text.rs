@@ -279,8 +279,8 @@ fn restarted(out: &mut TextWriter, node: &str, records: u64) {
 
 fn clients_started(out: &mut TextWriter, options: &ClientsOptions, until: Time) {
     let (clients, reads) = (counted(options.clients as u64, "client"), percent(options.reads));
-    let level = options.level.map_or(String::new(), |level| format!(" at {}", level.name()));
-    out.line(&format!("{clients} at work{level}, {reads} reads, until {} of virtual time", clock(until)));
+    let level = options.level.map_or(String::new(), |level| format!(", consistency {}", level.name()));
+    out.line(&format!("{clients} started: {reads} reads{level}, until virtual time {}", clock(until)));
 }
 
 fn went_back(out: &mut TextWriter, undone: &[String], now: Time) {
