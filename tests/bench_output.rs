@@ -34,7 +34,7 @@ fn assert_left_nothing(folder: &Path) {
 #[test]
 fn json_has_the_promised_fields_of_all_seven() {
     let folder = tempfile::tempdir().unwrap();
-    let output = small(folder.path(), "--format json");
+    let output = small(folder.path(), "--all --format json");
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     assert_eq!(text(&output.stdout).lines().count(), 1);
     let object = parsed(&text(&output.stdout));
@@ -48,7 +48,7 @@ fn json_has_the_promised_fields_of_all_seven() {
         expected.sort_unstable();
         assert_eq!(fields(row), expected);
         assert_eq!(row["engine"], if name == "simulated" { "sim" } else { "inline" });
-        assert_eq!(row["threads"], if name == "recovery" { 1 } else { 2 });
+        assert_eq!(row["threads"], if ["simulated", "recovery"].contains(&name) { 1 } else { 2 });
         assert_eq!(row["in_flight"], if name == "write_batched" { 64 } else { 1 });
         assert_eq!((&row["keys"], &row["value_bytes"], &row["sync"]), (&json!(500), &json!(100), &json!("interval")));
         assert_eq!(
@@ -64,7 +64,7 @@ fn json_has_the_promised_fields_of_all_seven() {
         let [rate, p50, p99, p999] = ["ops_per_sec", "p50_us", "p99_us", "p999_us"].map(|name| figure(&row[name]));
         assert!(rate > 0.0 && 0.0 < p50 && p50 <= p99 && p99 <= p999, "{row}");
     }
-    assert!(text(&output.stderr).contains("wall-clock time"), "configuration goes beside the results");
+    assert!(text(&output.stderr).starts_with("5 nodes"), "configuration goes beside the results");
     assert_left_nothing(folder.path());
 }
 
@@ -88,47 +88,38 @@ fn csv_has_a_head_and_a_line_a_result() {
 }
 
 #[test]
-fn text_says_what_was_measured_how_and_what_ok_means() {
+fn text_is_one_table_with_its_assumptions() {
     let folder = tempfile::tempdir().unwrap();
-    let flags = "write_batched simulated --in-flight 16 --sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 \
-                 --consistency one --value-bytes 30";
+    let flags = "--sync never --seed 7 --nodes 4 --replicas 2 --vnodes 16 --consistency one --value-bytes 30";
     let output = small(folder.path(), flags);
     assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
     let page = text(&output.stdout);
+    let table = page.split("\n\n").nth(1).unwrap().lines().map(|line| line.split(' ').next().unwrap());
+    assert_eq!(Vec::from_iter(table), ["workload", "embedded", "write", "read", "mixed", "simulated", "simulated"]);
     for part in [
-        "wall-clock time, real files in ",
-        "kvsim-benchmark-",
-        "4 nodes of 16 tokens, 2 copies, read quorum 1, write quorum 1, seed 7\n",
-        "500 keys, values of 30 bytes, 2,000 operations for each result\n",
-        "--sync never, so that OK means: The operating system has it. Survives kill -9. Power loss can lose what it",
-        "\n====== write_batched ======\n",
-        "2,000 requests in ",
-        "; 2 threads, 16 in flight each\n",
-        "  throughput summary: ",
-        " requests per second\n",
-        "  latency summary (msec, of a batch of 16):\n",
-        "\n====== simulated ======\n",
-        "one simulated cluster a thread, in memory; virtual time",
-        "; 2 threads, 1 in flight each\n",
-        "         avg       min       p50       p95       p99       max\n",
+        "4 nodes in one process, 2 replicas, quorum 1; 500 keys, 30-byte values\n",
+        "embedded store (the library): files in ",
+        "all times are wall-clock; simulated delays are virtual time",
+        "--sync never: a power loss can lose all puts",
+        "kvsim benchmark --all\n",
     ] {
         assert!(page.contains(part), "{part:?} is not in\n{page}");
     }
-    assert_eq!(page.matches("requests per second").count(), 2);
     assert!(!page.contains('\x1b'), "no colour and no bar in a pipe");
     assert_eq!(text(&output.stderr), "", "no progress without a terminal");
     assert_left_nothing(folder.path());
 }
 
 #[test]
-fn each_policy_is_said_in_its_words() {
+fn notes_describe_only_the_rows_that_ran() {
     let folder = tempfile::tempdir().unwrap();
-    for (policy, words) in [
-        ("always", "The disk reported the write flushed. Survives kill -9 and power loss if the drive is honest."),
-        ("interval", "Power loss can lose about the last 100 ms of acknowledged writes, on every node at once."),
+    for (arguments, present, absent) in [
+        ("write --sync always", "--sync always: a put is flushed to disk", "virtual"),
+        ("write", "--sync interval: a power loss can lose about the last 100 ms", "virtual"),
+        ("simulated", "virtual", "--sync"),
     ] {
-        let output = benchmark(folder.path(), &format!("write --ops 10 --keys 5 --sync {policy}"));
-        assert!(text(&output.stdout).contains(words), "{}", text(&output.stdout));
+        let page = text(&benchmark(folder.path(), &format!("{arguments} --ops 10 --keys 5")).stdout);
+        assert!(page.contains(present) && !page.contains(absent), "{page}");
     }
 }
 
@@ -138,6 +129,7 @@ fn wrong_arguments_exit_with_2_and_make_nothing() {
     for arguments in [
         "writes",
         "write-batched",
+        "write --all",
         "--ops 0",
         "--ops -1",
         "--ops 99999999999999999999",

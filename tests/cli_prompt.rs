@@ -363,6 +363,17 @@ fn a_chapter_at_the_prompt_goes_back_to_it() {
 }
 
 #[test]
+fn benchmark_measures_the_sessions_cluster() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral", "--nodes", "2"]);
+    terminal.send("benchmark\r").expect("keys");
+    for part in ["2 nodes in one process", "4/4 simulated: ", "p99 us", "embedded store", "simulated cluster", PROMPT] {
+        see(&mut terminal, part);
+    }
+    assert_eq!(leave(terminal), 0);
+}
+
+#[test]
 fn ctrl_c_stops_a_benchmark_at_the_prompt() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);
@@ -389,6 +400,6 @@ fn ctrl_c_stops_kvsim_benchmark() {
     terminal.send(CTRL_C).expect("a key");
     let (rest, code) = rest_of(terminal);
     assert_eq!(code, 1);
-    assert!(rest.contains("stopped with 0 of 2 results; the scratch directory is removed"), "{rest}");
+    assert!(rest.contains("stopped after 0 of 2 workloads"), "{rest}");
     assert!(!has_scratch(folder.path()));
 }

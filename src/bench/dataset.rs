@@ -34,6 +34,11 @@ impl Dataset {
         self.keys.len() as u32
     }
 
+    /// Keeps only the first `keys` keys.
+    pub fn truncate(&mut self, keys: u64) {
+        self.keys.truncate(usize::try_from(keys).unwrap_or(usize::MAX));
+    }
+
     /// Returns the key with a number below [`Dataset::len`].
     pub fn key(&self, number: u32) -> &[u8] {
         &self.keys[number as usize]

@@ -1,11 +1,13 @@
 //! The workloads of the embedded store: reads, writes and recovery, with real threads and real files.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::WorkloadRun;
 use super::dataset::Dataset;
 use super::flags::Workload;
-use super::workers::{self, Failures, Measurement, Worker};
+use super::workers::{self, Failures, Measurement, RunLength, Worker};
 use crate::embedded::KeyValueStore;
 use crate::error::Error;
 use crate::storage::directory::{ClockKind, Directory, Manifest, node_uid};
@@ -14,24 +16,25 @@ use crate::types::NodeId;
 use crate::types::rng::Rng;
 
 /// Measures reads or writes.
-pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
-    let WorkloadRun { workload, settings, data, .. } = *run;
+pub fn measure(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
+    let WorkloadRun { workload, settings, .. } = *run;
     let cache_entries = match workload {
         // Every node has room for every key, however the ring shares them out.
-        Workload::Read => Some(data.len() as usize),
+        Workload::Read => Some(settings.keys as usize),
         Workload::ReadCold => Some(0),
         _ => None,
     };
+    run.begin("loading");
     let store = open(run, cache_entries)?;
     store.skip_final_sync();
-    run.begin("loading", u64::from(data.len()));
-    write_rounds(&store, run, u64::from(data.len()))?;
+    run.load(LOADED_AT_ONCE, |data, puts| write_batch(&store, data, puts))?;
     // Otherwise the measured work would pay for this sync.
     store.sync()?;
     if workload == Workload::Read {
         // A write may not leave its value in the caches that reads use.
         read_all(&store, run, |_, _| true)?;
     }
+    let data = &run.data;
     let worker = |rng| StoreWorker { workload, store: &store, data, rng, batch: Vec::new(), round: 0 };
     let mut workers: Vec<_> = (0..settings.threads).map(|thread| worker(data.order(thread))).collect();
     let mut measured = workers::measure(&mut workers, run);
@@ -41,31 +44,36 @@ pub fn measure(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
     Ok(measured)
 }
 
-/// Writes about as many records as the run has operations, closes the store, and measures how long it takes to open.
-/// Then every key must have the value written last.
-pub fn measure_recovery(run: &WorkloadRun<'_>) -> Result<Measurement, Error> {
-    let copies = run.settings.copies_held() as u64;
-    let puts = run.settings.ops.div_ceil(copies);
-    run.begin("writing logs", puts);
+/// Writes logs, closes the store, and measures how long it takes to open. Then every key must have its last value.
+pub fn measure_recovery(run: &mut WorkloadRun<'_>) -> Result<Measurement, Error> {
+    run.begin("writing logs");
     let store = open(run, None)?;
-    write_rounds(&store, run, puts)?;
-    if run.is_stopped() {
-        store.skip_final_sync();
-        return Ok(Measurement::default());
+    let length = match run.remaining() {
+        RunLength::Ops(records) => RunLength::Ops(records.div_ceil(run.settings.copies_held() as u64)),
+        // The other half is for syncing the logs and reading them.
+        time @ RunLength::Time(_) => time.divided(2),
+    };
+    let (begin, mut puts, mut elapsed) = (workers::now(), 0, Duration::ZERO);
+    while let Some(batch) = length.next_batch(LOADED_AT_ONCE, puts, elapsed) {
+        if run.is_stopped() {
+            store.skip_final_sync();
+            return Ok(Measurement::default());
+        }
+        write_batch(&store, &run.data, puts..puts + batch)?;
+        (puts, elapsed) = (puts + batch, workers::now() - begin);
+        run.show(length.progress(puts, elapsed));
     }
+    run.data.truncate(puts);
     drop(store);
     let records = count_records(run)?;
-    run.begin("measuring", records);
+    run.begin("measuring");
     let (mut measured, begin) = (Measurement::default(), workers::now());
     let store = open(run, None)?;
     measured.record(records, workers::now() - begin);
     store.skip_final_sync();
-    let (keys, data) = (u64::from(run.data.len()), run.data);
-    // With fewer puts than keys, some keys have no value.
-    if puts >= keys {
-        let last = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
-        measured.failures = read_all(&store, run, |key, round| round == data.shown(last(key)))?;
-    }
+    let keys = u64::from(run.data.len());
+    let last = |key| (puts / keys - u64::from(u64::from(key) >= puts % keys)) as u32;
+    measured.failures = read_all(&store, run, |key, round| round == run.data.shown(last(key)))?;
     Ok(measured)
 }
 
@@ -99,44 +107,39 @@ fn open(run: &WorkloadRun<'_>, cache_entries: Option<usize>) -> Result<KeyValueS
     let builder = cache_entries.into_iter().fold(builder, |builder, entries| builder.cache_entries(entries));
     let store = builder.build()?;
     if store.server_count() == 0 {
-        for number in 1..=settings.nodes {
+        for number in (1..=settings.nodes).take_while(|_| !run.is_stopped()) {
             store.add_server(&format!("node{number}"))?;
         }
     }
     Ok(store)
 }
 
-/// Writes the keys in turn, round after round, `puts` in all; fewer when the run is stopped.
-fn write_rounds(store: &KeyValueStore, run: &WorkloadRun<'_>, puts: u64) -> Result<(), Error> {
-    let keys = u64::from(run.data.len());
-    for first in (0..puts).step_by(LOADED_AT_ONCE as usize).take_while(|_| !run.is_stopped()) {
-        let pairs = (first..puts.min(first + LOADED_AT_ONCE)).map(|put| {
-            let mut value = Vec::new();
-            let key = (put % keys) as u32;
-            run.data.fill(key, (put / keys) as u32, &mut value);
-            (run.data.key(key), value)
-        });
-        store.set_many(pairs)?;
-        run.progress.set_position(first);
-    }
-    Ok(())
+/// Makes the puts with these numbers. The puts go through the keys in turn, round after round.
+fn write_batch(store: &KeyValueStore, data: &Dataset, puts: Range<u64>) -> Result<(), Error> {
+    let keys = u64::from(data.len());
+    let pairs = puts.map(|put| {
+        let (key, mut value) = ((put % keys) as u32, Vec::new());
+        data.fill(key, (put / keys) as u32, &mut value);
+        (data.key(key), value)
+    });
+    Ok(store.set_many(pairs)?)
 }
 
 /// Reads every key and counts those whose value was never written, or whose round is not `right`.
 fn read_all(store: &KeyValueStore, run: &WorkloadRun, right: impl Fn(u32, u32) -> bool) -> Result<Failures, Error> {
     let mut failures = Failures::default();
-    run.begin("reading back", u64::from(run.data.len()));
+    run.begin("reading back");
     for first in (0..run.data.len()).step_by(LOADED_AT_ONCE as usize).take_while(|_| !run.is_stopped()) {
         let keys = first..run.data.len().min(first + LOADED_AT_ONCE as u32);
         let values = store.get_many(keys.clone().map(|key| run.data.key(key)))?;
         for (key, value) in keys.zip(values) {
             match run.data.round(key, value.as_deref()) {
                 Ok(round) if right(key, round) => {}
-                Ok(_) => failures.add(1, || format!("key {key} has a value that was replaced")),
+                Ok(_) => failures.add(1, || format!("key {key} has an outdated value")),
                 Err(problem) => failures.add(1, || problem),
             }
         }
-        run.progress.set_position(u64::from(first));
+        run.show(f64::from(first) / f64::from(run.data.len()));
     }
     Ok(failures)
 }
@@ -181,7 +184,7 @@ impl Worker for StoreWorker<'_> {
         match self.workload {
             Workload::Read | Workload::ReadCold => match self.read()? {
                 0 => Ok(()),
-                round => Err(format!("a value of round {round}, which nobody has written")),
+                round => Err(format!("read a value of round {round}, which was never written")),
             },
             // Other threads write too, so any round will do.
             Workload::Mixed if self.rng.next_u64() >> 63 == 1 => self.read().map(drop),

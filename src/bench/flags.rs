@@ -1,6 +1,7 @@
 //! The flags and settings of a benchmark.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ValueEnum, value_parser};
 
@@ -10,27 +11,31 @@ use crate::types::{DEFAULT_MAX_VALUE, Level, MAX_COPIES, named_enum};
 /// The flags of `kvsim benchmark` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Flags {
-    /// The workloads; all by default
-    #[arg(value_enum, value_name = "RESULT")]
-    pub results: Vec<Workload>,
+    /// Workloads to run [default: write read mixed simulated]
+    #[arg(value_enum, value_name = "WORKLOAD")]
+    pub workloads: Vec<Workload>,
 
-    /// Operations of each (log records for recovery)
-    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..=MAX_OPS))]
-    pub ops: u64,
+    /// Run all workloads
+    #[arg(long, conflicts_with = "workloads")]
+    pub all: bool,
+
+    /// Operations per workload [default: as many as fit in 2.5 seconds]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=MAX_OPS))]
+    pub ops: Option<u64>,
 
     /// Number of keys
-    #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = value_parser!(u32).range(1..=MAX_KEYS))]
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=MAX_KEYS))]
     pub keys: u32,
 
-    /// Bytes of each value
+    /// Value size in bytes
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(0..=MAX_VALUE_BYTES))]
     pub value_bytes: u32,
 
-    /// Threads that send requests, one at a time each
+    /// Client threads of the embedded store
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
     pub threads: u16,
 
-    /// For write_batched: requests that each thread has under way
+    /// Puts per batch in write_batched
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u16).range(1..=MAX_IN_FLIGHT))]
     pub in_flight: u16,
 }
@@ -39,12 +44,12 @@ named_enum! {
     /// `--format`.
     #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
     pub enum Format {
-        /// For people: a summary as redis-benchmark prints it.
+        /// A table for people.
         #[default]
         Text = "text",
         /// One object.
         Json = "json",
-        /// A head and a line a result.
+        /// A header, and one line per workload.
         Csv = "csv",
     }
 }
@@ -58,15 +63,15 @@ named_enum! {
         Write = "write",
         /// Puts, --in-flight at a time
         WriteBatched = "write_batched",
-        /// Gets, with room for every value in the caches
+        /// Gets from the cache
         Read = "read",
-        /// Gets without a cache: each reads the log
+        /// Gets from the log files, with the cache off
         ReadCold = "read_cold",
         /// Half puts, half gets
         Mixed = "mixed",
-        /// Half puts, half gets on simulated clusters, one a thread, in memory
+        /// Half puts, half gets on the prompt's simulated cluster
         Simulated = "simulated",
-        /// Opening a directory again
+        /// Log records read at startup
         Recovery = "recovery",
     }
 }
@@ -76,13 +81,15 @@ named_enum! {
 pub struct Settings {
     /// The workloads, in the order in which they run.
     pub workloads: Vec<Workload>,
-    /// Operations of each, at least 1.
-    pub ops: u64,
+    /// Operations per workload, at least 1. With `None`, each workload runs for `duration`.
+    pub ops: Option<u64>,
+    /// The wall-clock time per workload, including its setup.
+    pub duration: Duration,
     /// Keys, at least 1.
     pub keys: u32,
     /// Bytes of each value.
     pub value_bytes: usize,
-    /// Threads, at least 1.
+    /// Client threads of the embedded store, at least 1.
     pub threads: usize,
     /// Operations of a batch, at least 1.
     pub in_flight: usize,
@@ -90,7 +97,7 @@ pub struct Settings {
     pub nodes: usize,
     /// Copies of each key, if there are so many nodes.
     pub copies: u8,
-    /// Tokens a node.
+    /// Virtual nodes per node.
     pub vnodes: u16,
     /// The sync policy of the logs.
     pub sync: SyncPolicy,
@@ -107,9 +114,15 @@ pub struct Settings {
 impl Settings {
     /// Returns the settings of the flags, and defaults for the rest.
     pub fn new(flags: Flags) -> Settings {
+        let workloads = match flags.workloads {
+            _ if flags.all => Workload::ALL.into(),
+            named if named.is_empty() => DEFAULT_WORKLOADS.into(),
+            named => named,
+        };
         Settings {
-            workloads: if flags.results.is_empty() { Workload::ALL.into() } else { flags.results },
+            workloads,
             ops: flags.ops,
+            duration: DEFAULT_DURATION,
             keys: flags.keys,
             value_bytes: flags.value_bytes as usize,
             threads: usize::from(flags.threads),
@@ -148,12 +161,20 @@ impl Settings {
         if workload == Workload::WriteBatched { self.in_flight } else { 1 }
     }
 
+    /// Returns the number of threads that a workload runs on.
+    pub fn threads_of(&self, workload: Workload) -> usize {
+        if matches!(workload, Workload::Simulated | Workload::Recovery) { 1 } else { self.threads }
+    }
+
     /// Returns the number of replicas that must answer.
     pub fn quorum(&self) -> usize {
         self.level.need(self.copies_held())
     }
 }
 
+const DEFAULT_WORKLOADS: [Workload; 4] = [Workload::Write, Workload::Read, Workload::Mixed, Workload::Simulated];
+/// The default workloads take ten seconds together.
+const DEFAULT_DURATION: Duration = Duration::from_millis(2_500);
 /// More than the replicas of a key, so that not every node has every key.
 const DEFAULT_NODES: usize = 5;
 /// A day's work on one machine.
@@ -163,5 +184,5 @@ const MAX_KEYS: i64 = 10_000_000;
 const MAX_VALUE_BYTES: i64 = DEFAULT_MAX_VALUE as i64;
 /// Far more than cores: beyond it the figures are those of the scheduler.
 const MAX_THREADS: i64 = 256;
-/// `set_many` has at most so many in flight at once, whatever it is given.
+/// `set_many` never has more puts in flight.
 const MAX_IN_FLIGHT: i64 = 256;

@@ -1,85 +1,83 @@
 //! Results as text, JSON and CSV.
 
-use std::path::Path;
-
 use serde_json::{Value, json};
 
 use super::flags::{Settings, Workload};
 use super::workers::Measurement;
 use crate::command::escape;
-use crate::command::render::{counted, grouped};
+use crate::command::render::{TextStyle, TextWriter, counted, grouped, significant, widest};
 use crate::storage::log::SyncPolicy;
 
 /// The result of one workload.
 pub struct Row<'a> {
     pub settings: &'a Settings,
     pub workload: Workload,
-    pub measured: &'a Measurement,
+    /// The keys that the workload used; fewer than in the settings if it had no time for all.
+    pub keys: u32,
+    pub measured: Measurement,
 }
 
 impl Row<'_> {
-    /// Returns the result in the form of redis-benchmark's summary.
-    pub fn text(&self) -> String {
-        let (Measurement { ops, elapsed, calls, .. }, in_flight) =
-            (self.measured, self.settings.in_flight_of(self.workload));
-        let (min, max) = if calls.is_empty() { (0, 0) } else { (calls.min(), calls.max()) };
-        let [p50, p95, p99] = [0.50, 0.95, 0.99].map(|quantile| calls.value_at_quantile(quantile) as f64);
-        let figures =
-            [calls.mean(), min as f64, p50, p95, p99, max as f64].map(|ns| format!("{:10.3}", ns / 1e6)).concat();
-        let names = ["avg", "min", "p50", "p95", "p99", "max"].map(|name| format!("{name:>10}")).concat();
-        let (threads, each) =
-            (counted(self.threads() as u64, "thread"), if self.threads() == 1 { "" } else { " each" });
-        let batch = if in_flight > 1 { format!(", of a batch of {in_flight}") } else { String::new() };
-        let (noun, load, call) = match self.workload {
-            Workload::Recovery => ("records", threads, ", of opening the directory once".to_owned()),
-            _ => ("requests", format!("{threads}, {in_flight} in flight{each}"), batch),
+    /// Returns the cells under [`HEADER`].
+    fn cells(&self) -> [String; 4] {
+        // Recovery is a single call, which has no percentiles.
+        let has_latency = self.workload != Workload::Recovery && self.measured.ops > 0;
+        let latency = |quantile| if has_latency { significant(self.microseconds(quantile)) } else { "-".to_owned() };
+        [self.workload.name().to_owned(), grouped(self.ops_per_second().round() as u64), latency(0.50), latency(0.99)]
+    }
+
+    /// Describes what the workload runs on.
+    fn heading(&self) -> String {
+        let threads = counted(self.settings.threads_of(self.workload) as u64, "thread");
+        match self.workload {
+            Workload::Simulated => format!("simulated cluster (the prompt): in memory, {threads}"),
+            _ => {
+                format!("embedded store (the library): files in {}, {threads}", escape::path(&self.settings.temporary))
+            }
+        }
+    }
+
+    /// Describes the operations of the workload.
+    fn description(&self) -> String {
+        let operations = match self.workload {
+            Workload::Write => "puts".to_owned(),
+            Workload::WriteBatched => format!("puts; latency of a batch of {}", self.settings.in_flight),
+            Workload::Read => "gets from the cache".to_owned(),
+            Workload::ReadCold => "gets from the log files".to_owned(),
+            Workload::Mixed | Workload::Simulated => "half puts, half gets".to_owned(),
+            Workload::Recovery => "log records read at startup".to_owned(),
         };
-        let (name, meaning, ops) = (self.workload.name(), meaning(self.workload), grouped(*ops));
-        let (seconds, rate) = (elapsed.as_secs_f64(), self.ops_per_second());
-        format!(
-            "\n====== {name} ======\n  {meaning}\n  {ops} {noun} in {seconds:.2} seconds; {load}\n\n  \
-             throughput summary: {rate:.2} {noun} per second\n  latency summary (msec{call}):\n  {names}\n  {figures}\n"
-        )
-    }
-
-    pub fn csv(&self) -> String {
-        self.csv_line(|_, value| match value {
-            Value::String(text) => text.clone(),
-            // JSON would print a whole number as `5.0`.
-            _ => value.as_f64().unwrap_or_default().to_string(),
-        })
-    }
-
-    fn csv_line(&self, cell: fn(&str, &Value) -> String) -> String {
-        let fields = self.fields();
-        Vec::from_iter(fields.as_object().into_iter().flatten().map(|(name, value)| cell(name, value))).join(",") + "\n"
+        if self.keys < self.settings.keys {
+            format!("{operations}; only {}", counted(self.keys.into(), "key"))
+        } else {
+            operations
+        }
     }
 
     /// Returns the fields of JSON and CSV, as an object.
-    pub fn fields(&self) -> Value {
-        let Row { settings, workload, measured } = *self;
-        let microseconds = |quantile| measured.calls.value_at_quantile(quantile) as f64 / 1e3;
+    fn fields(&self) -> Value {
+        let Row { settings, workload, keys, ref measured } = *self;
         json!({
             "name": workload.name(),
             "engine": if workload == Workload::Simulated { "sim" } else { "inline" },
-            "threads": self.threads(),
+            "threads": settings.threads_of(workload),
             "in_flight": settings.in_flight_of(workload),
             "ops": measured.ops,
-            "keys": settings.keys,
+            "keys": keys,
             "value_bytes": settings.value_bytes,
             "replicas": settings.copies_held(),
             "read_quorum": settings.quorum(),
             "write_quorum": settings.quorum(),
             "sync": settings.sync.name(),
             "ops_per_sec": (self.ops_per_second() * 100.0).round() / 100.0,
-            "p50_us": microseconds(0.50),
-            "p99_us": microseconds(0.99),
-            "p999_us": microseconds(0.999),
+            "p50_us": self.microseconds(0.50),
+            "p99_us": self.microseconds(0.99),
+            "p999_us": self.microseconds(0.999),
         })
     }
 
-    fn threads(&self) -> usize {
-        if self.workload == Workload::Recovery { 1 } else { self.settings.threads }
+    fn microseconds(&self, quantile: f64) -> f64 {
+        self.measured.calls.value_at_quantile(quantile) as f64 / 1e3
     }
 
     fn ops_per_second(&self) -> f64 {
@@ -88,53 +86,92 @@ impl Row<'_> {
     }
 }
 
-/// Returns the first lines of a benchmark: its settings, and the promise of an acknowledged write.
-pub fn opening(settings: &Settings, scratch: Option<&Path>) -> String {
-    let Settings { vnodes, seed, value_bytes, .. } = settings;
-    let place = scratch.map_or_else(|| "no files".to_owned(), |path| format!("real files in {}", escape::path(path)));
-    let (nodes, copies) = (counted(settings.nodes as u64, "node"), counted(settings.copies_held() as u64, "copy"));
-    let (keys, ops) = (counted(settings.keys.into(), "key"), counted(settings.ops, "operation"));
-    let (quorum, sync, promise) = (settings.quorum(), settings.sync.name(), promise(settings.sync));
-    format!(
-        "kvsim {} benchmark: wall-clock time, {place}\n\
-         {nodes} of {vnodes} tokens, {copies}, read quorum {quorum}, write quorum {quorum}, seed {seed}\n\
-         {keys}, values of {value_bytes} bytes, {ops} for each result\n\
-         --sync {sync}, so that OK means: {promise}\n",
-        env!("CARGO_PKG_VERSION"),
-    )
+/// Returns the line that is printed before the workloads run: the cluster and its data.
+pub fn opening(settings: &Settings, style: TextStyle) -> Vec<u8> {
+    let (nodes, replicas) = (counted(settings.nodes as u64, "node"), counted(settings.copies_held() as u64, "replica"));
+    let (keys, size) = (counted(settings.keys.into(), "key"), grouped(settings.value_bytes as u64));
+    let mut out = TextWriter::new(style);
+    out.line(&format!("{nodes} in one process, {replicas}, quorum {}; {keys}, {size}-byte values", settings.quorum()));
+    out.into_bytes()
 }
 
-/// Returns the names of the columns of [`Row::csv`].
-pub fn csv_head(settings: &Settings) -> String {
-    Row { settings, workload: Workload::Write, measured: &Measurement::default() }.csv_line(|name, _| name.to_owned())
+/// Returns the table, and notes on how to read it. Without rows it is empty.
+pub fn text(settings: &Settings, rows: &[Row<'_>], style: TextStyle) -> Vec<u8> {
+    if rows.is_empty() {
+        return Vec::new();
+    }
+    let mut out = TextWriter::new(style);
+    out.row("");
+    table(&mut out, rows, if style.terminal { style.width } else { usize::MAX });
+    out.row("");
+    out.dim("p50, p99: 50 % and 99 % of the operations took at most this many microseconds");
+    if rows.iter().any(|row| row.workload == Workload::Simulated) {
+        out.dim("all times are wall-clock; simulated delays are virtual time and do not count");
+    } else {
+        out.dim("all times are wall-clock");
+    }
+    if rows.iter().any(|row| row.workload != Workload::Simulated) {
+        out.dim(&format!("--sync {}: {}", settings.sync.name(), durability(settings.sync)));
+    }
+    if cfg!(debug_assertions) {
+        out.line("this is a debug build; for real figures use cargo run --release");
+    }
+    if settings.workloads.len() < Workload::ALL.len() {
+        out.dim("more workloads: kvsim benchmark --all");
+    }
+    out.into_bytes()
 }
 
-fn meaning(workload: Workload) -> &'static str {
-    match workload {
-        Workload::Write => "puts, each acknowledged before the next",
-        Workload::WriteBatched => "puts in batches that share the writes of the logs",
-        Workload::Read => "gets of keys whose values are cached",
-        Workload::ReadCold => "gets without a cache: each is a positioned read of a log",
-        Workload::Mixed => "half puts, half gets; 1,000 values cached a node",
-        Workload::Simulated => {
-            "half puts, half gets of one simulated cluster a thread, in memory; virtual time, wall-clock figures"
-        }
-        Workload::Recovery => "the directory of a store that was closed, opened again",
+/// Writes the rows, under headings that say what they run on. Descriptions that do not fit in `width` follow the table.
+fn table(out: &mut TextWriter, rows: &[Row<'_>], width: usize) {
+    let cells: Vec<_> = std::iter::once(HEADER.map(str::to_owned)).chain(rows.iter().map(Row::cells)).collect();
+    let [a, b, c, d] = std::array::from_fn(|column| widest(cells.iter().map(|row| &row[column])));
+    let aligned = |[name, rate, p50, p99]: &[String; 4]| format!("{name:a$}  {rate:>b$}  {p50:>c$}  {p99:>d$}");
+    let described = |row: &Row<'_>| format!("{}  {}", aligned(&row.cells()), row.description());
+    let fits = rows.iter().all(|row| described(row).len() <= width);
+    out.row(&aligned(&cells[0]));
+    for group in rows.chunk_by(|one, next| one.heading() == next.heading()) {
+        out.lead(&group[0].heading());
+        group.iter().for_each(|row| out.row(&if fits { described(row) } else { aligned(&row.cells()) }));
+    }
+    if !fits {
+        out.row("");
+        rows.iter().for_each(|row| out.dim(&format!("{}: {}", row.workload.name(), row.description())));
     }
 }
 
-/// Describes the failures that an acknowledged write survives.
-fn promise(sync: SyncPolicy) -> &'static str {
+/// Returns one object on one line.
+pub fn json(rows: &[Row<'_>], ok: bool) -> Vec<u8> {
+    let results: Vec<_> = rows.iter().map(Row::fields).collect();
+    format!("{}\n", json!({ "command": "benchmark", "ok": ok, "results": results })).into_bytes()
+}
+
+/// Returns a header, and one line per row.
+pub fn csv(settings: &Settings, rows: &[Row<'_>]) -> Vec<u8> {
+    let line = |row: &Row<'_>, cell: fn((&String, &Value)) -> String| {
+        Vec::from_iter(row.fields().as_object().into_iter().flatten().map(cell)).join(",") + "\n"
+    };
+    let empty = Row { settings, workload: Workload::Write, keys: 0, measured: Measurement::default() };
+    let lines = rows.iter().map(|row| {
+        line(row, |(_, value)| match value {
+            Value::String(text) => text.clone(),
+            // JSON would print a whole number as `5.0`.
+            _ => value.as_f64().unwrap_or_default().to_string(),
+        })
+    });
+    std::iter::once(line(&empty, |(name, _)| name.clone())).chain(lines).collect::<String>().into_bytes()
+}
+
+/// Describes how durable an acknowledged put is.
+fn durability(sync: SyncPolicy) -> &'static str {
     match sync {
-        SyncPolicy::Always => {
-            "The disk reported the write flushed. Survives kill -9 and power loss if the drive is honest."
-        }
-        SyncPolicy::Interval => {
-            "The operating system has it. Survives kill -9. Power loss can lose about the last 100 ms of \
-             acknowledged writes, on every node at once."
-        }
-        SyncPolicy::Never => {
-            "The operating system has it. Survives kill -9. Power loss can lose what it had not flushed."
-        }
+        SyncPolicy::Always => "a put is flushed to disk before it is acknowledged",
+        SyncPolicy::Interval => "a power loss can lose about the last 100 ms of puts",
+        SyncPolicy::Never => "a power loss can lose all puts that the OS has not flushed",
     }
 }
+
+const HEADER: [&str; 4] = ["workload", "ops/s", "p50 us", "p99 us"];
+
+#[cfg(test)]
+mod tests;

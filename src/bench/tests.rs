@@ -1,5 +1,6 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use std::{fs, thread};
 
 use clap::Parser;
@@ -14,7 +15,7 @@ struct Line {
 
 /// A small run of everything, in the system's temporary directory.
 pub fn settings() -> Settings {
-    let Line { flags } = Line::parse_from(["benchmark", "--ops", "500", "--keys", "100"]);
+    let Line { flags } = Line::parse_from(["benchmark", "--all", "--ops", "500", "--keys", "100"]);
     Settings::new(flags)
 }
 
@@ -24,7 +25,7 @@ fn in_folder(folder: &Path, workloads: &[Workload]) -> Settings {
 
 fn run_quietly(settings: &Settings, stop: &AtomicBool) -> (bool, serde_json::Value, String) {
     let (mut results, mut notes) = (Vec::new(), Vec::new());
-    let ok = run(settings, stop, &mut results, &mut notes).unwrap();
+    let ok = run(settings, TextStyle::default(), stop, &mut results, &mut notes).unwrap();
     (ok, serde_json::from_slice(&results).unwrap(), String::from_utf8(notes).unwrap())
 }
 
@@ -33,19 +34,44 @@ fn entries(folder: &Path) -> usize {
 }
 
 #[test]
-fn by_default_everything_is_measured_as_promised() {
-    let Settings { workloads, ops, keys, value_bytes, threads, in_flight, nodes, copies, .. } =
+fn defaults_take_ten_seconds() {
+    let Settings { workloads, ops, duration, keys, value_bytes, threads, in_flight, nodes, copies, .. } =
         Settings::new(Line::parse_from(["benchmark"]).flags);
     let names: Vec<_> = workloads.iter().map(|workload| workload.name()).collect();
-    assert_eq!(names, ["write", "write_batched", "read", "read_cold", "mixed", "simulated", "recovery"]);
-    assert_eq!((ops, keys, value_bytes, threads, in_flight, nodes, copies), (1_000_000, 100_000, 100, 2, 64, 5, 3));
+    assert_eq!(names, ["write", "read", "mixed", "simulated"]);
+    assert_eq!((ops, duration * 4), (None, Duration::from_secs(10)));
+    assert_eq!((keys, value_bytes, threads, in_flight, nodes, copies), (10_000, 100, 2, 64, 5, 3));
+}
+
+/// The setup alone takes longer than this duration.
+#[test]
+fn every_workload_runs_for_a_duration() {
+    let folder = tempfile::tempdir().unwrap();
+    let all = in_folder(folder.path(), &Workload::ALL);
+    let settings = Settings { ops: None, duration: Duration::from_millis(1), ..all };
+    let (ok, object, notes) = run_quietly(&settings, &AtomicBool::new(false));
+    assert!(ok, "{notes}");
+    let rows = object["results"].as_array().unwrap();
+    assert_eq!(rows.iter().filter(|row| row["ops"].as_u64() > Some(0)).count(), Workload::ALL.len(), "{object}");
+}
+
+#[test]
+fn slow_loading_reports_fewer_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let both = in_folder(folder.path(), &[Workload::Read, Workload::Simulated]);
+    let settings = Settings { ops: None, duration: Duration::ZERO, keys: 1_000, ..both };
+    let rows = measure_all(&settings, &AtomicBool::new(false), folder.path()).unwrap();
+    let object: serde_json::Value = serde_json::from_slice(&report::json(&rows, true)).unwrap();
+    assert_eq!([0, 1].map(|row| object["results"][row]["keys"].as_u64()), [Some(256), Some(1)]);
+    let page = String::from_utf8(report::text(&settings, &rows, TextStyle::default())).unwrap();
+    assert!(page.contains("gets from the cache; only 256 keys\n"), "{page}");
 }
 
 #[test]
 fn a_workload_is_typed_as_it_is_called() {
     for workload in settings().workloads {
         let line = Line::try_parse_from(["benchmark", workload.name()]).ok().unwrap();
-        assert_eq!(line.flags.results, [workload]);
+        assert_eq!(line.flags.workloads, [workload]);
     }
 }
 
@@ -62,7 +88,8 @@ fn settings_that_contradict_each_other_are_refused() {
 #[test]
 fn a_run_that_is_stopped_leaves_nothing_behind() {
     let folder = tempfile::tempdir().unwrap();
-    let settings = Settings { ops: 1_000_000_000, ..in_folder(folder.path(), &[Workload::Write, Workload::Read]) };
+    let settings =
+        Settings { ops: Some(1_000_000_000), ..in_folder(folder.path(), &[Workload::Write, Workload::Read]) };
     let stop = AtomicBool::new(false);
     let (ok, object, notes) = thread::scope(|scope| {
         let run = scope.spawn(|| run_quietly(&settings, &stop));
@@ -75,7 +102,7 @@ fn a_run_that_is_stopped_leaves_nothing_behind() {
     });
     assert!(!ok);
     assert_eq!(object, serde_json::json!({"command": "benchmark", "ok": false, "results": []}));
-    assert!(notes.contains("stopped with 0 of 2 results"), "{notes}");
+    assert!(notes.contains("stopped after 0 of 2 workloads"), "{notes}");
     assert_eq!(entries(folder.path()), 0);
 }
 
@@ -83,7 +110,7 @@ fn a_run_that_is_stopped_leaves_nothing_behind() {
 fn every_workload_stops_at_once() {
     for workload in settings().workloads {
         let folder = tempfile::tempdir().unwrap();
-        let settings = Settings { ops: 1_000_000_000, ..in_folder(folder.path(), &[workload]) };
+        let settings = Settings { ops: Some(1_000_000_000), ..in_folder(folder.path(), &[workload]) };
         let (ok, object, _) = run_quietly(&settings, &AtomicBool::new(true));
         assert_eq!((ok, &object["results"]), (false, &serde_json::json!([])), "{}", workload.name());
         assert_eq!(entries(folder.path()), 0);
@@ -96,7 +123,13 @@ fn a_run_in_memory_makes_no_directory() {
     let (ok, object, _) = run_quietly(&in_folder(missing, &[Workload::Simulated]), &AtomicBool::new(false));
     assert_eq!((ok, &object["results"][0]["engine"]), (true, &serde_json::json!("sim")));
     let (mut results, mut notes) = (Vec::new(), Vec::new());
-    let refused = run(&in_folder(missing, &[Workload::Write]), &AtomicBool::new(false), &mut results, &mut notes);
+    let refused = run(
+        &in_folder(missing, &[Workload::Write]),
+        TextStyle::default(),
+        &AtomicBool::new(false),
+        &mut results,
+        &mut notes,
+    );
     assert!(matches!(refused, Err(BenchError::Scratch { .. })));
     assert!(results.is_empty());
 }
@@ -107,7 +140,7 @@ fn short_values_one_copy_and_every_policy_are_measured_too() {
     let folder = tempfile::tempdir().unwrap();
     let all = settings().workloads;
     for (sync, value_bytes, nodes) in [(SyncPolicy::Always, 0, 1), (SyncPolicy::Never, 5, 2)] {
-        let settings = Settings { sync, value_bytes, nodes, ops: 40, keys: 10, ..in_folder(folder.path(), &all) };
+        let settings = Settings { sync, value_bytes, nodes, ops: Some(40), keys: 10, ..in_folder(folder.path(), &all) };
         let (ok, object, notes) = run_quietly(&settings, &AtomicBool::new(false));
         assert!(ok, "{notes}");
         assert_eq!(object["results"].as_array().unwrap().len(), all.len());

@@ -16,6 +16,55 @@ pub trait Worker: Send {
     fn call(&mut self, ops: u64) -> Result<(), String>;
 }
 
+/// The length of a phase of a workload.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RunLength {
+    Ops(u64),
+    Time(Duration),
+}
+
+impl RunLength {
+    /// Returns the length that remains after a setup that took `spent`.
+    pub fn after(self, spent: Duration) -> RunLength {
+        match self {
+            RunLength::Ops(_) => self,
+            // A slow setup must still leave time to measure.
+            RunLength::Time(time) => RunLength::Time(time.saturating_sub(spent).max(time / 4)),
+        }
+    }
+
+    pub fn divided(self, divisor: u32) -> RunLength {
+        match self {
+            RunLength::Ops(ops) => RunLength::Ops(ops / u64::from(divisor)),
+            RunLength::Time(time) => RunLength::Time(time / divisor),
+        }
+    }
+
+    /// Returns the length for the `nth` of `threads` threads. The first threads take the remainder.
+    fn share(self, nth: u64, threads: u64) -> RunLength {
+        match self {
+            RunLength::Ops(ops) => RunLength::Ops(ops / threads + u64::from(nth < ops % threads)),
+            RunLength::Time(_) => self,
+        }
+    }
+
+    /// Returns the size of the next batch after `done` operations, at most `batch`; `None` at the end.
+    pub fn next_batch(self, batch: u64, done: u64, elapsed: Duration) -> Option<u64> {
+        match self {
+            RunLength::Ops(ops) => (done < ops).then(|| batch.min(ops - done)),
+            RunLength::Time(time) => (elapsed < time).then_some(batch),
+        }
+    }
+
+    /// Returns the share that is complete after `done` operations.
+    pub fn progress(self, done: u64, elapsed: Duration) -> f64 {
+        match self {
+            RunLength::Ops(ops) => done as f64 / ops as f64,
+            RunLength::Time(time) => elapsed.div_duration_f64(time),
+        }
+    }
+}
+
 /// The result of a workload, or of one of its threads.
 #[derive(Debug)]
 pub struct Measurement {
@@ -64,23 +113,22 @@ impl Measurement {
     }
 }
 
-/// Shares the operations of a run among the workers, each on a thread of its own. A twentieth more runs first, unmeasured.
+/// Runs each worker on its own thread: first a warm-up, then the measurement.
 pub fn measure<W: Worker>(workers: &mut [W], run: &WorkloadRun<'_>) -> Measurement {
-    let warm_up = run_threads(workers, "warming up", run.settings.ops / WARM_UP, run);
-    let mut measured = run_threads(workers, "measuring", run.settings.ops, run);
+    let warm_up = run_threads(workers, "warming up", run.remaining().divided(WARM_UP), run);
+    let mut measured = run_threads(workers, "measuring", run.remaining(), run);
     measured.failures.merge(warm_up.failures);
     measured
 }
 
-fn run_threads<W: Worker>(workers: &mut [W], phase: &str, ops: u64, run: &WorkloadRun<'_>) -> Measurement {
-    run.begin(phase, ops);
-    let threads = workers.len() as u64;
+fn run_threads<W: Worker>(workers: &mut [W], phase: &str, length: RunLength, run: &WorkloadRun<'_>) -> Measurement {
+    run.begin(phase);
+    let (threads, begin) = (workers.len() as u64, now());
     // Nothing is sent: the channel closes when the last thread ends.
     let (done, (running, all_ended)) = (&AtomicU64::new(0), mpsc::channel::<()>());
     let parts: Vec<_> = thread::scope(|scope| {
         let spawn = |(nth, worker)| {
-            // The first threads take the remainder.
-            let (share, running) = (ops / threads + u64::from(nth < ops % threads), running.clone());
+            let (share, running) = (length.share(nth, threads), running.clone());
             scope.spawn(move || {
                 let _running = running;
                 run_thread::<W>(worker, share, done, run)
@@ -89,7 +137,7 @@ fn run_threads<W: Worker>(workers: &mut [W], phase: &str, ops: u64, run: &Worklo
         let handles: Vec<_> = (0..threads).zip(workers).map(spawn).collect();
         drop(running);
         while all_ended.recv_timeout(PROGRESS_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-            run.progress.set_position(done.load(Ordering::Relaxed));
+            run.show(length.progress(done.load(Ordering::Relaxed), now() - begin));
         }
         handles.into_iter().map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic))).collect()
     });
@@ -105,26 +153,28 @@ fn run_threads<W: Worker>(workers: &mut [W], phase: &str, ops: u64, run: &Worklo
     sum
 }
 
-/// Makes `ops` operations and counts them in `done`. Returns when it began, when it ended, and what it measured.
+/// Calls a worker for `length`, and counts the operations in `done`. Returns the start, the end and the measurement.
 fn run_thread<W: Worker>(
     worker: &mut W,
-    ops: u64,
+    length: RunLength,
     done: &AtomicU64,
     run: &WorkloadRun,
 ) -> (Instant, Instant, Measurement) {
     let (mut measured, batch) = (Measurement::default(), run.settings.in_flight_of(run.workload) as u64);
     let begin = now();
-    let (mut left, mut unreported, mut last) = (ops, 0, begin);
-    while left > 0 && measured.failures.count < MAX_FAILURES && !run.is_stopped() {
-        let ops = left.min(batch);
+    let (mut sent, mut unreported, mut last) = (0, 0, begin);
+    while let Some(ops) = length.next_batch(batch, sent, last - begin) {
+        if measured.failures.count >= MAX_FAILURES || run.is_stopped() {
+            break;
+        }
         let outcome = worker.call(ops);
-        // The clock is read once a call: a second reading would show in the figures of cached reads.
+        // The clock is read once per call: a second reading would show in the figures of cached reads.
         let end = now();
         match outcome {
             Ok(()) => measured.record(ops, end - last),
             Err(failure) => measured.failures.add(ops, || failure),
         }
-        (left, unreported, last) = (left - ops, unreported + ops, end);
+        (sent, unreported, last) = (sent + ops, unreported + ops, end);
         if unreported >= REPORT_EVERY {
             done.fetch_add(std::mem::take(&mut unreported), Ordering::Relaxed);
         }
@@ -137,8 +187,8 @@ pub fn now() -> Instant {
     Instant::now()
 }
 
-/// The warm-up has one operation for so many measured ones.
-const WARM_UP: u64 = 20;
+/// The measurement is this many times longer than the warm-up.
+const WARM_UP: u32 = 20;
 /// A thread gives up after so many failures: a full disk would fail every one of a billion operations.
 const MAX_FAILURES: u64 = 1_000;
 /// Operations between two updates of the counter that all threads share.

@@ -170,7 +170,7 @@ enum CliCommand {
         #[arg(long)]
         no_open: bool,
     },
-    /// Measure throughput and latency, on real files in a temporary directory
+    /// Measure throughput and latency on this machine, in about ten seconds
     Benchmark(bench::Flags),
     /// Play clusters under random faults, seed by seed, and check every invariant
     Simulate(campaign::CampaignFlags),

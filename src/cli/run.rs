@@ -78,7 +78,7 @@ pub(super) fn run(cli: Cli, format: OutputFormat) -> anyhow::Result<SessionStatu
 fn benchmark(settings: &bench::Settings) -> SessionStatus {
     // Without a handler, Ctrl-C would end the process at once and leave the temporary files behind.
     let _ = ctrlc::set_handler(|| INTERRUPTED.store(true, Ordering::Relaxed));
-    match bench::run(settings, &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
+    match bench::run(settings, shell::stdout_style(), &INTERRUPTED, &mut io::stdout(), &mut io::stderr()) {
         Ok(succeeded) => return SessionStatus::of(succeeded),
         Err(error) if settings.format == bench::Format::Json => drop(io::stderr().write_all(&error.json())),
         Err(error) => eprint_line(&error.to_string()),

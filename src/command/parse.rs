@@ -103,7 +103,7 @@ pub enum Command {
     /// `demo [N]`
     Demo { chapter: Option<u64> },
     /// `benchmark [OPS]`
-    Benchmark { ops: u64 },
+    Benchmark { ops: Option<u64> },
     /// `dump FILE`
     Dump { path: PathBuf, options: RequestOptions },
     /// `save FILE [--yes]`. The extension decides the format. If `confirmed`, an existing file is overwritten.

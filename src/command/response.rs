@@ -117,7 +117,7 @@ pub enum Response {
     /// `kvsim lesson --answer`, with the first `unsolved` exercise and its `missing` goals
     Marked { solved: usize, exercises: usize, unsolved: Option<String>, missing: Vec<String> },
     /// `benchmark`. It prints its wall-clock results itself.
-    Benchmarked { ops: u64 },
+    Benchmarked { ops: Option<u64> },
     /// `help`
     Help(HelpSubject),
     /// `exit`: the session ends.

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 use std::rc::Rc;
+use std::time::Duration;
 use std::{io, mem};
 
 use super::lesson::{self, LESSON_SEED, check_range, read_chapters};
@@ -12,9 +13,10 @@ use super::script::{Script, file_error, file_name};
 use super::session::{Flow, LineContext, LineOrigin, Session, Subject};
 use super::simulated::SimSession;
 use super::{CtrlC, LineSource, OutputFormat, Printer, SessionOptions, SessionStatus, ShellError, open};
-use crate::bench::{self, BenchError, Workload};
+use crate::bench::{self, BenchError};
 use crate::campaign::{self, CampaignConfig};
 use crate::cluster::{Backing, Cluster, ClusterConfig};
+use crate::command::render::TextStyle;
 use crate::command::{CommandError, Response};
 use crate::demo::{self, Chapter};
 use crate::page::svg;
@@ -137,17 +139,23 @@ pub fn demo_command(
 ///
 /// The figures go among the answers only at a prompt in text: a script's answers must be the same every time.
 pub fn benchmark(
-    ops: u64,
+    ops: Option<u64>,
     cluster: &Cluster,
     output: &mut Printer,
     interrupt: &CtrlC,
     is_prompt: bool,
 ) -> Result<Response, CommandError> {
-    check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_OPS)?;
+    if let Some(ops) = ops {
+        check_range("the number of operations", usize::try_from(ops).unwrap_or(usize::MAX), MAX_OPS)?;
+    }
     output.end_progress();
     let (settings, mut notes) = (benchmark_settings(ops, cluster, output.format), Vec::new());
-    let out = if is_prompt && output.format == OutputFormat::Text { &mut output.answers } else { &mut output.notes };
-    let ran = bench::run(&settings, &interrupt.flag(), out, &mut notes);
+    let (style, out) = if is_prompt && output.format == OutputFormat::Text {
+        (output.style(), &mut output.answers)
+    } else {
+        (TextStyle::default(), &mut output.notes)
+    };
+    let ran = bench::run(&settings, style, &interrupt.flag(), out, &mut notes);
     if interrupt.is_set() {
         return Err(demo::stopped("benchmark"));
     }
@@ -162,11 +170,12 @@ pub fn benchmark(
 }
 
 /// Returns the settings of a short benchmark, as close to `cluster` as possible.
-fn benchmark_settings(ops: u64, cluster: &Cluster, format: OutputFormat) -> bench::Settings {
-    let (results, keys) = (vec![Workload::Write, Workload::Read, Workload::Simulated], ops.min(MAX_KEYS) as u32);
-    let usual = bench::Settings::new(bench::Flags { results, ops, keys, value_bytes: 100, threads: 2, in_flight: 1 });
+fn benchmark_settings(ops: Option<u64>, cluster: &Cluster, format: OutputFormat) -> bench::Settings {
+    let flags =
+        bench::Flags { workloads: vec![], all: false, ops, keys: KEYS, value_bytes: 100, threads: 2, in_flight: 1 };
+    let usual = bench::Settings { duration: WORKLOAD_DURATION, ..bench::Settings::new(flags) };
     let ClusterConfig { copies, vnodes, sync, levels, seed, .. } = *cluster.config();
-    let nodes = Some(cluster.members().len()).filter(|nodes| *nodes > 0).unwrap_or(usual.nodes);
+    let nodes = Some(cluster.members().len()).filter(|nodes| (1..=MAX_NODES).contains(nodes)).unwrap_or(usual.nodes);
     let format = if format == OutputFormat::Json { bench::Format::Json } else { bench::Format::Text };
     let settings = bench::Settings { nodes, copies, vnodes, sync, level: levels.write, seed, format, ..usual };
     // A level that so few nodes cannot reach would measure nothing.
@@ -174,7 +183,11 @@ fn benchmark_settings(ops: u64, cluster: &Cluster, format: OutputFormat) -> benc
 }
 
 const CHAPTER_NUMBER: &str = "the number of a chapter";
-/// The keys of a short benchmark. So many are loaded in a moment.
-const MAX_KEYS: u64 = 10_000;
+/// The keys of the prompt's benchmark. Even a debug build loads them in a moment.
+const KEYS: u32 = 1_000;
+/// The embedded store adds its nodes one by one. With more than these, that would take longer than the benchmark.
+const MAX_NODES: usize = 10;
+/// The four workloads of the prompt's benchmark take two seconds together.
+const WORKLOAD_DURATION: Duration = Duration::from_millis(500);
 /// The same limit as for `kvsim benchmark --ops`.
 const MAX_OPS: usize = 1_000_000_000;

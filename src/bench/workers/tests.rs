@@ -1,8 +1,6 @@
 use std::sync::atomic::AtomicBool;
 
 use super::*;
-use crate::bench::dataset::Dataset;
-
 use crate::bench::tests::settings;
 use crate::bench::{Settings, Workload};
 
@@ -26,9 +24,9 @@ fn counters(fails_every: u64) -> Vec<Counter> {
 }
 
 fn measured(counters: &mut [Counter], ops: u64, in_flight: usize, stop: bool) -> Measurement {
-    let settings = Settings { ops, in_flight, ..settings() };
-    let (data, stop) = (Dataset::new(&settings), AtomicBool::new(stop));
-    measure(counters, &WorkloadRun::new(Workload::WriteBatched, &settings, &stop, &data, Default::default()))
+    let settings = Settings { ops: Some(ops), in_flight, ..settings() };
+    let stop = AtomicBool::new(stop);
+    measure(counters, &WorkloadRun::new(Workload::WriteBatched, &settings, &stop, Default::default()))
 }
 
 #[test]
@@ -55,6 +53,22 @@ fn a_thread_gives_up_when_everything_fails() {
     let measured = measured(&mut counters, 1_000_000, 1, false);
     assert_eq!((measured.ops, measured.failures.count), (0, 6 * MAX_FAILURES));
     assert!(counters.iter().all(|counter| counter.calls == 2 * MAX_FAILURES));
+}
+
+#[test]
+fn setup_counts_against_the_duration() {
+    let seconds = |seconds| RunLength::Time(Duration::from_secs(seconds));
+    assert_eq!(seconds(8).after(Duration::from_secs(3)), seconds(5));
+    assert_eq!(seconds(8).after(Duration::from_secs(30)), seconds(2), "a quarter is always measured");
+    assert_eq!(RunLength::Ops(8).after(Duration::from_secs(30)), RunLength::Ops(8));
+}
+
+#[test]
+fn a_duration_ends_by_the_clock() {
+    let length = RunLength::Time(Duration::from_secs(2)).share(1, 3);
+    assert_eq!(length.next_batch(64, u64::MAX, Duration::from_secs(1)), Some(64));
+    assert_eq!(length.next_batch(64, 0, Duration::from_secs(2)), None);
+    assert_eq!(length.progress(0, Duration::from_secs(1)), 0.5);
 }
 
 #[test]

@@ -399,9 +399,9 @@ pub static SPECS: &[Spec] = &[
         .example("history 5")
         .build(|args| Ok(Command::History { limit: args.optional(count).unwrap_or(20) })),
     command(Learn, "benchmark", "measure the speed on this machine", &[optional("OPS", ArgKind::Count)])
-        .summary("Measures this machine on clusters of its own, with OPS operations each (100000). kvsim benchmark measures more.")
+        .summary("Measures throughput and latency on temporary clusters, for about two seconds or for OPS operations per workload.")
         .example("benchmark 2000")
-        .build(|args| Ok(Command::Benchmark { ops: args.optional(whole_number).unwrap_or(100_000) })),
+        .build(|args| Ok(Command::Benchmark { ops: args.optional(whole_number) })),
     command(Learn, "demo", "watch a short tour", &[OPTIONAL_COUNT])
         .summary("Plays a short tour, or one chapter of it, on a cluster of its own.")
         .example("demo 1")
