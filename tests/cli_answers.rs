@@ -20,7 +20,7 @@ fn program(line: &str, folder: &Path) -> Output {
 #[test]
 fn the_example_in_each_help_runs_and_has_a_picture() {
     let folder = tempfile::tempdir().expect("a directory");
-    for name in ["compare", "advise", "balance", "plan", "durability", "inevitable", "validate"] {
+    for name in ["compare", "advise", "balance", "plan", "durability", "validate"] {
         let help = text(&program(&format!("{name} --help"), folder.path()).stdout);
         let (_, example) = help.split_once("Example: kvsim ").expect("an example");
         let output = program(&format!("{} --save {name}.svg", example.lines().next().expect("a line")), folder.path());

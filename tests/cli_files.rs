@@ -69,7 +69,6 @@ fn script_reads_nothing_else() {
             "load FILE",
             "source FILE",
             "lesson FILE",
-            "inevitable FILE",
             "latency file:FILE",
             "balance --keys file:FILE",
             "compare --latency file:FILE",
@@ -114,8 +113,8 @@ fn script_follows_no_link_out() {
 fn all_script_sources_are_confined() {
     let home = Home::new();
     let (source, lesson) = (format!("source {SCRIPT}"), format!("lesson {SCRIPT}"));
-    let with_header: [&[&str]; 5] =
-        [&["run", SCRIPT], &["run", "--demo", SCRIPT], &["lesson", SCRIPT], &["-c", &lesson], &["inevitable", SCRIPT]];
+    let with_header: [&[&str]; 4] =
+        [&["run", SCRIPT], &["run", "--demo", SCRIPT], &["lesson", SCRIPT], &["-c", &lesson]];
     let without_header: [&[&str]; 3] = [&["run", "-"], &["--ephemeral"], &["-c", &source]];
     let headers = with_header.map(|arguments| (arguments, "# with: --latency file:../data\nput a 1\n"));
     let loads = with_header.into_iter().chain(without_header).map(|arguments| (arguments, "load ../data\n"));

@@ -20,7 +20,6 @@ use std::thread;
 use kvsim::campaign::plan::SeedPlan;
 use kvsim::campaign::profile::Profile;
 use kvsim::campaign::seed_run::{SeedOutcome, play};
-use kvsim::command::{Query, grammar};
 use kvsim::planted::{Bug, choose};
 
 #[path = "planted/scenes.rs"]
@@ -202,28 +201,6 @@ fn each_bug_is_caught_by_its_check() {
         wrong.extend(found.wrong.into_iter().map(|why| format!("{}: {why}", bug.name())));
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
-    inevitable_explains_a_failing_seed();
-}
-
-/// Only a build with bugs has failing seeds. This is no test of its own, because the chosen bug is global.
-fn inevitable_explains_a_failing_seed() {
-    choose(Some(Bug::B21));
-    let fails = |seed: &u64| play(&SeedPlan::draw(*seed, Profile::Disk, None, 60)).violation.is_some();
-    let seed = (1..2_000).find(fails).expect("a failing seed");
-    let flags = vec![
-        ("--seed", seed.to_string()),
-        ("--ops", "60".to_owned()),
-        ("--trials", "20".to_owned()),
-        ("--profile", "disk".to_owned()),
-    ];
-    let query = Query { spec: grammar::find("inevitable").expect("the command"), arguments: Vec::new(), flags };
-    let findings = kvsim::answers::answer(&query, None, Default::default()).expect("an answer");
-    choose(None);
-    println!("B21, seed {seed}: {}", findings.headline);
-    assert!(findings.headline.contains(&format!("a violation of {}", Bug::B21.check())));
-    let (_, curve) = findings.fields.iter().find(|(name, _)| *name == "curve").expect("a curve");
-    assert!(curve[0]["chance"].as_f64() < Some(0.8), "the bug needs bad luck");
-    assert_eq!(curve.as_array().and_then(|points| points.last()).expect("a point")["chance"], 1.0);
 }
 
 /// The middle one.

@@ -14,7 +14,6 @@ mod balance;
 mod compare;
 mod distribution;
 mod durability;
-mod inevitable;
 mod layout;
 mod measure;
 mod plan;
@@ -30,7 +29,6 @@ use std::sync::atomic::AtomicBool;
 use crate::cluster::Cluster;
 use crate::command::findings::{Figure, FigureTable, Findings, Plot, Scale};
 use crate::command::{CommandError, Query};
-pub use inevitable::{PastCommand, SessionHistory, answer_session};
 use pool::Pool;
 
 /// A query, with the cluster, the seed and the threads that answer it.
@@ -65,7 +63,6 @@ pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBoo
         "balance" => balance::answer(&context),
         "plan" => plan::answer(&context),
         "durability" => durability::answer(&context),
-        "inevitable" => inevitable::answer(&context),
         "validate" => validate::answer(&context),
         name => unreachable!("the grammar makes no query of {name}"),
     }

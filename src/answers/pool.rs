@@ -13,7 +13,7 @@ use crate::command::{CommandError, Query};
 pub struct Pool {
     command: &'static str,
     threads: rayon::ThreadPool,
-    pub interrupt: Arc<AtomicBool>,
+    interrupt: Arc<AtomicBool>,
 }
 
 impl Pool {
@@ -61,3 +61,18 @@ impl Pool {
 
 /// Shorter work shows no bar.
 const BAR_DELAY: Duration = Duration::from_millis(200);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::answers::testing::with_context;
+
+    #[test]
+    fn interrupt_stops_the_work() {
+        with_context("compare --threads 1", |context| {
+            let pool = &context.pool;
+            let result = pool.map("", 2, |_| assert!(!pool.interrupt.swap(true, Ordering::Relaxed)));
+            assert!(matches!(result, Err(CommandError::Stopped { command: "compare", .. })));
+        });
+    }
+}

@@ -13,32 +13,6 @@ use crate::types::{Level, Limits, Time};
 impl SeedPlan {
     /// Draws the plan of a seed: `ops` requests, and the faults and admin commands between them.
     pub fn draw(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> SeedPlan {
-        SeedPlan::draw_with_generator(seed, profile, nodes, ops).0
-    }
-
-    /// Returns this plan with the same requests, and with faults from `rng` after the first `kept` steps. `profile` and
-    /// `nodes` are those that it was drawn with. The healing counts as one more step.
-    pub fn with_other_faults(&self, profile: Profile, nodes: Option<u32>, kept: usize, rng: Rng) -> SeedPlan {
-        // A request has at most one fault before it, so the request after a kept fault is kept too.
-        let ends_in_fault = matches!(self.steps.iter().take(kept).next_back(), Some(PlanStep::Nemesis(_)));
-        let mut plan = self.clone();
-        let later = plan.steps.split_off(self.steps.len().min(kept + usize::from(ends_in_fault)));
-        let (_, mut generator) = SeedPlan::draw_with_generator(self.config.seed, profile, nodes, plan.ops() as u64);
-        generator.rng = rng;
-        for mut step in later.into_iter().filter(|step| !matches!(step, PlanStep::Nemesis(_))) {
-            if let PlanStep::Request(request) = &mut step {
-                plan.steps.extend(generator.nemesis_op().map(PlanStep::Nemesis));
-                request.via.take_if(|node| generator.down.contains(node) || !generator.members.contains(node));
-            }
-            plan.steps.push(step);
-        }
-        if kept <= self.steps.len() {
-            plan.outage = outage(&mut generator.rng);
-        }
-        plan
-    }
-
-    fn draw_with_generator(seed: u64, profile: Profile, nodes: Option<u32>, ops: u64) -> (SeedPlan, PlanGenerator) {
         let streams = RngStreams::new(seed);
         let mut rng = streams.stream("swarm");
         // There are few keys. Two shards are enough to try the code that spans shards.
@@ -77,7 +51,7 @@ impl SeedPlan {
         config.rare_branches = rng.below(4) == 0;
         let outage = outage(rng);
         let damages_all = generator.kinds.iter().any(|(kind, _)| *kind == NemesisKind::Rot) && rng.below(2) == 0;
-        (SeedPlan { config, steps, outage, damages_all }, generator)
+        SeedPlan { config, steps, outage, damages_all }
     }
 }
 

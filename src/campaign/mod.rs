@@ -181,8 +181,8 @@ pub fn record(config: &CampaignConfig) -> Option<Cluster> {
 
 const DEFAULT_SEEDS: u64 = 1_000;
 const MAX_MINUTES: i64 = 7 * 24 * 60;
-pub(crate) const DEFAULT_OPS: u32 = 1_000;
-pub(crate) const MAX_OPS: i64 = 1_000_000;
+const DEFAULT_OPS: u32 = 1_000;
+const MAX_OPS: i64 = 1_000_000;
 const MAX_THREADS: i64 = 256;
 
 #[cfg(test)]

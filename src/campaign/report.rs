@@ -114,7 +114,6 @@ pub(super) fn failure(
     let flags = format!("--seed {seed} --profile {}{nodes} --ops {}", config.profile.name(), config.ops);
     page.line("");
     page.line(&format!("again: kvsim simulate {flags}"));
-    page.line(&format!("cause: kvsim inevitable {flags}"));
 }
 
 const TIME_WIDTH: usize = 12;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::clients::PlanClients;
 use super::plan::{NemesisOp, PlanStep, SeedPlan};
-use crate::cluster::{AdminJob, Backing, Branch, Cluster, Fault, Probe, TracedMessage, Trap, TrapEffect};
+use crate::cluster::{AdminJob, Backing, Cluster, Fault, Probe, TracedMessage, Trap, TrapEffect};
 use crate::error::Error;
 use crate::sim::recording::RecordedEvent;
 use crate::storage::disk::{Disk, MemoryDisk};
@@ -85,7 +85,7 @@ pub fn play_with_trace(plan: &SeedPlan) -> SeedOutcome {
 
 fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
     let played = panic::catch_unwind(|| {
-        let mut run = SeedRun::new(plan, &|_| false)?;
+        let mut run = SeedRun::new(plan)?;
         prepare(&mut run.cluster);
         run.outcome.violation = run.play();
         Ok::<_, Error>(run.into_outcome())
@@ -100,28 +100,11 @@ fn play_prepared(plan: &SeedPlan, prepare: fn(&mut Cluster)) -> SeedOutcome {
 
 /// Plays a plan with a recorder, and returns its cluster; `None` if that does not start.
 pub(super) fn record(plan: &SeedPlan) -> Option<Cluster> {
-    let mut run = SeedRun::new(plan, &|_| false).ok()?;
+    let mut run = SeedRun::new(plan).ok()?;
     run.cluster.start_recording();
     let (text, ok) = run.play().map_or(("every invariant holds".to_owned(), true), |violation| (violation.what, false));
     run.cluster.narrate(|| RecordedEvent::Answer { text, ok, plots: Vec::new() });
     Some(run.cluster)
-}
-
-/// Replays a plan as a branch that may leave the original run: to its end, to a violation, or until `is_done`. Requests are
-/// named by their number in the plan.
-///
-/// # Errors
-/// The cluster does not start.
-pub fn play_branch(
-    plan: &SeedPlan,
-    branch: Branch,
-    is_done: &dyn Fn(&Cluster) -> bool,
-) -> Result<(Branch, Option<Violation>), Error> {
-    let mut run = SeedRun::new(plan, is_done)?;
-    run.cluster.keep_only_counts();
-    run.cluster.start_branch(branch);
-    let violation = run.play();
-    Ok((run.cluster.into_branch(), violation))
 }
 
 fn panic_text(panic: &dyn Any) -> String {
@@ -141,18 +124,14 @@ struct SeedRun<'a> {
     outcome: SeedOutcome,
     /// While this is set, a command does not wait for a leader or for a ring change.
     interrupt: Arc<AtomicBool>,
-    /// Ends a replay early.
-    is_done: &'a dyn Fn(&Cluster) -> bool,
 }
 
-/// The reason why a run ends early.
+/// A violation that ends a run early.
 enum EarlyEnd {
-    /// A violation was found just now.
+    /// It was found just now.
     Violation(String),
-    /// A violation happened at this earlier time.
+    /// It happened at this earlier time.
     ViolationAt(Time, String),
-    /// A replay has shown what it was played for.
-    ReplayDone,
 }
 
 type RunResult<T = ()> = Result<T, EarlyEnd>;
@@ -162,14 +141,14 @@ fn violation<T>(what: String) -> RunResult<T> {
 }
 
 impl<'a> SeedRun<'a> {
-    fn new(plan: &'a SeedPlan, is_done: &'a dyn Fn(&Cluster) -> bool) -> Result<SeedRun<'a>, Error> {
+    fn new(plan: &'a SeedPlan) -> Result<SeedRun<'a>, Error> {
         let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
         let (mut cluster, _) = Cluster::open(plan.config.clone(), Backing::Disk(Arc::clone(&disk)))?;
         let interrupt = Arc::new(AtomicBool::new(false));
         cluster.watch(true);
         cluster.set_interrupt(Arc::clone(&interrupt));
         let (clients, jobs, outcome) = Default::default();
-        Ok(SeedRun { plan, cluster, disk, clients, jobs, outcome, interrupt, is_done })
+        Ok(SeedRun { plan, cluster, disk, clients, jobs, outcome, interrupt })
     }
 
     /// Plays the steps and the healing. Returns the first violation.
@@ -178,16 +157,12 @@ impl<'a> SeedRun<'a> {
         let (at, what) = match played.unwrap_or_else(|panic| violation(panic_text(&*panic))).err()? {
             EarlyEnd::Violation(what) => (self.cluster.now(), what),
             EarlyEnd::ViolationAt(at, what) => (at, what),
-            EarlyEnd::ReplayDone => return None,
         };
         Some(Violation { what, at, steps: self.outcome.step_times.len() })
     }
 
     fn take_steps(&mut self) -> RunResult {
-        let mut requests = 0..;
         for step in &self.plan.steps {
-            let request = if matches!(step, PlanStep::Request(_)) { requests.next() } else { None };
-            self.cluster.begin_step(request, || format!("'{step}'"));
             self.outcome.step_times.push(self.cluster.now());
             if !matches!(step, PlanStep::Advance(_)) {
                 self.cluster.narrate(|| RecordedEvent::Command { text: step.to_string() });
@@ -201,10 +176,7 @@ impl<'a> SeedRun<'a> {
                 PlanStep::Nemesis(op) => self.inject(op),
                 PlanStep::Check => self.check()?,
             }
-            self.stop_if_done()?;
         }
-        let part = if self.plan.outage.is_some() { ", for a quorum of the nodes only" } else { "" };
-        self.cluster.begin_step(None, || format!("the healing begins{part}"));
         self.check()
     }
 
@@ -257,11 +229,7 @@ impl<'a> SeedRun<'a> {
         if let Some((at, what)) = self.cluster.first_violation() {
             return Err(EarlyEnd::ViolationAt(*at, what.clone()));
         }
-        wrong_answer.map_or_else(|| self.stop_if_done(), violation)
-    }
-
-    fn stop_if_done(&self) -> RunResult {
-        if (self.is_done)(&self.cluster) { Err(EarlyEnd::ReplayDone) } else { Ok(()) }
+        wrong_answer.map_or(Ok(()), violation)
     }
 
     fn check(&mut self) -> RunResult {

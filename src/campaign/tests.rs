@@ -257,7 +257,6 @@ fn a_failing_seed_is_told_as_a_story() {
        900 us      ├──────►│     put (sent 10 us)
 
     again: kvsim simulate --seed 5 --profile network --ops 30
-    cause: kvsim inevitable --seed 5 --profile network --ops 30
     ");
 }
 

@@ -56,7 +56,7 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
     let invalid = |problem| command().error(ErrorKind::ArgumentConflict, problem);
     check_subcommand(matches).map_err(invalid)?;
     if let Some(query) = queries::read(matches) {
-        return Ok(shell::run_query(&query, format, matches.get_flag("trust"))?);
+        return Ok(shell::run_query(&query, format)?);
     }
     let mut cli = Cli::from_arg_matches(matches)?;
     if let Some(CliCommand::Run { file, .. } | CliCommand::Ui { script: Some(file), .. }) = &cli.action {

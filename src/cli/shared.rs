@@ -179,8 +179,6 @@ impl SharedFlags {
 fn supports(subcommand: &str, flag: &str) -> bool {
     let among = |flags: &str| flags.split(' ').any(|listed| listed == flag);
     match subcommand {
-        // It is not among the flags of the query, or a script could give it to itself.
-        "inevitable" if flag == "trust" => true,
         _ if let Some(spec) = super::queries::find(subcommand) => {
             flag == "format" || spec.flag(&format!("--{flag}")).is_some()
         }

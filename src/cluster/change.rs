@@ -365,7 +365,6 @@ impl Cluster {
             self.checkers.on_forced_removal(&self.simulation, nodes, &remaining);
             lost.extend(nodes.iter().flat_map(|node| self.checkers.acks.destroyed(*node, &remaining, now)));
             lost.sort_unstable();
-            self.note_lost_writes(nodes, &lost);
         }
         for id in nodes {
             if let Some(host) = self.simulation.nodes.get_mut(id) {

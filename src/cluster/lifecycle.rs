@@ -205,7 +205,6 @@ impl Cluster {
         let (missing, log) = started?;
         self.checkers.hit(Probe::TornTail, u64::from(log.torn.is_some()));
         self.account_for_losses(id, log.set_aside.is_some() || log.lacks_end || missing.is_some());
-        self.note_lost_writes(&[], &[]);
         self.note(TraceEvent { number: log.records, ..self.event_at(id, "restart") });
         let lost_vote = "it has lost synced records. It neither votes nor serves until the leader has restored it.";
         let lost_vote = self.has_lost_vote(id).then(|| format!("note: {label}: {lost_vote}"));

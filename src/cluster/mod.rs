@@ -19,7 +19,6 @@
 
 mod ack_history;
 mod admin;
-mod branch;
 mod change;
 mod check;
 mod checkers;
@@ -53,7 +52,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 
 pub(crate) use admin::{AdminCommand, AdminJob, AdminResult};
-pub(crate) use branch::{BadEnding, BadEndingKind, Branch, Fork, RequestName};
 pub(crate) use change::stage_name;
 #[doc(hidden)]
 pub use explain::EVENT_KINDS;
@@ -242,7 +240,6 @@ pub struct Cluster {
     delays: Option<Box<transport::RequestDelays>>,
     trace: Trace,
     recorder: Option<Box<Recorder>>,
-    branch: Option<Box<Branch>>,
     changes: change::ChangeLog,
     clients: requests::PendingClients,
     workload: workload::WorkloadState,
@@ -297,7 +294,6 @@ impl Cluster {
             delays: None,
             trace: Trace::default(),
             recorder: None,
-            branch: None,
             changes: Default::default(),
             clients: Default::default(),
             workload: Default::default(),
@@ -340,8 +336,6 @@ impl Cluster {
         self.record(Recorder::before_event);
         let Some((at, event)) = self.queue.pop() else { return false };
         self.simulation.now = self.now.max(at);
-        self.next_moment();
-        self.describe_moment(|simulation| simulation.describe_event(&event));
         match &event {
             SimEvent::Arrive { envelope, number, .. } if self.network.is_cut(envelope.from, envelope.to) => {
                 self.lose_message(envelope, *number, "cut");
@@ -441,9 +435,7 @@ impl Cluster {
             SimEvent::ClientRequest { operation, .. } => self.on_client_request(operation),
             SimEvent::ClientTurn => {
                 self.record(|recorder, _| recorder.is_client_turn = true);
-                self.with_branch(|branch, _| branch.is_client_turn = true);
                 self.on_client_turn();
-                self.with_branch(|branch, _| branch.is_client_turn = false);
                 self.record(|recorder, _| recorder.is_client_turn = false);
             }
         }

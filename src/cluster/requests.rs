@@ -132,9 +132,7 @@ impl Cluster {
 
     fn start(&mut self, key: Key, op: ClientOp, options: &RequestOptions) -> Result<OperationId, Error> {
         let id = OperationId(self.clients.next_operation);
-        self.with_branch(|branch, _| branch.on_request(id, &key));
-        let started = self.admit(id, key, op, options).map(|()| id);
-        started.inspect_err(|error| self.with_branch(|branch, simulation| branch.on_error(id, error, simulation.now)))
+        self.admit(id, key, op, options).map(|()| id)
     }
 
     /// Hands an operation to its coordinator. Returns an error if it fails before anything is sent.
@@ -365,7 +363,6 @@ impl Cluster {
         *count += 1;
         self.checkers.on_answered(&self.simulation, id, coordinator, took);
         self.clients.metrics.ended(Some(coordinator), kind_of(&op), status, took);
-        self.note_mishaps(id, &key, &answer);
         if let Some(recorder) = &mut self.recorder {
             recorder.on_end(&self.simulation, id, &key, what, &answer);
             recorder.on_losses(&self.simulation, id, &self.checkers.acks);

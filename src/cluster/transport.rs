@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use super::branch::takes;
 use super::host::{HostProcess, is_in_own_topology};
 use super::recorder::UNRECORDED;
 use super::simulation::BOOTED_BEFORE;
@@ -101,12 +100,10 @@ impl Cluster {
     }
 
     fn schedule_commit(&mut self, id: NodeId, generation: u64, durability: Durability) {
-        self.next_moment();
         let slowness = self.faults.disk_slowness(id);
         let syncs = self.config.sync == SyncPolicy::Always || durability == Durability::Synced;
         let latency = if syncs { &Latency::SYNC } else { &Latency::WRITE };
         let delay = if self.delays.is_some() { Time(0) } else { times(latency.sample(&mut self.disk_rng), slowness) };
-        self.describe_moment(|simulation| format!("a write to the disk of {} {}", simulation.label(id), takes(delay)));
         let ends = self.now.plus(delay);
         if slowness > 1.0
             && let Some(host) = self.simulation.nodes.get_mut(&id)
@@ -185,9 +182,6 @@ impl Cluster {
         }
         self.note_message(&envelope, [from, to], "send", envelope.digest());
         self.checkers.on_send(&self.simulation, &envelope);
-        self.next_moment();
-        // This description is replaced below if the message is not lost.
-        self.describe_moment(|simulation| simulation.describe_message(&envelope, "is dropped"));
         let mut is_damaged = false;
         if let Body::Agent(AgentMessage::Gossip { bytes, .. }) = &mut envelope.body
             && let Some(damaged) = self.simulation.network.damage(bytes)
@@ -215,11 +209,6 @@ impl Cluster {
         let Some(delay) = self.spring_trap(&envelope, delay, number) else {
             return self.lose_message(&envelope, number, "drop");
         };
-        self.describe_moment(|simulation| {
-            let duplicate = again.map(|delay| format!(", and a duplicate {}", takes(delay))).unwrap_or_default();
-            let fate = if is_damaged { "is damaged".to_owned() } else { takes(delay) + &duplicate };
-            simulation.describe_message(&envelope, &fate)
-        });
         self.queue.schedule(self.now.plus(delay), SimEvent::Arrive { envelope, is_damaged, number });
     }
 

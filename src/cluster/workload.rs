@@ -60,7 +60,7 @@ impl WorkloadState {
 #[derive(Debug)]
 pub(super) struct SimulatedClients {
     options: ClientsOptions,
-    pub(super) rng: Rng,
+    rng: Rng,
     started: Time,
     waiting: BTreeMap<OperationId, WorkloadOp>,
     /// The number of clients that have not ended.
@@ -121,7 +121,6 @@ impl Cluster {
             return Err(Error::ClientsRunning { clients: others.active });
         }
         self.workload.runs += 1;
-        self.with_branch(|branch, _| branch.clients_command = branch.command);
         self.workload.running = Some(SimulatedClients {
             options,
             rng: self.streams.stream(&format!("clients {}", self.workload.runs)),

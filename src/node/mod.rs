@@ -281,11 +281,6 @@ impl Node {
         self.shares_clock = true;
     }
 
-    /// Replaces the random generator, for a replay with other random numbers.
-    pub fn set_rng(&mut self, rng: Rng) {
-        self.rng = rng;
-    }
-
     pub fn id(&self) -> NodeId {
         self.replica.id()
     }

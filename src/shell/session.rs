@@ -9,9 +9,10 @@ use super::prompt::LineEditor;
 use super::save::{self, SaveTarget};
 use super::script::{Script, file_error};
 use super::simulated::SimSession;
-use super::{CtrlC, Printer, SessionStatus, ShellError, open, query, sandbox};
+use super::{CtrlC, Printer, SessionStatus, ShellError, open, sandbox};
+use crate::answers;
 use crate::clock::time::MonotonicClock;
-use crate::command::render::{text::error_line, timespan};
+use crate::command::render::timespan;
 use crate::command::script_header::ScriptHeader;
 use crate::command::split::{self, Statement, Word};
 use crate::command::{Backend, Command, CommandError, FileAccess, ParsedCommand, Response, UsageError, escape, parse};
@@ -89,8 +90,6 @@ pub struct Session {
     pub trusts_scripts: bool,
     /// The number of commands and checks that have failed.
     pub failures: u64,
-    /// The error of the first command that was mistyped or lacked its file.
-    pub first_mistake: Option<String>,
     /// The scripts that `source` is running, the outermost first.
     sourcing: Vec<PathBuf>,
     names: KnownNames,
@@ -111,7 +110,6 @@ impl Session {
             data_dir: None,
             trusts_scripts: false,
             failures: 0,
-            first_mistake: None,
             sourcing: Vec::new(),
             names: KnownNames::default(),
             last_key: None,
@@ -216,7 +214,6 @@ impl Session {
         }
         let flow = match parse(statement) {
             Err(error) => self.refuse(&text, error.command().map(str::to_owned).as_deref(), error.into(), context),
-            Ok(parsed) if self.skips(&parsed.command) => Ok(Flow::Continue),
             Ok(parsed) if let Err(error) = self.check_allowed(&parsed, &text, context) => {
                 self.refuse(&text, Some(parsed.spec.name), error, context)
             }
@@ -235,17 +232,6 @@ impl Session {
             self.check_exercise()?;
         }
         Ok(flow)
-    }
-
-    /// Returns true in a dry run for a command that does its work outside the cluster.
-    fn skips(&self, command: &Command) -> bool {
-        use Command as C;
-        matches!(command, C::Save { .. } | C::Query(_) | C::Demo { .. } | C::Benchmark { .. } | C::Lesson { .. })
-            && self.is_dry_run()
-    }
-
-    fn is_dry_run(&self) -> bool {
-        matches!(&self.subject, Subject::Simulated(simulated) if simulated.undo.is_dry_run)
     }
 
     fn check_allowed(&self, parsed: &ParsedCommand, text: &str, context: LineContext) -> Result<(), CommandError> {
@@ -277,9 +263,7 @@ impl Session {
             }
             _ => {
                 self.check_exercise_allows(parsed)?;
-                // The dump of a dry run writes no file.
-                let writes_nothing = self.is_dry_run() && matches!(parsed.command, Command::Dump { .. });
-                return context.access.filter(|_| !writes_nothing).map_or(Ok(()), |access| access.check(parsed));
+                return context.access.map_or(Ok(()), |access| access.check(parsed));
             }
         };
         Err(UsageError::NotHere { command, place, instead: instead.to_owned() }.into())
@@ -390,7 +374,7 @@ impl Session {
             Command::Demo { chapter } => sandbox::demo_command(chapter, cluster, output, interrupt, editor)?,
             Command::Benchmark { ops } => sandbox::benchmark(ops, cluster, output, interrupt, is_prompt)?,
             Command::Query(query) => {
-                let findings = query::answer(&query, Some(simulated), interrupt, self.trusts_scripts)?;
+                let findings = answers::answer(&query, Some(cluster), interrupt.flag())?;
                 simulated.draw_findings(&findings);
                 Response::Findings(Box::new(findings))
             }
@@ -442,9 +426,6 @@ impl Session {
             _ if context.origin == LineOrigin::Lesson => self.output.expected_failure(name, &error)?,
             _ => {
                 self.failures += 1;
-                if matches!(error, CommandError::Usage(_) | CommandError::File { .. }) {
-                    self.first_mistake.get_or_insert_with(|| error_line(&error, context.number));
-                }
                 self.output.failure(name, &error, context.number);
             }
         }

@@ -19,11 +19,10 @@ use tempfile::SpooledTempFile;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::CtrlC;
-use crate::answers::{PastCommand, SessionHistory};
 use crate::cluster::{Backing, Cluster, ClusterConfig, Fault, ReplayPoint};
 use crate::command::{Command, CommandError, ProgressFn, Response, UsageError, escape, execute, repeat};
 use crate::storage::directory::{LockedDir, rewrite};
-use crate::storage::disk::{Disk, MemoryDisk};
+use crate::storage::disk::Disk;
 use crate::types::Time;
 
 /// The commands that have changed a session's cluster.
@@ -37,10 +36,6 @@ pub struct UndoLog {
     /// The error of a rewrite that was neither committed nor rolled back. The next start may discard later writes.
     failure: Option<String>,
     pub entries: Vec<UndoEntry>,
-    /// Commands that the cluster refused without any event, each with the length of `entries` then; for `inevitable`.
-    refused: Vec<(usize, UndoEntry)>,
-    /// True if `dump` is to read its keys and write no file.
-    pub is_dry_run: bool,
     /// The number of entries that a lesson has played. They cannot be undone.
     pub checkpoint: usize,
     /// The flag that stops a replay.
@@ -105,12 +100,7 @@ impl UndoLog {
         let (began, hash, is_dump) = (cluster.now(), cluster.event_hash(), matches!(command, Command::Dump { .. }));
         let file = if let Command::Load { path, .. } = &command { hash_of(path) } else { None };
         cluster.begin_command(None);
-        let answer = if self.is_dry_run && is_dump {
-            repeat(cluster, command.clone(), progress);
-            Ok(Response::Clock { now: cluster.now(), event_hash: cluster.event_hash() })
-        } else {
-            execute(cluster, command.clone(), progress)
-        };
+        let answer = execute(cluster, command.clone(), progress);
         if !is_inspection(&command) {
             // A dump may have ended early because of its file, which a replay does not write.
             let (stopped, polls) = cluster.stopped();
@@ -118,8 +108,6 @@ impl UndoLog {
             let entry = UndoEntry { file, stop, ..UndoEntry::new(cluster, text, command, began) };
             if answer.is_ok() || (cluster.now(), entry.hash) != (began, hash) {
                 self.entries.push(entry);
-            } else if matches!(answer, Err(CommandError::Cluster(_))) {
-                self.refused.push((self.entries.len(), entry));
             }
         }
         answer
@@ -131,26 +119,6 @@ impl UndoLog {
         cluster.begin_command(None);
         let command = Command::Advance { duration: cluster.now().since(began) };
         self.entries.push(UndoEntry::new(cluster, text, command, began));
-    }
-
-    /// Returns the session for replays in memory. An error is a sentence with a hint.
-    pub fn history(&mut self, event_hash: u64) -> Result<SessionHistory<'_>, String> {
-        let files = MemoryDisk::new();
-        let restored = match self.directory.as_mut().map(|(_, snapshot)| snapshot) {
-            None => Ok(()),
-            Some(Ok(snapshot)) if snapshot.size() > MAX_REPLAYED_BYTES => Err("it is too large".to_owned()),
-            Some(Ok(snapshot)) => snapshot.restore(&files).map_err(|error| error.to_string()),
-            Some(Err(error)) => Err(error.to_string()),
-        };
-        restored.map_err(|why| format!("the data directory cannot be replayed: {why}; try kvsim --ephemeral"))?;
-        let refused = self.refused.iter().map(|(index, entry)| (*index, entry));
-        let mut all: Vec<_> = refused.chain(self.entries.iter().enumerate()).collect();
-        all.sort_by_key(|(index, _)| *index);
-        if let Some(why) = all.iter().find_map(|(_, entry)| entry.changed_file()) {
-            return Err(format!("{why}; restore the file"));
-        }
-        let commands = all.iter().map(|(_, it)| PastCommand { text: &it.text, command: &it.command, stop: it.stop });
-        Ok(SessionHistory { config: &self.config, files, commands: commands.collect(), event_hash })
     }
 
     /// Undoes the last `count` commands that were not reads, and everything after them.
@@ -184,7 +152,6 @@ impl UndoLog {
         let mut replayed = replayed?;
         replayed.take_transcript(cluster, self.entries.get(count).map_or(u64::MAX, |entry| entry.position));
         *cluster = replayed;
-        self.refused.retain(|(index, _)| *index < count || *index == count && until.is_none());
         let undone = self.entries.split_off(count).into_iter();
         if let (Some(last), Some(time)) = (self.entries.last_mut(), until) {
             (last.stop, last.hash) = (Some(ReplayPoint::Time(time)), cluster.event_hash());
@@ -289,11 +256,6 @@ impl Snapshot {
         Ok(Snapshot { files, bytes })
     }
 
-    /// Returns the size of all files, in bytes.
-    fn size(&self) -> u64 {
-        self.files.iter().map(|(_, size)| size).sum()
-    }
-
     /// Writes the files to `disk`, which must have none of them.
     fn restore(&mut self, disk: &dyn Disk) -> io::Result<()> {
         self.bytes.rewind()?;
@@ -357,8 +319,6 @@ fn hash_of(path: &Path) -> Option<u64> {
 const CHUNK_BYTES: u64 = 1 << 20;
 /// The bytes of a snapshot that stay in memory. Data that a person has typed fits, and needs no room on a disk.
 const MAX_SNAPSHOT_IN_MEMORY: usize = 32 << 20;
-/// The limit of a snapshot for `inevitable`: each of its threads holds a copy, and recovers it for every replay.
-const MAX_REPLAYED_BYTES: u64 = 32 << 20;
 const NEEDS_ROOM: &str = "check that the disk has room for a second copy of the data";
 
 #[cfg(test)]

@@ -105,13 +105,6 @@ impl Network {
         }
     }
 
-    /// Draws all later delays and faults from `streams`.
-    pub fn reseed(&mut self, streams: &RngStreams) {
-        let Network { data_rng, control_rng, drop, duplicate, corrupt, .. } = Network::new(Latency::NETWORK, streams);
-        (self.data_rng, self.control_rng) = (data_rng, control_rng);
-        (self.drop.rng, self.duplicate.rng, self.corrupt.rng) = (drop.rng, duplicate.rng, corrupt.rng);
-    }
-
     /// Counts a message, and draws its fate.
     pub fn send(&mut self, from: NodeId, to: NodeId, traffic: Traffic) -> MessageFate {
         self.counts.sent += 1;

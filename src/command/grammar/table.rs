@@ -327,22 +327,6 @@ pub static SPECS: &[Spec] = &[
         .summary("Shows the chance that some key loses all its copies. Gives it for nodes that die at once, and for \
                   a year of failures and repairs.")
         .example("durability --nodes 60 --dead 4 --vnodes 1,16 --copysets 2"),
-    command(Choose, "inevitable", "find the cause of a bad ending", &[optional("SCRIPT", ArgKind::Path)])
-        .flags(&[
-            setting("--ending", "KIND", "the kind of ending to explain: lost, stale, refused or violation"),
-            setting("--key", "KEY", "explains an ending of this key"),
-            setting("--trials", "N", "replays from each moment (200; 100 for a seed)"),
-            setting("--seed", "N", "a seed of kvsim simulate, or the seed of the script"),
-            setting("--profile", "PROFILE", "the faults of the seed, as for kvsim simulate"),
-            setting("--ops", "N", "the operations of the seed (1000)"),
-            setting("--nodes", "N", "the nodes that the seed or the script starts with"),
-            THREADS,
-            SAVE,
-        ])
-        .summary("Finds the moment that caused a bad ending. Type it after a lost write, a stale read or a refused \
-                  request, or name a script or a seed. It replays the run from many moments with other random \
-                  numbers, and draws the chance of that ending. The cause is where the chance jumps.")
-        .example("inevitable --seed 4 --profile beyond-budget --ops 30 --trials 10"),
     command(Choose, "validate", "check the calculators against published figures", &[optional("SOURCE", ArgKind::Text)])
         .flags(&[SEED, THREADS, SAVE])
         .summary("Computes published figures again, and compares. SOURCE chooses one publication: pbs, jump, copysets, vnodes, tail or backblaze.")

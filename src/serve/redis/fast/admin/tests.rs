@@ -162,7 +162,6 @@ fn every_command_is_performed_or_refused() {
         "kill",
         "partition",
         "restart",
-        "inevitable",
         "latency",
         "leader",
         "lesson",

@@ -36,7 +36,6 @@ fn every_command_is_answered_or_refused_with_a_code() {
         "exit",
         "goto",
         "history",
-        "inevitable",
         "lesson",
         "load",
         "plan",
