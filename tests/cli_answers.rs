@@ -20,7 +20,7 @@ fn program(line: &str, folder: &Path) -> Output {
 #[test]
 fn the_example_in_each_help_runs_and_has_a_picture() {
     let folder = tempfile::tempdir().expect("a directory");
-    for name in ["compare", "advise", "balance", "plan", "durability", "validate"] {
+    for name in ["compare", "balance", "plan", "durability", "validate"] {
         let help = text(&program(&format!("{name} --help"), folder.path()).stdout);
         let (_, example) = help.split_once("Example: kvsim ").expect("an example");
         let output = program(&format!("{} --save {name}.svg", example.lines().next().expect("a line")), folder.path());
@@ -35,7 +35,8 @@ fn the_example_in_each_help_runs_and_has_a_picture() {
 fn a_file_of_measured_times_gives_the_documented_json() {
     let folder = tempfile::tempdir().expect("a directory");
     fs::write(folder.path().join("times.txt"), "1\n1\n1\n9\n").expect("a file");
-    let output = program("--replicas 2 predict --latency file:times.txt --trials 10k --format json", folder.path());
+    let output =
+        program("--replicas 2 predict --reads all --latency file:times.txt --trials 10k --format json", folder.path());
     let answer = objects(&output.stdout).remove(0);
     let row = &answer["rows"][3];
     let fields =

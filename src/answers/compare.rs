@@ -1,6 +1,7 @@
-//! `compare`: latency, staleness and fault tolerance for every N, R and W.
+//! `compare`: latency, staleness and fault tolerance for every N, R and W. With [`ChoiceLimits`] it chooses one.
 
 use super::layout::default_copies;
+use super::limits::ChoiceLimits;
 use super::staleness::{MAX_REPLICAS, Prediction, QuorumTimes, Quorums, StalenessModel, milliseconds_bar, percentiles};
 use super::{QueryContext, bar_plot, line_plot, measure, table};
 use crate::command::CommandError;
@@ -9,29 +10,37 @@ use crate::command::render::{chance, counted, significant};
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let query = context.query;
-    let members = context.cluster.map_or(u64::MAX, |cluster| cluster.members().len() as u64);
-    let copies = default_copies(context).min(members).max(1);
-    let replicas = query.counts("--replicas", 1..=MAX_REPLICAS as u64)?.unwrap_or(vec![copies]);
     let (within, model) = (query.milliseconds("--within")?, StalenessModel::read(context)?);
+    let (ms, when) = (within.unwrap_or(0.0), within.map_or("right".to_owned(), |ms| format!("{ms} ms")));
+    let limits = ChoiceLimits::read(query, ms, model.trials)?;
+    let members = context.cluster.map_or(u64::MAX, |cluster| cluster.members().len() as u64);
+    let default = limits.as_ref().map_or(vec![default_copies(context).min(members).max(1)], ChoiceLimits::replicas);
+    let replicas = query.counts("--replicas", 1..=MAX_REPLICAS as u64)?.unwrap_or(default);
     let predictions = model.predict_each(&replicas, &context.pool)?;
     let rows: Vec<_> = predictions.iter().flat_map(Prediction::rows).collect();
-    // Three is the smallest N whose majorities survive a dead node.
-    let main = predictions.iter().find(|prediction| prediction.n >= 3).unwrap_or(&predictions[predictions.len() - 1]);
-    let when = within.map_or("right".to_owned(), |ms| format!("{ms} ms"));
-    let title = "N replicas; a read waits for R of them, a write for W. Times in ms.";
-    let mut findings = Findings {
-        headline: headline(main, within.unwrap_or(0.0), &when),
-        fields: [model.fields(), vec![("within_ms", within.unwrap_or(0.0).into())]].concat(),
-        tables: vec![table("rows", title, 3, rows.iter().map(|row| figures(row, within.unwrap_or(0.0))).collect())],
-        plots: staleness_plot(&rows, model.trials).into_iter().chain([latency_plot(main)]).collect(),
-        remarks: vec![
-            format!("fresh: the chance that a read sees a write, {when} after its acknowledgement."),
-            "stale age: half of all stale reads are out of date by more than this.".to_owned(),
-            "may die: how many replicas may be dead while reads / writes still work.".to_owned(),
-            model.remark(),
-        ],
-        has_failed: false,
+    let mut findings = match limits {
+        Some(limits) => limits.choose(&rows, |row| figures(row, ms)),
+        None => {
+            // Three is the smallest N whose majorities survive a dead node.
+            let main = predictions.iter().find(|prediction| prediction.n >= 3);
+            let main = main.unwrap_or(&predictions[predictions.len() - 1]);
+            let title = "N replicas; a read waits for R of them, a write for W. Times in ms.";
+            Findings {
+                headline: headline(main, ms, &when),
+                tables: vec![table("rows", title, 3, rows.iter().map(|row| figures(row, ms)).collect())],
+                plots: staleness_plot(&rows, model.trials).into_iter().chain([latency_plot(main)]).collect(),
+                ..Findings::default()
+            }
+        }
     };
+    findings.headline += &format!(" {}", model.reads.sentence());
+    findings.fields = [model.fields(), vec![("within_ms", ms.into())]].concat();
+    findings.remarks.extend([
+        format!("fresh: the chance that a read sees a write, {when} after its acknowledgement."),
+        "stale age: half of all stale reads are out of date by more than this.".to_owned(),
+        "may die: how many replicas may die while reads work / writes work / no acknowledged write is lost.".to_owned(),
+        model.remark(),
+    ]);
     if query.has("--measure") {
         measure::add(context, &model, &rows, within, &mut findings)?;
     }
@@ -43,7 +52,7 @@ fn headline(prediction: &Prediction, within: f64, when: &str) -> String {
     let n = prediction.n;
     let (safe, fast) = (prediction.of(n - n / 2, n / 2 + 1), prediction.of(1, 1));
     let p999 = |row: &QuorumTimes<'_>| [row.read, row.write].map(|times| significant(times.quantile(0.999)));
-    let ([read, write], dead) = (p999(&safe), counted((n - safe.quorums.w) as u64, "dead node"));
+    let ([read, write], dead) = (p999(&safe), counted(safe.quorums.survives() as u64, "dead node"));
     let choice = format!(
         "{} is never stale and survives {dead}. With all nodes up, reads take {read} ms, writes {write} ms (p99.9).",
         safe.quorums
@@ -73,7 +82,8 @@ fn figures(row: &QuorumTimes<'_>, within: f64) -> Vec<Figure> {
         age("stale_age_p90_ms", "", 0.9),
         Figure::count("survives_reads", "", (n - r) as u64),
         Figure::count("survives_writes", "", (n - w) as u64),
-        Figure::words("", "may\ndie", &format!("{}/{}", n - r, n - w)),
+        Figure::count("survives", "", row.quorums.survives() as u64),
+        Figure::words("", "may\ndie", &format!("{}/{}/{}", n - r, n - w, w - 1)),
     ]);
     figures
 }

@@ -9,12 +9,12 @@
 //! Tests: `tests.rs` of each command; `tests/cli_answers.rs` runs the examples of their help; `validate` compares their
 //! figures with published ones.
 
-mod advise;
 mod balance;
 mod compare;
 mod distribution;
 mod durability;
 mod layout;
+mod limits;
 mod measure;
 mod plan;
 mod pool;
@@ -59,7 +59,6 @@ pub fn answer(query: &Query, cluster: Option<&Cluster>, interrupt: Arc<AtomicBoo
     let context = QueryContext::new(query, cluster, interrupt)?;
     match query.spec.name {
         "compare" => compare::answer(&context),
-        "advise" => advise::answer(&context),
         "balance" => balance::answer(&context),
         "plan" => plan::answer(&context),
         "durability" => durability::answer(&context),

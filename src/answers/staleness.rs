@@ -1,8 +1,9 @@
 //! Latency and staleness of quorums by Monte Carlo: the WARS model of Bailis et al. (VLDB 2012).
 //!
-//! A trial draws the four [`Delays`] for each of N replicas. The write is done at the W-th smallest w + a. A read takes the R
-//! smallest r + s, and is fresh if one of those replicas had the write when the read arrived. One trial serves all R and W
-//! and every t, for it yields the earliest t at which its read is fresh.
+//! A trial draws the four [`Delays`] for each of N replicas. The write is done at the W-th smallest w + a. A read asks the
+//! replicas that its [`ReadStrategy`] names, and takes the first R responses. It is fresh if one of those replicas had the
+//! write when the read arrived. One trial serves all R and W and every t, for it yields the earliest t at which its read is
+//! fresh.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -12,9 +13,11 @@ use super::distribution::{Distribution, TimeCounter};
 use super::{Pool, QueryContext};
 use crate::command::findings::Figure;
 use crate::command::render::{chance, counted, grouped, significant};
-use crate::command::{CommandError, Query, UsageError, latency};
+use crate::command::{CommandError, Query, UsageError, latency, units};
+use crate::protocol::operation::WIDEN_AFTER;
 use crate::sim::delays::Delays;
 use crate::sim::latency::Latency;
+use crate::types::Time;
 use crate::types::rng::{Rng, RngStreams};
 
 /// The number of replicas, and how many of them answer a read and a write.
@@ -36,6 +39,11 @@ impl Quorums {
         self.r + self.w > self.n
     }
 
+    /// Returns how many replicas may die while reads and writes work, and no acknowledged write is lost.
+    pub fn survives(self) -> usize {
+        (self.n - self.r.max(self.w)).min(self.w - 1)
+    }
+
     pub fn figures(self) -> Vec<Figure> {
         let columns = [("n", "N", self.n), ("r", "R", self.r), ("w", "W", self.w)];
         columns.map(|(field, heading, count)| Figure::count(field, heading, count as u64)).into()
@@ -48,17 +56,68 @@ impl std::fmt::Display for Quorums {
     }
 }
 
+/// The replicas that a read asks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReadStrategy {
+    /// All N at once, as in Dynamo and in the paper.
+    All,
+    /// Only R.
+    Needed,
+    /// R at once. After this time, all that have not answered: the others, and the silent ones again.
+    Hedge(Time),
+}
+
+impl ReadStrategy {
+    const KVSIM: ReadStrategy = ReadStrategy::Hedge(WIDEN_AFTER);
+
+    /// Reads `--reads`.
+    fn read(query: &Query) -> Result<ReadStrategy, UsageError> {
+        let given = query.value("--reads", "all, needed or hedge:D (hedge:10ms)", |text| match text {
+            "all" => Some(ReadStrategy::All),
+            "needed" => Some(ReadStrategy::Needed),
+            _ => units::duration(text.strip_prefix("hedge:")?).map(ReadStrategy::Hedge),
+        })?;
+        match (given, query.has("--measure")) {
+            (_, false) => Ok(given.unwrap_or(ReadStrategy::KVSIM)),
+            // Only then can a cluster do exactly as the model assumes. Its own reads also repair and repeat.
+            (None | Some(ReadStrategy::All), true) => Ok(ReadStrategy::All),
+            (Some(_), true) => Err(query.error("--measure checks only --reads all; leave out one of the two")),
+        }
+    }
+
+    /// Returns the strategy as `--reads` takes it.
+    fn flag(self) -> String {
+        match self {
+            ReadStrategy::All => "all".to_owned(),
+            ReadStrategy::Needed => "needed".to_owned(),
+            ReadStrategy::Hedge(after) => format!("hedge:{}ms", after.0 as f64 / 1_000.0),
+        }
+    }
+
+    /// Returns the strategy as a sentence for a headline.
+    pub fn sentence(self) -> String {
+        let asked = match self {
+            ReadStrategy::All => "all N replicas at once".to_owned(),
+            ReadStrategy::Needed => "only R replicas".to_owned(),
+            ReadStrategy::Hedge(after) => format!("R replicas, and all after {} ms", after.0 as f64 / 1_000.0),
+        };
+        let own = if self == ReadStrategy::KVSIM { ", as in kvsim" } else { "" };
+        format!("A read asks {asked}{own} (--reads {}).", self.flag())
+    }
+}
+
 /// The inputs of the model.
 pub struct StalenessModel {
     pub delays: Delays,
     /// The delays as they were typed.
     pub name: String,
+    pub reads: ReadStrategy,
     pub trials: u64,
     pub seed: u64,
 }
 
 impl StalenessModel {
-    /// Reads `--preset`, `--latency`, `--round-trips`, `--delays` and `--trials`.
+    /// Reads `--preset`, `--latency`, `--round-trips`, `--delays`, `--reads` and `--trials`.
     pub fn read(context: &QueryContext<'_>) -> Result<StalenessModel, CommandError> {
         let query = context.query;
         let presets = format!("one of {}", Delays::PRESETS.join(", "));
@@ -95,12 +154,17 @@ impl StalenessModel {
             name = if is_complete { text.to_owned() } else { format!("{text}, otherwise {name}") };
         }
         let trials = query.count("--trials", 1_000..=1_000_000_000)?.unwrap_or(1_000_000);
-        Ok(StalenessModel { delays, name, trials, seed: context.seed })
+        Ok(StalenessModel { delays, name, reads: ReadStrategy::read(query)?, trials, seed: context.seed })
     }
 
     /// Returns the inputs for JSON.
     pub fn fields(&self) -> Vec<(&'static str, Value)> {
-        vec![("delays", self.name.as_str().into()), ("trials", self.trials.into()), ("seed", self.seed.into())]
+        vec![
+            ("delays", self.name.as_str().into()),
+            ("reads", self.reads.flag().into()),
+            ("trials", self.trials.into()),
+            ("seed", self.seed.into()),
+        ]
     }
 
     /// Returns the inputs for people.
@@ -115,7 +179,9 @@ impl StalenessModel {
             }
             _ => String::new(),
         };
-        format!("One-way delays: {name}. Model of Bailis et al. (VLDB 2012), all nodes up, {trials} trials.{caution}")
+        format!(
+            "One-way delays: {name}. Model of Bailis et al. (VLDB 2012), {trials} trials. All nodes are up, the coordinator has no copy, and a write is sent once (kvsim repeats a slow one).{caution}"
+        )
     }
 
     /// Runs the trials for each number of replicas.
@@ -132,7 +198,7 @@ impl StalenessModel {
             let mut rng = RngStreams::new(self.seed).stream(&format!("staleness {n} {part}"));
             let mut times = vec![Vec::new(); series];
             for _ in 0..PART_TRIALS.min(self.trials - part as u64 * PART_TRIALS) {
-                trial(&self.delays, n, &mut rng, &mut times);
+                trial(self, n, &mut rng, &mut times);
             }
             times.iter().enumerate().for_each(|(index, times)| counter(index).add(times));
         })?;
@@ -159,29 +225,52 @@ fn read_latency(query: &Query, spec: &str) -> Result<Latency, CommandError> {
 
 /// Adds one time in microseconds to each series: the read for each R, the write for each W, and then the earliest fresh t
 /// for all R and W that do not overlap.
-fn trial(delays: &Delays, n: usize, rng: &mut Rng, series: &mut [Vec<u64>]) {
+fn trial(model: &StalenessModel, n: usize, rng: &mut Rng, series: &mut [Vec<u64>]) {
+    let delays = &model.delays;
     let [writer_centre, reader_centre] = [(); 2].map(|()| rng.below(n as u64) as usize);
-    let (acks, responses) = (&mut [0; MAX_REPLICAS][..n], &mut [(0, 0, 0); MAX_REPLICAS][..n]);
+    let (mut acks, mut responses) = ([0; MAX_REPLICAS], [[None; 2]; MAX_REPLICAS]);
     for replica in 0..n {
         let mut draw =
             |latency: &Latency, centre| latency.sample(rng).0 + u64::from(centre != replica) * delays.remote.0;
-        let (write, read) = (draw(&delays.write, writer_centre), draw(&delays.read, reader_centre));
-        acks[replica] = write + draw(&delays.ack, writer_centre);
-        responses[replica] = (read + draw(&delays.response, reader_centre), read, write);
+        let (written, leaves) = (draw(&delays.write, writer_centre), draw(&delays.read, reader_centre));
+        acks[replica] = written + draw(&delays.ack, writer_centre);
+        let first = ReadResponse { arrives: leaves + draw(&delays.response, reader_centre), leaves, written };
+        // Its earliest response if it is among the first R replicas, and if it is not.
+        responses[replica] = match model.reads {
+            ReadStrategy::All => [Some(first); 2],
+            ReadStrategy::Needed => [Some(first), None],
+            ReadStrategy::Hedge(after) => {
+                let leaves = after.0 + draw(&delays.read, reader_centre);
+                let hedged = ReadResponse { arrives: leaves + draw(&delays.response, reader_centre), leaves, written };
+                [Some(if hedged.arrives < first.arrives { hedged } else { first }), Some(hedged)]
+            }
+        };
     }
-    acks.sort_unstable();
-    // Of two responses that arrive together, the one that left first counts. The write must not decide it.
-    responses.sort_by_key(|(arrives, leaves, _)| (*arrives, *leaves));
-    let (mut next, mut fresh_from) = (2 * n, u64::MAX);
-    for (rank, (arrives, read, write)) in responses.iter().enumerate() {
-        series[rank].push(*arrives);
-        series[n + rank].push(acks[rank]);
-        fresh_from = fresh_from.min(write.saturating_sub(*read));
-        for done in &acks[..n - rank - 1] {
+    acks[..n].sort_unstable();
+    let (mut next, mut heard) = (2 * n, Vec::with_capacity(n));
+    for r in 1..=n {
+        heard.clear();
+        heard.extend((0..n).filter_map(|replica| responses[replica][usize::from(replica >= r)]));
+        // Of two responses that arrive together, the one that left first counts. The write must not decide it.
+        heard.sort_by_key(|response| (response.arrives, response.leaves));
+        series[r - 1].push(heard[r - 1].arrives);
+        series[n + r - 1].push(acks[r - 1]);
+        let lags = heard[..r].iter().map(|response| response.written.saturating_sub(response.leaves));
+        let fresh_from = lags.fold(u64::MAX, u64::min);
+        for done in &acks[..n - r] {
             series[next].push(fresh_from.saturating_sub(*done));
             next += 1;
         }
     }
+}
+
+/// A replica's response to a read. Times are microseconds from the start of the read, or of the write.
+#[derive(Clone, Copy)]
+struct ReadResponse {
+    arrives: u64,
+    leaves: u64,
+    /// The time at which the replica has the write.
+    written: u64,
 }
 
 /// The results of the trials for one N.

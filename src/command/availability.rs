@@ -21,7 +21,7 @@ pub fn alternative(command: &str) -> Option<&'static str> {
         "save" => "the address of a node shows the cluster in a browser",
         "clients" | "demo" | "lesson" => "simulated clusters have it: kvsim",
         "benchmark" => "it measures clusters of its own: kvsim benchmark",
-        "compare" | "advise" | "balance" | "durability" | "validate" => INSTEAD_OF_QUERY,
+        "compare" | "balance" | "durability" | "validate" => INSTEAD_OF_QUERY,
         _ => return None,
     })
 }

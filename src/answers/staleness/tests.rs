@@ -4,9 +4,11 @@ use serde_json::Value;
 
 use super::StalenessModel;
 use crate::answers::measure::{Experiment, allowed_ranges, outside};
-use crate::answers::testing::{ask, ask_json, with_context};
+use crate::answers::testing::{ask, ask_about, ask_json, numbers, with_context};
+use crate::cluster::{Backing, ClientsOptions, Cluster, ClusterConfig};
+use crate::command::latency;
 use crate::sim::delays::Delays;
-use crate::types::{Level, Levels};
+use crate::types::{Level, Levels, Time};
 
 fn figure(answer: &Value, (r, w): (u64, u64), field: &str) -> f64 {
     let mut rows = answer["rows"].as_array().unwrap().iter();
@@ -46,11 +48,52 @@ fn exponential_writes_match_their_formulas() {
 
 #[test]
 fn stale_reads_fall_evenly_into_the_time_that_a_write_travels() {
-    let answer = ask_json("compare --preset wan --delays 'w=1 a=1 r=1 s=1' --trials 20k");
+    let answer = ask_json("compare --reads all --preset wan --delays 'w=1 a=1 r=1 s=1' --trials 20k");
     assert_near(figure(&answer, (1, 1), "fresh_at_0"), 1.0 / 3.0);
     assert_near(figure(&answer, (1, 1), "stale_age_p50_ms"), 73.0 * 0.5);
     assert_near(figure(&answer, (1, 1), "stale_age_p90_ms"), 73.0 * 0.9);
     assert_eq!(figure(&answer, (2, 2), "read_p50_ms"), 152.0);
+}
+
+/// A round trip takes 1 ms, but 2 % of the messages pause for 40 ms.
+const PAUSES: &str = "mix:98%const:0.5+2%const:40";
+
+#[test]
+fn read_strategy_sets_the_tail() {
+    for (flag, p99, named) in [
+        ("--reads all", 1.0, "all N replicas at once (--reads all)."),
+        ("--reads needed", 40.5, "only R replicas (--reads needed)."),
+        ("--reads hedge:3ms", 4.0, "all after 3 ms (--reads hedge:3ms)."),
+        ("", 11.0, "as in kvsim (--reads hedge:10ms)."),
+    ] {
+        let line = format!("compare --latency {PAUSES} --trials 10k {flag}");
+        assert_near(figure(&ask_json(&line), (2, 2), "read_p99_ms"), p99);
+        assert!(ask(&line).unwrap().headline.ends_with(named), "{flag}");
+    }
+}
+
+/// The cluster's metrics time the requests at their coordinators, as the model does. Few of these have a copy.
+#[test]
+fn compare_agrees_with_clients() {
+    for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
+        let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        cluster.set_latency(latency::read(PAUSES).unwrap());
+        let predicted = ask_about(&cluster, "compare --trials 20k").tables.remove(0);
+        let options = ClientsOptions { clients: 20, reads: 0.9, level: Some(level), duration: Time::SECOND };
+        cluster.start_clients(options).unwrap();
+        cluster.advance(Time::SECOND);
+        let metrics = cluster.metrics().operations;
+        let [get, put] = ["get", "put"].map(|name| metrics.iter().find(|metrics| metrics.name == name).unwrap());
+        let mut measured = vec![("read_p50_ms", get.p50), ("read_p99_ms", get.p99), ("write_p50_ms", put.p50)];
+        // At ALL, 0.5 % of the reads wait out a pause. So small a sample cannot tell that from 1 %.
+        measured.retain(|(field, _)| level != Level::All || *field != "read_p99_ms");
+        for (field, time) in measured {
+            let (predicted, measured) = (numbers(&predicted, field)[row], time.0 as f64 / 1_000.0);
+            // The model has no disk.
+            assert!((measured - predicted).abs() < 0.2, "{level:?} {field}: {predicted}, measured {measured}");
+        }
+    }
 }
 
 #[test]
@@ -71,7 +114,7 @@ fn the_cluster_agrees_with_the_model_for_every_preset() {
 
 #[test]
 fn a_cluster_that_reads_and_retries_in_its_own_way_differs() {
-    with_context("compare --preset ymmr --trials 50k", |context| {
+    with_context("compare --reads all --preset ymmr --trials 50k", |context| {
         let model = StalenessModel::read(context).unwrap();
         let ranges = allowed_ranges(&model.predict(3, &context.pool).unwrap().of(1, 3), 0.0, 2_000);
         let levels = Levels { read: Level::One, write: Level::All };
@@ -90,6 +133,8 @@ fn wrong_flags_are_named() {
         ("--delays w=exp", "'exp' is wrong from character 1"),
         ("--latency file:/no/such", "KV-E402"),
         ("--replicas 1,003", "with commas between"),
+        ("--reads hedge", "not all, needed or hedge:D"),
+        ("--reads needed --measure", "only --reads all"),
         ("--replicas 0", "from 1 to 10"),
         ("--replicas 8 --measure", "at most 7 replicas"),
         ("--latency 6s --measure", "up to 10 s"),

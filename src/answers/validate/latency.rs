@@ -7,7 +7,7 @@ use super::Claim;
 use crate::answers::QueryContext;
 use crate::answers::distribution::Distribution;
 use crate::answers::measure::Experiment;
-use crate::answers::staleness::StalenessModel;
+use crate::answers::staleness::{ReadStrategy, StalenessModel};
 use crate::command::render::significant;
 use crate::command::{CommandError, latency};
 use crate::sim::delays::Delays;
@@ -52,7 +52,13 @@ pub fn staleness(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
         if name == "ymmr" {
             (delays.write, misprint) = (latency::read(YMMR_WRITE)?, MISPRINT);
         }
-        let model = StalenessModel { delays, name: name.to_owned(), trials: OUR_TRIALS, seed: context.seed };
+        let model = StalenessModel {
+            delays,
+            name: name.to_owned(),
+            reads: ReadStrategy::All,
+            trials: OUR_TRIALS,
+            seed: context.seed,
+        };
         let prediction = model.predict(3, &context.pool)?;
         for ((r, w), row) in QUORUMS.into_iter().zip(rows) {
             let times = prediction.of(r, w);

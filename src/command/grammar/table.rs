@@ -264,37 +264,23 @@ pub static SPECS: &[Spec] = &[
             LATENCY,
             ROUND_TRIPS,
             DELAYS,
-            setting("--replicas", "LIST", "replicas of a key, such as 3,5 (3, or the session's)"),
-            setting("--within", "D", "shows the chance of a fresh read this long after a write (0ms)"),
+            setting("--reads", "HOW", "the replicas that a read asks: all, needed (only R), or hedge:D (R, and all after D); kvsim's own way is hedge:10ms"),
+            setting("--replicas", "LIST", "replicas of a key, such as 3,5 (3, or the session's; with a limit, 1 to 5 or to 2K + 1)"),
+            setting("--within", "D", "counts fresh and stale reads this long after a write (0ms)"),
+            setting("--read-p999", "D", "limit: 999 of 1,000 reads take at most this long"),
+            setting("--write-p999", "D", "limit: 999 of 1,000 writes take at most this long"),
+            setting("--read-p99", "D", "limit: 99 of 100 reads take at most this long"),
+            setting("--write-p99", "D", "limit: 99 of 100 writes take at most this long"),
+            setting("--stale", "P%", "limit: at most this share of reads is stale; 0% means never"),
+            setting("--survive", "K", "limit: with K dead nodes, reads and writes work and no acknowledged write is lost"),
             TRIALS,
-            switch("--measure", "runs one trial in 50 on the simulated cluster too, and compares"),
+            switch("--measure", "checks --reads all on the simulated cluster, with one trial in 50"),
             SEED,
             THREADS,
             SAVE,
         ])
-        .summary("Shows how slow and how stale each N, R and W is. A key has N replicas; a read waits for R of them, a write for W. Without a flag the delays are those of the simulated network.")
+        .summary("Shows how slow and how stale each N, R and W is. A key has N replicas; a read waits for R of them, a write for W. With limits, it finds the cheapest choice that meets them. Without a flag the delays are those of the simulated network.")
         .example("compare --preset lnkd-disk --trials 100k"),
-    command(Choose, "advise", "find the cheapest quorum sizes", &[])
-        .flags(&[
-            setting("--read-p999", "D", "999 of 1,000 reads must take at most this long"),
-            setting("--write-p999", "D", "the same for writes"),
-            setting("--read-p99", "D", "99 of 100 reads must take at most this long"),
-            setting("--write-p99", "D", "the same for writes"),
-            setting("--stale", "P%", "at most this share of reads may be stale; 0% means never"),
-            setting("--within", "D", "--stale counts reads this long after a write (0ms)"),
-            setting("--survive", "K", "reads and writes must work with K dead nodes"),
-            PRESET,
-            LATENCY,
-            ROUND_TRIPS,
-            DELAYS,
-            setting("--replicas", "LIST", "the numbers of replicas to try (1 to 5, or to 2K + 1)"),
-            TRIALS,
-            SEED,
-            THREADS,
-            SAVE,
-        ])
-        .summary("Finds the cheapest N, R and W within your limits. It lists what is possible, and gives the reason against everything else.")
-        .example("advise --preset ymmr --stale 1% --within 10ms --survive 1 --trials 50k"),
     command(Choose, "balance", "show how evenly keys spread over the nodes", &[])
         .flags(&[
             setting("--nodes", "LIST", "cluster sizes, such as 10,100 (12, or the session's nodes)"),

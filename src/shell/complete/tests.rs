@@ -14,8 +14,8 @@ fn offered(text: &str) -> Vec<String> {
 
 #[test]
 fn commands_come_first() {
-    assert_eq!(offered("ad"), ["addnode", "advise", "advance"]);
-    assert_eq!(offered("get a; AD"), ["addnode", "advise", "advance"]);
+    assert_eq!(offered("ad"), ["addnode", "advance"]);
+    assert_eq!(offered("get a; AD"), ["addnode", "advance"]);
     assert_eq!(offered("help exi"), ["exists", "exit"]);
     assert!(offered("").len() > 20);
     assert_eq!(offered("nonsense a"), [""; 0]);

@@ -141,7 +141,6 @@ fn what_is_for_terminals_is_refused() {
 fn every_command_is_performed_or_refused() {
     let mut refused = vec![
         "advance",
-        "advise",
         "back",
         "balance",
         "benchmark",

@@ -25,7 +25,6 @@ fn every_command_is_answered_or_refused_with_a_code() {
     refused.dedup();
     let expected = [
         "advance",
-        "advise",
         "back",
         "balance",
         "benchmark",

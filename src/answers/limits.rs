@@ -1,0 +1,153 @@
+//! `compare` with limits: the choices of N, R and W that meet them, and why the others do not.
+
+use super::distribution::{Distribution, share_range};
+use super::staleness::{MAX_REPLICAS, QuorumTimes, Quorums, milliseconds_bar};
+use super::{bar_plot, table};
+use crate::command::findings::{Figure, Findings, Plot};
+use crate::command::render::{chance, counted, significant};
+use crate::command::{Query, UsageError};
+
+/// The limits that were given. Times are in milliseconds.
+pub struct ChoiceLimits {
+    latencies: Vec<(&'static Percentile, f64)>,
+    /// The largest share of stale reads, `within` after a write.
+    stale: Option<f64>,
+    within: f64,
+    survive: usize,
+}
+
+impl ChoiceLimits {
+    /// Returns `None` if no limit was given.
+    pub fn read(query: &Query, within: f64, trials: u64) -> Result<Option<ChoiceLimits>, UsageError> {
+        let mut latencies = Vec::new();
+        for percentile in PERCENTILES {
+            latencies.extend(query.milliseconds(percentile.flag)?.map(|ms| (percentile, ms)));
+        }
+        let stale = query.share("--stale")?;
+        if stale.is_some_and(|stale| stale > 0.0 && stale * (trials as f64) < 9.999) {
+            return Err(
+                query.error("--stale is too small to judge by so few trials; raise --trials, or say --stale 0%")
+            );
+        }
+        let survive = query.count("--survive", 0..=(MAX_REPLICAS as u64 - 1) / 2)?;
+        let is_given = !latencies.is_empty() || stale.is_some() || survive.is_some();
+        Ok(is_given.then_some(ChoiceLimits { latencies, stale, within, survive: survive.unwrap_or(0) as usize }))
+    }
+
+    /// Returns the numbers of replicas to try. To survive K dead nodes takes 2K + 1.
+    pub fn replicas(&self) -> Vec<u64> {
+        (1..=(2 * self.survive as u64 + 1).max(5)).collect()
+    }
+
+    /// Chooses among the rows. People see the `figures` of a possible choice, and the reasons against any other.
+    pub fn choose(&self, rows: &[QuorumTimes<'_>], figures: impl Fn(&QuorumTimes<'_>) -> Vec<Figure>) -> Findings {
+        let (mut possible, mut others): (Vec<_>, Vec<_>) =
+            rows.iter().copied().partition(|row| self.misses(row).is_empty());
+        possible
+            .sort_by(|one, other| one.quorums.n.cmp(&other.quorums.n).then(latency(one).total_cmp(&latency(other))));
+        let cells = |row: &QuorumTimes<'_>| {
+            let (mut cells, misses) = (figures(row), self.misses(row));
+            cells.iter_mut().skip(KEY_COLUMNS).filter(|_| !misses.is_empty()).for_each(|cell| cell.heading = "");
+            cells.extend([
+                Figure::new("cheapest", "", possible.first().is_some_and(|best| best.quorums == row.quorums), ""),
+                Figure::new("possible", "", misses.is_empty(), ""),
+                Figure::words("reason", if misses.is_empty() { "" } else { "reason" }, &misses.join(", ")),
+            ]);
+            cells
+        };
+        let mut findings = Findings::default();
+        for (title, rows) in [("Possible, cheapest first. Times in ms.", &possible), ("Not possible:", &others)] {
+            let table = table("rows", title, KEY_COLUMNS, rows.iter().map(cells).collect());
+            findings.tables.extend((!rows.is_empty()).then_some(table));
+        }
+        others.sort_by_key(|row| self.misses(row).len());
+        if let Some(best) = possible.first() {
+            let [read, write] = [best.read, best.write].map(|times| significant(times.quantile(0.999)));
+            let caution =
+                if best.quorums.survives() == 0 { ", if it need not survive a dead node (see --survive)" } else { "" };
+            let (choice, count, all) = (best.quorums, possible.len(), rows.len());
+            findings.headline = format!(
+                "Choose {choice}{caution}. With all nodes up, reads take {read} ms, writes {write} ms (p99.9). It is the cheapest of the choices that meet your limits ({count} of {all})."
+            );
+            findings.plots.push(plot("cheapest", &possible));
+            findings.remarks = self.remarks(best);
+        } else if let Some(near) = others.first() {
+            let misses = self.misses(near).join(", ");
+            findings.headline = format!("No choice meets your limits. {} misses the fewest: {misses}.", near.quorums);
+            findings.plots.push(plot("nearest", &others));
+        }
+        findings
+    }
+
+    /// Returns the reasons against a choice.
+    fn misses(&self, row: &QuorumTimes<'_>) -> Vec<String> {
+        let slow = self.latencies.iter().filter_map(|(percentile, limit)| {
+            let ms = percentile.times(row).quantile(percentile.share);
+            let shown = if significant(ms) == significant(*limit) { ms.to_string() } else { significant(ms) };
+            (ms > *limit).then(|| format!("{} is {shown} ms", percentile.name))
+        });
+        let stale = match (1.0 - row.fresh_after.share_within(self.within), self.stale) {
+            (0.0, Some(0.0)) if !row.quorums.overlap() => Some("reads can be stale".to_owned()),
+            (stale, Some(limit)) if stale > limit => {
+                let over = if chance(limit) == chance(stale) { "over " } else { "" };
+                Some(format!("{over}{} stale", chance(stale)))
+            }
+            _ => None,
+        };
+        let Quorums { n, r, w } = row.quorums;
+        let dead = counted(row.quorums.survives() as u64 + 1, "dead node");
+        let risk = if n - r.max(w) < w { "fails" } else { "can lose a write" };
+        let fragile = (row.quorums.survives() < self.survive).then(|| format!("{risk} with {dead}"));
+        slow.chain(stale).chain(fragile).collect()
+    }
+
+    fn remarks(&self, best: &QuorumTimes<'_>) -> Vec<String> {
+        let choice = best.quorums;
+        let mut remarks = vec![format!(
+            "{choice} is the cheapest: it has the fewest replicas, then the lowest sum of the two latencies."
+        )];
+        let at_least = |times: &Distribution, ms| share_range(times.share_within(ms), best.trials as f64, 3.0)[0];
+        let is_near = |(limit, ms): &(&Percentile, f64)| at_least(limit.times(best), *ms) < limit.share;
+        let may_be_stale = |stale| !choice.overlap() && at_least(best.fresh_after, self.within) < 1.0 - stale;
+        if self.latencies.iter().any(is_near) || self.stale.is_some_and(may_be_stale) {
+            remarks.push(format!("{choice} is within the sampling error of a limit: raise --trials to be sure."));
+        }
+        remarks
+    }
+}
+
+fn latency(row: &QuorumTimes<'_>) -> f64 {
+    row.read.quantile(0.999) + row.write.quantile(0.999)
+}
+
+fn plot(kind: &str, rows: &[QuorumTimes<'_>]) -> Plot {
+    let bars = rows.iter().take(10).map(|row| milliseconds_bar(row.quorums.to_string(), latency(row)));
+    bar_plot(&format!("read p99.9 + write p99.9 of the {kind} choices"), bars.collect(), None)
+}
+
+/// A latency that can be limited.
+struct Percentile {
+    flag: &'static str,
+    name: &'static str,
+    is_read: bool,
+    share: f64,
+}
+
+const PERCENTILES: &[Percentile] = &[
+    Percentile { flag: "--read-p99", name: "read p99", is_read: true, share: 0.99 },
+    Percentile { flag: "--read-p999", name: "read p99.9", is_read: true, share: 0.999 },
+    Percentile { flag: "--write-p99", name: "write p99", is_read: false, share: 0.99 },
+    Percentile { flag: "--write-p999", name: "write p99.9", is_read: false, share: 0.999 },
+];
+
+impl Percentile {
+    fn times<'a>(&self, row: &QuorumTimes<'a>) -> &'a Distribution {
+        if self.is_read { row.read } else { row.write }
+    }
+}
+
+/// N, R and W.
+const KEY_COLUMNS: usize = 3;
+
+#[cfg(test)]
+mod tests;
