@@ -1,16 +1,18 @@
 //! `balance`: how evenly the ring and three other kinds of consistent hashing spread keys, and what they cost.
 //!
-//! Only a key's primary counts. Shares are those of all hashes, unless keys are asked for; moves always are.
+//! Every copy of a key counts. The other kinds place only one copy, so they stand beside the ring only with one replica.
+//! Shares are those of all hashes, unless keys are asked for; moves always are.
 
 mod hashing;
 mod keys;
 pub mod random_rings;
 
-use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, featured};
+use super::layout::{MAX_DESCRIBED_NODES, MAX_INTERVAL_TOKENS, MAX_TOKENS, NodeLayout, default_copies, featured};
 use super::{QueryContext, bar_plot, line_plot, table};
 use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::render::{bytes, chance, counted, grouped, percent, significant};
 use crate::command::{CommandError, UsageError, units};
+use crate::types::MAX_COPIES;
 use hashing::{HashScheme, KeyLocator};
 use keys::KeySource;
 use random_rings::{INTERVAL, RandomRings, loads, quantile, sorted, spread};
@@ -21,14 +23,23 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let vnodes = largest.vnodes(context, &[1, 16, 64, 256])?;
     let keys = KeySource::read(context)?;
     let mut remarks = vec![LOAD_REMARK.to_owned(), INTERVAL_REMARK.to_owned(), MOVE_REMARK.to_owned()];
-    let mut cases = build_cases(context, &layouts, &vnodes)?;
-    if !cases.iter().any(|case| case.scheme == HashScheme::Jump && case.layout.len() == largest.len()) {
+    let copies = context.query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));
+    let mut cases = build_cases(context, &layouts, &vnodes, copies as u8)?;
+    if cases.iter().any(|case| case.vnodes().is_some() && case.random_rings().is_none()) {
+        remarks.push(format!(
+            "A ring of more than {} tokens has intervals only with --replicas 1.",
+            grouped(MAX_INTERVAL_TOKENS)
+        ));
+    }
+    if copies > 1 {
+        remarks.push("--replicas 1 adds jump hash, rendezvous hashing and Maglev, which place one copy.".to_owned());
+    } else if !cases.iter().any(|case| case.scheme == HashScheme::Jump && case.layout.len() == largest.len()) {
         remarks.push("Jump hash is left out: it has no weights.".to_owned());
     }
     if largest.weights.iter().any(|weight| *weight != 1.0) {
         remarks.push("A node of weight 2 has twice the virtual nodes, and twice the fair share.".to_owned());
     }
-    remarks.push("More virtual nodes make a loss of data more likely: see durability.".to_owned());
+    remarks.push("Virtual nodes also change the chance of losing data: see durability.".to_owned());
     let is_timed = context.query.has("--time");
     let costs = cases.iter().map(|case| context.pool.check().map(|()| case.cost_row(is_timed)));
     let costs = costs.collect::<Result<_, _>>()?;
@@ -49,13 +60,21 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         plots.insert(usize::from(layouts.len() == 1), vnodes_plot(&by_size, &vnodes));
     }
     let nodes = counted(largest.len() as u64, "node");
-    // Few keys or popular ones leave a spread that no number of virtual nodes removes.
-    let rule = if count.is_none() { " Four times as many virtual nodes about halve the spread." } else { "" };
+    let rule = match count {
+        _ if copies >= largest.len() as u64 => " Every node holds every key.",
+        None => " Four times as many virtual nodes about halve the spread.",
+        // Few keys or popular ones leave a spread that no number of virtual nodes removes.
+        Some(_) => "",
+    };
+    let (replicas, fullest) = (counted(copies, "replica"), main.fullest());
     Ok(Findings {
-        headline: format!("With {ring}, the fullest of {nodes} has {:.2} times its fair share.{rule}", main.fullest()),
+        headline: format!(
+            "With {ring} and {replicas}, the fullest of {nodes} has {fullest:.2} times its fair share.{rule}"
+        ),
         fields: vec![
             ("ids", largest.labels.iter().map(|label| &**label).collect()),
             ("weights", largest.weights.clone().into()),
+            ("replicas", copies.into()),
             ("keys", count.into()),
             ("zipf", zipf.into()),
         ],
@@ -92,13 +111,15 @@ fn build_cases<'a>(
     context: &QueryContext<'_>,
     layouts: &'a [NodeLayout],
     vnodes: &[u64],
+    copies: u8,
 ) -> Result<Vec<BalanceCase<'a>>, CommandError> {
     let (mut cases, mut tokens) = (Vec::new(), 0);
     for layout in layouts {
         tokens += vnodes.iter().flat_map(|vnodes| layout.tokens(*vnodes)).sum::<u64>();
         let jump = layout.weights.iter().all(|weight| *weight == 1.0).then_some(HashScheme::Jump);
         let others = jump.into_iter().chain([HashScheme::Rendezvous, HashScheme::maglev(layout.len())]);
-        cases.extend(vnodes.iter().copied().map(HashScheme::Ring).chain(others).map(|scheme| (layout, scheme)));
+        let rings = vnodes.iter().map(|&vnodes| HashScheme::Ring { vnodes, copies });
+        cases.extend(rings.chain(others.filter(|_| copies == 1)).map(|scheme| (layout, scheme)));
     }
     if tokens > 2 * MAX_TOKENS {
         let problem = format!("all rings together have at most {} tokens; use fewer --vnodes", grouped(2 * MAX_TOKENS));
@@ -135,7 +156,7 @@ struct BalanceCase<'a> {
     shares: Vec<f64>,
     /// The share that moves when a node joins, and its minimum.
     added: (f64, f64),
-    /// The same when the last node leaves, unless it is the only one.
+    /// The same when the last node leaves, unless too few would be left for all copies.
     removed: Option<(f64, f64)>,
 }
 
@@ -145,7 +166,9 @@ impl BalanceCase<'_> {
         let more = layout.clone().with(None, 1.0);
         let fewer = NodeLayout { labels: layout.labels[..last].to_vec(), weights: layout.weights[..last].to_vec() };
         let added = scheme.build(&more).moved(&more, &locator);
-        let removed = (last > 0).then(|| locator.moved(layout, &scheme.build(&fewer)));
+        // If every node holds every key, the copies of a leaving node have nowhere to go.
+        let has_receiver = last >= scheme.copies().into();
+        let removed = has_receiver.then(|| locator.moved(layout, &scheme.build(&fewer)));
         BalanceCase { layout, scheme, shares: locator.shares(layout), locator, added, removed }
     }
 
@@ -160,7 +183,7 @@ impl BalanceCase<'_> {
     /// Returns the scheme's names for programs and for people.
     fn names(&self) -> (&'static str, String) {
         match self.scheme {
-            HashScheme::Ring(vnodes) => ("ring", counted(vnodes, "vnode")),
+            HashScheme::Ring { vnodes, .. } => ("ring", counted(vnodes, "vnode")),
             HashScheme::Jump => ("jump", "jump hash".to_owned()),
             HashScheme::Rendezvous => ("rendezvous", "rendezvous".to_owned()),
             HashScheme::Maglev(_) => ("maglev", "Maglev".to_owned()),
@@ -168,7 +191,13 @@ impl BalanceCase<'_> {
     }
 
     fn vnodes(&self) -> Option<u64> {
-        if let HashScheme::Ring(vnodes) = self.scheme { Some(vnodes) } else { None }
+        if let HashScheme::Ring { vnodes, .. } = self.scheme { Some(vnodes) } else { None }
+    }
+
+    /// Returns the number of random rings for its intervals, if it gets any.
+    fn random_rings(&self) -> Option<usize> {
+        let vnodes = self.vnodes()?;
+        if self.scheme.copies() == 1 { Some(RANDOM_RINGS) } else { self.layout.rings_for_interval(vnodes) }
     }
 
     fn key_cells(&self) -> Vec<Figure> {
@@ -181,8 +210,8 @@ impl BalanceCase<'_> {
     }
 
     fn load_row(&self, context: &QueryContext<'_>) -> Result<Vec<Figure>, CommandError> {
-        let rings =
-            self.vnodes().map(|vnodes| RandomRings::draw(context, self.layout, vnodes, RANDOM_RINGS)).transpose()?;
+        let draw = |(vnodes, rings)| RandomRings::draw(context, self.layout, vnodes, self.scheme.copies(), rings);
+        let rings = self.vnodes().zip(self.random_rings()).map(draw).transpose()?;
         let interval = |field, heading, of: fn(&RandomRings) -> &[f64]| {
             let ends = rings.as_ref().map(|rings| INTERVAL.map(|share| quantile(of(rings), share)));
             let text = ends.map_or("-".to_owned(), |[low, high]| format!("{low:.2} to {high:.2}"));
@@ -243,12 +272,12 @@ fn vnodes_plot(by_size: &[&[BalanceCase<'_>]], vnodes: &[u64]) -> Plot {
     line_plot(labels, (Scale::Log, Scale::Linear), by_size.iter().map(curve).collect(), Vec::new())
 }
 
-const LOAD_REMARK: &str =
-    "Load is a node's share of the primaries over its fair share. Spread is its standard deviation.";
+const LOAD_REMARK: &str = "Load is a node's share of all copies over its fair share. Spread is its standard deviation.";
 const INTERVAL_REMARK: &str = "The intervals show what other node names could give, for uniform keys.";
-const MOVE_REMARK: &str = "The minimum is the share of the node that joins or leaves (the last one).";
+const MOVE_REMARK: &str =
+    "Moves are shares of all copies. The minimum is the share of the node that joins or leaves (the last one).";
 const TIME_REMARK: &str = "Lookups are timed by this machine's wall clock, so they differ from run to run.";
-/// Ten rings lie beyond each end of an interval.
+/// The rings for one copy, which are cheap. Ten lie beyond each end of an interval.
 const RANDOM_RINGS: usize = 2_000;
 /// Rendezvous draws once for every key and node. These draws take a few seconds.
 const MAX_RENDEZVOUS_DRAWS: u64 = 2_000_000_000;

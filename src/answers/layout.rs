@@ -70,6 +70,22 @@ impl NodeLayout {
         nodes.map(|((id, label), tokens)| Member { id: NodeId(id), label, vnodes: tokens as u16 }).collect()
     }
 
+    /// Returns the members of the `nth` random ring: the same nodes under other names, so with other tokens.
+    pub fn random_members(&self, vnodes: u64, seed: u64, nth: usize) -> Vec<Member> {
+        let rename = |member: Member| Member { label: format!("{seed} {nth} {}", member.id.0).into(), ..member };
+        self.members(vnodes).into_iter().map(rename).collect()
+    }
+
+    /// Returns how many random rings to build for a mean. Rings with many tokens are slow to build, but differ little.
+    pub fn rings_for_mean(&self, vnodes: u64) -> usize {
+        (500_000 / self.tokens(vnodes).sum::<u64>()).clamp(1, 2_000) as usize
+    }
+
+    /// Returns how many random rings to build for a 99 % interval, or `None` if they would take more than seconds.
+    pub fn rings_for_interval(&self, vnodes: u64) -> Option<usize> {
+        (self.tokens(vnodes).sum::<u64>() <= MAX_INTERVAL_TOKENS).then(|| self.rings_for_mean(vnodes).max(200))
+    }
+
     /// Returns the numbers of virtual nodes to compare, at least one: `--vnodes`, or the defaults and the session's.
     pub fn vnodes(&self, context: &QueryContext<'_>, defaults: &[u64]) -> Result<Vec<u64>, UsageError> {
         let fits = |vnodes: &u64| {
@@ -115,6 +131,8 @@ fn session_vnodes(context: &QueryContext<'_>) -> Option<u64> {
     context.cluster.map(|cluster| cluster.config().vnodes.into())
 }
 
+/// The tokens of the largest ring that gets an interval.
+pub const MAX_INTERVAL_TOKENS: u64 = 50_000;
 /// The most nodes that flags can describe. A node's number fits a `u16`.
 pub const MAX_DESCRIBED_NODES: u64 = 10_000;
 /// The tokens of the largest real cluster. Its ring takes 180 MB.

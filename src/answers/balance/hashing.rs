@@ -1,4 +1,4 @@
-//! Four ways to find a key's node.
+//! Four ways to find a key's node. Only the ring also places further copies.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -10,13 +10,13 @@ use crate::answers::layout::{NodeLayout, normalized, width};
 use crate::clock::time::MonotonicClock;
 use crate::ring::Ring;
 use crate::types::rng::Rng;
-use crate::types::{Replicas, Time, Token};
+use crate::types::{Time, Token};
 
 /// A kind of consistent hashing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HashScheme {
-    /// kvsim's ring with so many virtual nodes.
-    Ring(u64),
+    /// kvsim's ring.
+    Ring { vnodes: u64, copies: u8 },
     /// Lamping and Veach, "A Fast, Minimal Memory, Consistent Hash Algorithm", 2014. It has no weights.
     Jump,
     /// Thaler and Ravishankar, "Using Name-Based Mappings to Increase Hit Rates", 1998.
@@ -46,10 +46,15 @@ impl HashScheme {
         HashScheme::Maglev(slots)
     }
 
+    /// Returns the copies of a key.
+    pub fn copies(self) -> u8 {
+        if let HashScheme::Ring { copies, .. } = self { copies } else { 1 }
+    }
+
     pub fn build(self, layout: &NodeLayout) -> KeyLocator {
         let labels = layout.labels.iter().map(|label| label.as_bytes());
         match self {
-            HashScheme::Ring(vnodes) => KeyLocator::Ring(Ring::new(&layout.members(vnodes), 1)),
+            HashScheme::Ring { vnodes, copies } => KeyLocator::Ring(Ring::new(&layout.members(vnodes), copies)),
             HashScheme::Jump => KeyLocator::Jump(layout.len()),
             HashScheme::Rendezvous => {
                 let mut groups = BTreeMap::<_, Vec<_>>::new();
@@ -67,23 +72,36 @@ impl HashScheme {
 }
 
 impl KeyLocator {
-    /// Returns the number of the node that a key with this hash belongs to.
+    /// Returns the number of the node that has the first copy of a key with this hash.
     #[inline]
     pub fn node(&self, hash: u64) -> usize {
         match self {
-            KeyLocator::Ring(ring) => primary(ring.owners(Token(hash))),
+            KeyLocator::Ring(ring) => ring.owners(Token(hash)).as_slice()[0].0 as usize,
             KeyLocator::Jump(nodes) => jump(hash, *nodes),
             KeyLocator::Rendezvous(groups) => rendezvous(hash, groups),
             KeyLocator::Maglev(table) => table[(hash % table.len() as u64) as usize].into(),
         }
     }
 
-    /// Returns each node's share of all hashes. Jump hash and rendezvous give the fair share by construction.
+    /// Adds `weight` to the sum of each node that has a copy of a key with this hash.
+    #[inline]
+    pub fn count(&self, hash: u64, weight: u64, sums: &mut [u64]) {
+        match self {
+            KeyLocator::Ring(ring) => {
+                ring.owners(Token(hash)).as_slice().iter().for_each(|node| sums[node.0 as usize] += weight)
+            }
+            _ => sums[self.node(hash)] += weight,
+        }
+    }
+
+    /// Returns each node's share of the copies of all hashes. Jump hash and rendezvous give the fair share by construction.
     pub fn shares(&self, layout: &NodeLayout) -> Vec<f64> {
         let mut amounts = vec![0.0; layout.len()];
         match self {
             KeyLocator::Ring(ring) => {
-                ring.ranges().for_each(|(range, owners)| amounts[primary(owners)] += width(range))
+                for (range, owners) in ring.ranges() {
+                    owners.as_slice().iter().for_each(|node| amounts[node.0 as usize] += width(range));
+                }
             }
             KeyLocator::Maglev(table) => table.iter().for_each(|node| amounts[usize::from(*node)] += 1.0),
             KeyLocator::Jump(_) | KeyLocator::Rendezvous(_) => return layout.fair_shares(),
@@ -91,12 +109,13 @@ impl KeyLocator {
         normalized(&amounts)
     }
 
-    /// Returns the share of all hashes that move when the last node joins or leaves, and the minimum: that node's share.
+    /// Returns the share of all copies that the last node's join or leave moves, and the minimum: that node's share.
     pub fn moved(&self, layout: &NodeLayout, without_last: &KeyLocator) -> (f64, f64) {
         let minimum = self.shares(layout)[layout.len() - 1];
         let moved = match (self, without_last) {
             (KeyLocator::Ring(with), KeyLocator::Ring(without)) => {
-                with.diff(without).iter().map(|moved| width(moved.range)).sum()
+                let copies = with.owners(Token(0)).len() as f64;
+                with.diff(without).iter().map(|moved| width(moved.range) / copies).sum()
             }
             (KeyLocator::Maglev(with), KeyLocator::Maglev(without)) => {
                 with.iter().zip(without).filter(|(one, other)| one != other).count() as f64 / with.len() as f64
@@ -130,10 +149,6 @@ impl KeyLocator {
         };
         (0..20).map(round).fold(f64::INFINITY, f64::min)
     }
-}
-
-fn primary(owners: &Replicas) -> usize {
-    owners.as_slice()[0].0 as usize
 }
 
 /// Follows a key from node to node as a cluster grows. The generator is the paper's, so the nodes are too.

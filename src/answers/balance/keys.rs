@@ -69,7 +69,7 @@ impl KeySource {
         let add = |keys: &[WeightedHash]| {
             for ((locator, nodes), totals) in locators.iter().zip(&totals) {
                 let mut sums = vec![0; *nodes];
-                keys.iter().for_each(|(hash, weight)| sums[locator.node(*hash)] += weight);
+                keys.iter().for_each(|(hash, weight)| locator.count(*hash, *weight, &mut sums));
                 let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
                 totals.iter_mut().zip(sums).for_each(|(total, sum): (_, u64)| *total += u128::from(sum));
             }

@@ -1,11 +1,14 @@
 //! The loads that a ring could have had if its nodes had other names.
 //!
-//! The gaps between random tokens are in proportion to independent exponential numbers. A node's share is therefore in
-//! proportion to a sum of these, which has a gamma distribution. So a ring costs one draw a node, and no tokens.
+//! The gaps between random tokens are in proportion to independent exponential numbers. With one copy, a node's share is
+//! therefore in proportion to a sum of these, which has a gamma distribution. So a ring costs one draw a node, and no
+//! tokens. With more copies the shares of neighbours depend on each other, and the rings are built.
 
+use super::hashing::KeyLocator;
 use crate::answers::QueryContext;
 use crate::answers::layout::{NodeLayout, normalized};
 use crate::command::CommandError;
+use crate::ring::Ring;
 use crate::types::rng::{Rng, RngStreams};
 
 /// Loads in many random rings, sorted.
@@ -21,13 +24,18 @@ impl RandomRings {
         context: &QueryContext<'_>,
         layout: &NodeLayout,
         vnodes: u64,
+        copies: u8,
         rings: usize,
     ) -> Result<RandomRings, CommandError> {
         let (fair, seed) = (layout.fair_shares(), RngStreams::new(context.seed).number("rings"));
         let rings = context.pool.map("random rings", rings, |ring| {
-            let mut rng = Rng::from_seed(seed.wrapping_add(ring as u64));
-            let sizes: Vec<f64> = layout.tokens(vnodes).map(|tokens| gamma(tokens as f64, &mut rng)).collect();
-            let loads = loads(&normalized(&sizes), &fair);
+            let shares = if copies == 1 {
+                let mut rng = Rng::from_seed(seed.wrapping_add(ring as u64));
+                normalized(&Vec::from_iter(layout.tokens(vnodes).map(|tokens| gamma(tokens as f64, &mut rng))))
+            } else {
+                KeyLocator::Ring(Ring::new(&layout.random_members(vnodes, seed, ring), copies)).shares(layout)
+            };
+            let loads = loads(&shares, &fair);
             (loads.iter().copied().fold(0.0, f64::max), (ring * loads.len() < MAX_LOADS).then_some(loads))
         })?;
         let fullest = sorted(rings.iter().map(|(fullest, _)| *fullest));

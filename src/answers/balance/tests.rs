@@ -23,7 +23,7 @@ fn jump_hash_and_maglev_give_known_results() {
 fn computed_shares_and_moves_agree_with_lookups() {
     let (even, mut rng) = (NodeLayout::numbered(4), Rng::from_seed(1));
     let uneven = NodeLayout::numbered(3).with(None, 2.5);
-    let schemes = [HashScheme::Ring(8), HashScheme::Rendezvous, HashScheme::Maglev(31)];
+    let schemes = [HashScheme::Ring { vnodes: 8, copies: 1 }, HashScheme::Rendezvous, HashScheme::Maglev(31)];
     for (layout, scheme) in schemes.map(|scheme| (&uneven, scheme)).into_iter().chain([(&even, HashScheme::Jump)]) {
         let case = BalanceCase::new(layout, scheme);
         let (more, fewer) = (scheme.build(&layout.clone().with(None, 1.0)), scheme.build(&NodeLayout::numbered(3)));
@@ -41,17 +41,49 @@ fn computed_shares_and_moves_agree_with_lookups() {
 
 #[test]
 fn random_rings_are_like_real_rings_with_other_names() {
-    let mut layout = NodeLayout::numbered(5).with(None, 3.0);
-    let drawn = with_seed(1, |context| RandomRings::draw(context, &layout, 2, 4_000)).unwrap();
-    let real = Vec::from_iter((0..4_000).map(|ring| {
-        layout.labels = (0..6).map(|node| format!("ring{ring}-{node}").into()).collect();
-        sorted(loads(&HashScheme::Ring(2).build(&layout).shares(&layout), &layout.fair_shares()))
-    }));
-    assert_near(spread(&drawn.loads), spread(&real.concat()), 0.03);
-    let fullest = sorted(real.iter().map(|loads| loads[5]));
-    for share in INTERVAL {
-        assert_near(quantile(&drawn.fullest, share), quantile(&fullest, share), 0.07);
+    for copies in [1, 3] {
+        let mut layout = NodeLayout::numbered(5).with(None, 3.0);
+        let drawn = with_seed(1, |context| RandomRings::draw(context, &layout, 2, copies, 4_000)).unwrap();
+        let real = Vec::from_iter((0..4_000).map(|ring| {
+            layout.labels = (0..6).map(|node| format!("ring{ring}-{node}").into()).collect();
+            let shares = HashScheme::Ring { vnodes: 2, copies }.build(&layout).shares(&layout);
+            sorted(loads(&shares, &layout.fair_shares()))
+        }));
+        assert_near(spread(&drawn.loads), spread(&real.concat()), 0.03);
+        let fullest = sorted(real.iter().map(|loads| loads[5]));
+        for share in INTERVAL {
+            assert_near(quantile(&drawn.fullest, share), quantile(&fullest, share), 0.07);
+        }
     }
+}
+
+#[test]
+fn three_replicas_fill_three_nodes_equally() {
+    let findings = ask("balance --nodes 3 --vnodes 1").unwrap();
+    assert!(findings.headline.ends_with("has 1.00 times its fair share. Every node holds every key."));
+    assert_near(cells(&findings.tables[0], "fullest_99")[0][1].as_f64().unwrap(), 1.0, 1e-9);
+    assert!(numbers(&findings.tables[1], "remove_moved").is_empty());
+}
+
+#[test]
+fn large_ring_has_no_interval() {
+    let findings = ask("balance --nodes 200 --vnodes 256").unwrap();
+    assert!(cells(&findings.tables[0], "fullest_99")[0].is_null());
+    assert!(findings.remarks.concat().contains("intervals only with --replicas 1"));
+}
+
+/// `show` and `stats` print these reports.
+#[test]
+fn balance_agrees_with_show() {
+    let mut cluster = session();
+    let (stats, findings) = (cluster.stats(), ask_about(&cluster, "balance --vnodes 8 --keys session"));
+    for (member, share) in cluster.ring_members().iter().zip(&shares(&findings)[0]) {
+        let node = stats.nodes.iter().find(|node| *node.id == *member.label).unwrap();
+        assert_eq!(*share, node.keys as f64 / stats.copies as f64);
+    }
+    // Moves are for uniform keys, and the session has only 200.
+    let copied: u64 = cluster.add_node("node6", 1.0).unwrap().pairs.iter().map(|pair| pair.keys).sum();
+    assert_near(numbers(&findings.tables[1], "add_moved")[0], copied as f64 / stats.copies as f64, 0.25);
 }
 
 #[test]
@@ -62,7 +94,10 @@ fn zipfian_keys_count_by_rank_on_any_number_of_threads() {
         amounts[ring.owners(token).as_slice()[0].0 as usize] += 1.0 / f64::from(number + 1).sqrt();
     }
     let found = |threads| {
-        shares(&ask(&format!("balance --nodes 3 --vnodes 4 --keys 9k --zipf 0.5 --threads {threads}")).unwrap())
+        shares(
+            &ask(&format!("balance --replicas 1 --nodes 3 --vnodes 4 --keys 9k --zipf 0.5 --threads {threads}"))
+                .unwrap(),
+        )
     };
     let one = found(1);
     assert_eq!(one, found(3));
@@ -72,19 +107,19 @@ fn zipfian_keys_count_by_rank_on_any_number_of_threads() {
 #[test]
 fn own_keys_are_where_the_cluster_has_them() {
     let (cluster, file) = (session(), tempfile::NamedTempFile::new().unwrap());
-    let line = format!("balance --vnodes 8 --keys 'file:{}'", file.path().display());
+    let line = format!("balance --replicas 1 --vnodes 8 --keys 'file:{}'", file.path().display());
     let lines = (0..200).map(|number| format!("k{number}{}", ["\n\n", "\r\n", "\tvalue\n"][number % 3]));
     std::fs::write(&file, lines.collect::<String>().trim_end()).unwrap();
     let nodes = cluster.nodes();
     let primaries = |label: &str| nodes.iter().find(|node| node.id == label).unwrap().primaries as f64 / 200.0;
     let expected: Vec<f64> = cluster.ring_members().iter().map(|member| primaries(&member.label)).collect();
     assert_eq!(shares(&ask_about(&cluster, &line))[0], expected);
-    assert_eq!(shares(&ask_about(&cluster, "balance --vnodes 8 --keys session"))[0], expected);
+    assert_eq!(shares(&ask_about(&cluster, "balance --replicas 1 --vnodes 8 --keys session"))[0], expected);
 }
 
 #[test]
 fn load_is_relative_to_weight() {
-    let findings = ask("balance --nodes 2,4 --vnodes 1k --weights 3").unwrap();
+    let findings = ask("balance --nodes 2,4 --vnodes 1k --weights 3 --replicas 1").unwrap();
     assert_eq!(cells(&findings.tables[0], "placement"), ["ring", "rendezvous", "maglev"].repeat(2));
     shares(&findings)[3..].iter().for_each(|shares| assert_near(shares[0], 0.5, 0.05));
     numbers(&findings.tables[0], "fullest").into_iter().for_each(|load| assert_near(load, 1.0, 0.1));
@@ -93,7 +128,7 @@ fn load_is_relative_to_weight() {
 
 #[test]
 fn memory_is_counted_and_lookups_are_timed_on_request() {
-    let costs = &ask("balance --nodes 1 --vnodes 4 --time").unwrap().tables[1];
+    let costs = &ask("balance --nodes 1 --vnodes 4 --replicas 1 --time").unwrap().tables[1];
     assert_eq!(cells(costs, "memory_bytes"), [4 * 44, 0, 16, 2 * 65_537]);
     assert!(numbers(costs, "lookup_us").iter().all(|time| *time > 0.0));
     assert!(numbers(costs, "remove_moved").is_empty());
@@ -120,6 +155,6 @@ fn wrong_flags_are_refused() {
 
 #[test]
 fn more_virtual_nodes_are_advised_only_for_uniform_keys() {
-    let advises = |flags| ask(&format!("balance --nodes 3 --vnodes 4 {flags}")).unwrap().headline.contains("halve");
+    let advises = |flags| ask(&format!("balance --nodes 4 --vnodes 4 {flags}")).unwrap().headline.contains("halve");
     assert_eq!(["", "--keys 10", "--keys 1k --zipf 1"].map(advises), [true, false, false]);
 }

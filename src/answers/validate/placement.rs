@@ -21,7 +21,7 @@ pub fn jump_hash(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
     ];
     let mut claims = Vec::new();
     for (vnodes, published, ends) in table {
-        let loads = RandomRings::draw(context, &NodeLayout::numbered(1_000), vnodes, 500)?.loads;
+        let loads = RandomRings::draw(context, &NodeLayout::numbered(1_000), vnodes, 1, 500)?.loads;
         let claim = |what, published, ours, error| {
             let what = format!("{}: {what}", counted(vnodes, "vnode"));
             Claim::sampled("Jump hash (Lamping and Veach 2014)", &what, published, (ours, error))

@@ -285,6 +285,7 @@ pub static SPECS: &[Spec] = &[
         .flags(&[
             setting("--nodes", "LIST", "cluster sizes, such as 10,100 (12, or the session's nodes)"),
             setting("--vnodes", "LIST", "virtual nodes to compare (1,16,64,256, and the session's)"),
+            setting("--replicas", "N", "copies of each key (3, or the session's)"),
             setting("--weights", "LIST", "weights of the first nodes, such as 2,2,0.5; the others have 1"),
             setting("--keys", "KEYS", "counts keys: a number (100M), file:PATH with a key a line, or session"),
             setting("--zipf", "S", "counts requests: key number i gets a share of 1/i^S (try 0.99)"),
@@ -293,8 +294,8 @@ pub static SPECS: &[Spec] = &[
             THREADS,
             SAVE,
         ])
-        .summary("Shows how evenly keys spread over the nodes. Compares the ring with jump hash, rendezvous hashing \
-                  and Maglev: load, keys moved, memory.")
+        .summary("Shows how evenly keys spread over the nodes. Counts every copy of a key. With --replicas 1 it \
+                  compares the ring with jump hash, rendezvous hashing and Maglev: load, keys moved, memory.")
         .example("balance --nodes 10 --vnodes 1,16,256"),
     command(Choose, "durability", "estimate the chance of losing a key", &[])
         .flags(&[
