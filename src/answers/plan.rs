@@ -1,18 +1,20 @@
 //! `plan` for a described cluster: the bytes that a ring change moves, and for how long.
 //!
-//! The bytes come from the difference of two real rings. The time is a lower bound: all transfers run at once, and only
-//! the bandwidth of the busiest node limits them.
+//! The bytes come from the difference of two real rings. One ring's tokens are luck, so numbers of virtual nodes are
+//! compared by their means over random rings. The time is a lower bound: all transfers run at once, and only the bandwidth
+//! of the busiest node limits them.
 
 use std::collections::BTreeMap;
 
-use super::layout::{MAX_DESCRIBED_NODES, NodeLayout, default_copies, featured, width};
+use super::balance::random_rings::{INTERVAL, quantile, sorted};
+use super::layout::{MAX_DESCRIBED_NODES, MAX_INTERVAL_TOKENS, NodeLayout, default_copies, featured, width};
 use super::{QueryContext, bar_plot, table};
 use crate::cluster::transfers;
 use crate::command::findings::{Figure, Findings};
-use crate::command::render::{bytes, counted, significant};
+use crate::command::render::{bytes, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, escape, grammar, units};
 use crate::error::Error;
-use crate::ring::Ring;
+use crate::ring::{Member, Ring};
 use crate::types::{MAX_COPIES, MAX_VNODES, NodeId, Token, TokenRange, check_label};
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
@@ -20,33 +22,38 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let bandwidth = read_bandwidth(context.query)?;
     let data = DataVolume::read(context)?;
     let vnodes = change.layout.vnodes(context, &[16, 64, 256])?;
-    let costs = context.pool.map("rings", vnodes.len(), |row| change.cost(vnodes[row], &data, bandwidth))?;
-    let main = &costs[featured(context, &vnodes)];
+    let sample = |&vnodes: &u64| {
+        let rings = change.layout.rings_for_interval(vnodes);
+        let count = rings.unwrap_or(change.layout.rings_for_mean(vnodes));
+        let costs = change.random_costs(context, vnodes, count, &data, bandwidth)?;
+        Ok(CostSample { vnodes, costs, has_interval: rings.is_some() })
+    };
+    let samples = vnodes.iter().map(sample).collect::<Result<Vec<_>, CommandError>>()?;
+    let main = &samples[featured(context, &vnodes)];
+    let exact = change.cost(change.layout.members(main.vnodes), &data, bandwidth);
     let labels: Vec<&str> = change.changed.iter().map(|node| change.label(*node)).collect();
     let (total, nodes) = (data.within(TokenRange::ALL) as u64, change.layout.len() as u64 - u64::from(change.joins));
     let subject = format!("{} {}", if change.joins { "Adding" } else { "Removing" }, labels.join(" "));
-    let (moved, time, ring) = (bytes(main.moved), duration(main.seconds), counted(main.vnodes, "virtual node"));
-    let bars = |title: &str, of: fn(&ChangeCost) -> u64| {
-        let bars = costs.iter().map(|cost| (counted(cost.vnodes, "vnode"), of(cost) as f64, bytes(of(cost))));
-        bar_plot(title, bars.collect(), None)
+    // The session's tokens are known. Those of a described cluster are not.
+    let known = (context.cluster.is_some() && !context.query.has("--nodes")).then_some(&exact);
+    let bars = |title: &str, of: fn(&ChangeCost) -> f64| {
+        let bar = |sample: &CostSample| (counted(sample.vnodes, "vnode"), sample.mean(of), size(sample.mean(of)));
+        bar_plot(title, samples.iter().map(bar).collect(), None)
     };
     let copies = counted(change.copies.min(nodes), "copy");
     let mut remarks = vec![
         format!("Before: {} with {copies} of {}.", counted(nodes, "node"), bytes(total)),
         format!("A node sends or receives at most {}/s. The busiest node sets the time.", bytes(bandwidth)),
+        "The names of the nodes decide their tokens. A random ring has other names.".to_owned(),
     ];
+    if samples.iter().any(|sample| !sample.has_interval) {
+        remarks.push(format!("A ring of more than {} tokens has no interval.", grouped(MAX_INTERVAL_TOKENS)));
+    }
     if !change.down.is_empty() {
         remarks.push(format!("Nodes that are down send nothing: {}.", change.down.join(" ")));
     }
-    let mut headline = match main.moved {
-        0 => format!("{subject} moves nothing with {ring}."),
-        _ => format!("{subject} moves {moved} and takes at least {time} at {}/s, with {ring}.", bytes(bandwidth)),
-    };
-    if main.stranded > 0 {
-        headline += &format!(" {} has no live copy, and cannot move.", bytes(main.stranded));
-    }
     Ok(Findings {
-        headline,
+        headline: headline(&subject, main, known, bandwidth),
         fields: vec![
             ("change", if change.joins { "addnode" } else { "removenode" }.into()),
             ("ids", labels.into()),
@@ -55,11 +62,35 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             ("data_bytes", total.into()),
             ("bytes_per_second", bandwidth.into()),
         ],
-        tables: vec![table("rows", "", 1, costs.iter().map(|cost| change.row(cost)).collect())],
-        plots: vec![bars("bytes of the busiest pair", |cost| cost.pair_bytes), bars("bytes moved", |cost| cost.moved)],
+        tables: vec![
+            table("rows", "means of random rings", 1, samples.iter().map(CostSample::row).collect()),
+            table("exact", "the ring with these node names", 1, vec![change.row(main.vnodes, &exact)]),
+        ],
+        plots: vec![bars("mean bytes of the busiest pair", |cost| cost.pair_bytes)],
         remarks,
         has_failed: false,
     })
+}
+
+/// Gives the cost on the `known` ring, or else the mean of the sample.
+fn headline(subject: &str, sample: &CostSample, known: Option<&ChangeCost>, bandwidth: u64) -> String {
+    let figure = |of: fn(&ChangeCost) -> f64| known.map_or(sample.mean(of), of);
+    let (moved, stranded) = (figure(|cost| cost.moved), figure(|cost| cost.stranded));
+    let (time, ring) = (duration(figure(|cost| cost.seconds)), counted(sample.vnodes, "virtual node"));
+    let mean = match (known, sample.interval(|cost| cost.moved)) {
+        (Some(_), _) => String::new(),
+        (None, None) => " on average".to_owned(),
+        (None, Some([low, high])) => format!(" on average (99 % of rings: {} to {})", size(low), size(high)),
+    };
+    let headline = match moved {
+        0.0 => format!("{subject} moves nothing with {ring}."),
+        _ => format!(
+            "{subject} moves {}{mean} and takes at least {time} at {}/s, with {ring}.",
+            size(moved),
+            bytes(bandwidth)
+        ),
+    };
+    if stranded > 0.0 { format!("{headline} {} has no live copy, and cannot move.", size(stranded)) } else { headline }
 }
 
 /// A node that joins, or nodes that leave.
@@ -72,16 +103,48 @@ struct DescribedChange {
     down: Vec<String>,
 }
 
-/// The traffic of a change at one number of virtual nodes.
+/// The traffic of a change on one ring, in bytes.
 struct ChangeCost {
-    vnodes: u64,
-    moved: u64,
+    moved: f64,
     /// Bytes that should move, but whose replicas are all down.
-    stranded: u64,
+    stranded: f64,
     seconds: f64,
     pairs: usize,
     busiest_pair: Option<(NodeId, NodeId)>,
-    pair_bytes: u64,
+    pair_bytes: f64,
+}
+
+/// The traffic of a change on random rings with one number of virtual nodes.
+struct CostSample {
+    vnodes: u64,
+    costs: Vec<ChangeCost>,
+    has_interval: bool,
+}
+
+impl CostSample {
+    fn mean(&self, of: fn(&ChangeCost) -> f64) -> f64 {
+        self.costs.iter().map(of).sum::<f64>() / self.costs.len() as f64
+    }
+
+    fn interval(&self, of: fn(&ChangeCost) -> f64) -> Option<[f64; 2]> {
+        let figures = sorted(self.costs.iter().map(of));
+        self.has_interval.then(|| INTERVAL.map(|share| quantile(&figures, share)))
+    }
+
+    fn row(&self) -> Vec<Figure> {
+        let (seconds, ends) = (self.mean(|cost| cost.seconds), self.interval(|cost| cost.moved));
+        let interval = ends.map_or("-".to_owned(), |[low, high]| format!("{} to {}", size(low), size(high)));
+        vec![
+            Figure::count("vnodes", "vnodes", self.vnodes),
+            Figure::count("rings", "rings", self.costs.len() as u64),
+            size_cell("moved_bytes", "moved", self.mean(|cost| cost.moved)),
+            Figure::new("moved_99", "99 % interval", ends.map(Vec::from), interval),
+            Figure::new("hours", "time", seconds / 3_600.0, duration(seconds)),
+            size_cell("stranded_bytes", "", self.mean(|cost| cost.stranded)),
+            Figure::number("pairs", "pairs", self.mean(|cost| cost.pairs as f64)),
+            size_cell("busiest_bytes", "busiest pair", self.mean(|cost| cost.pair_bytes)),
+        ]
+    }
 }
 
 impl DescribedChange {
@@ -126,8 +189,20 @@ impl DescribedChange {
         Ok(DescribedChange { layout, changed, joins, copies, down })
     }
 
-    fn cost(&self, vnodes: u64, data: &DataVolume, bandwidth: u64) -> ChangeCost {
-        let mut members = self.layout.members(vnodes);
+    fn random_costs(
+        &self,
+        context: &QueryContext<'_>,
+        vnodes: u64,
+        rings: usize,
+        data: &DataVolume,
+        bandwidth: u64,
+    ) -> Result<Vec<ChangeCost>, CommandError> {
+        let QueryContext { seed, pool, .. } = context;
+        let cost = |nth| self.cost(self.layout.random_members(vnodes, *seed, nth), data, bandwidth);
+        pool.map("random rings", rings, cost)
+    }
+
+    fn cost(&self, mut members: Vec<Member>, data: &DataVolume, bandwidth: u64) -> ChangeCost {
         let with = Ring::new(&members, self.copies as u8);
         members.retain(|member| !self.changed.contains(&member.id));
         let without = Ring::new(&members, self.copies as u8);
@@ -149,28 +224,27 @@ impl DescribedChange {
         pairs.retain(|_, size| *size > 0.0);
         let busiest = pairs.iter().max_by(|one, other| one.1.total_cmp(other.1));
         ChangeCost {
-            vnodes,
-            moved: pairs.values().sum::<f64>().round() as u64,
+            moved: pairs.values().sum(),
             seconds: sent_and_received.into_iter().flatten().fold(0.0, f64::max) / bandwidth as f64,
-            stranded: stranded.round() as u64,
+            stranded,
             pairs: pairs.len(),
             busiest_pair: busiest.map(|(pair, _)| *pair),
-            pair_bytes: busiest.map_or(0, |(_, size)| size.round() as u64),
+            pair_bytes: busiest.map_or(0.0, |(_, size)| *size),
         }
     }
 
-    fn row(&self, cost: &ChangeCost) -> Vec<Figure> {
+    fn row(&self, vnodes: u64, cost: &ChangeCost) -> Vec<Figure> {
         let pair = cost.busiest_pair.map(|(from, to)| (self.label(from), self.label(to)));
         vec![
-            Figure::count("vnodes", "vnodes", cost.vnodes),
-            Figure::new("moved_bytes", "moved", cost.moved, bytes(cost.moved)),
+            Figure::count("vnodes", "vnodes", vnodes),
+            size_cell("moved_bytes", "moved", cost.moved),
             Figure::new("hours", "time", cost.seconds / 3_600.0, duration(cost.seconds)),
-            Figure::count("stranded_bytes", "", cost.stranded),
+            size_cell("stranded_bytes", "", cost.stranded),
             Figure::count("pairs", "pairs", cost.pairs as u64),
             Figure::words("", "busiest pair", &pair.map_or("-".to_owned(), |(from, to)| format!("{from} -> {to}"))),
             Figure::new("busiest_from", "", pair.map(|(from, _)| from), ""),
             Figure::new("busiest_to", "", pair.map(|(_, to)| to), ""),
-            Figure::new("busiest_bytes", "its bytes", cost.pair_bytes, bytes(cost.pair_bytes)),
+            size_cell("busiest_bytes", "its bytes", cost.pair_bytes),
         ]
     }
 
@@ -226,6 +300,14 @@ fn read_bandwidth(query: &Query) -> Result<u64, UsageError> {
     let given =
         query.value("--bandwidth", "a rate above 0 (100MB/s, 1Gbit/s)", |text| rate(text).filter(|rate| *rate > 0))?;
     Ok(given.unwrap_or(100_000_000))
+}
+
+fn size(amount: f64) -> String {
+    bytes(amount.round() as u64)
+}
+
+fn size_cell(field: &'static str, heading: &'static str, amount: f64) -> Figure {
+    Figure::new(field, heading, amount.round() as u64, size(amount))
 }
 
 fn duration(seconds: f64) -> String {

@@ -6,44 +6,55 @@ use crate::command::findings::Findings;
 /// Compares the row of the session's 8 virtual nodes with a report of the cluster.
 #[track_caller]
 fn assert_same(plan: &Findings, report: &RingChangeReport) {
-    let cell = |field| cells(&plan.tables[0], field).remove(0);
+    let cell = |field| cells(&plan.tables[1], field).remove(0);
     let busiest = report.pairs.iter().max_by_key(|pair| pair.bytes).unwrap();
     assert_eq!(cell("moved_bytes"), report.pairs.iter().map(|pair| pair.bytes).sum::<u64>());
     assert_eq!(cell("pairs"), report.pairs.len());
     assert_eq!([cell("busiest_from"), cell("busiest_to")], [&*busiest.from, &*busiest.to]);
     assert_eq!(cell("busiest_bytes"), busiest.bytes);
-    assert!(plan.headline.ends_with("with 8 virtual nodes."));
+    assert!(plan.headline.ends_with("with 8 virtual nodes.") && !plan.headline.contains("average"));
 }
 
 #[test]
-fn the_cluster_moves_the_planned_bytes() {
+fn plan_agrees_with_addnode_and_removenode() {
     let mut cluster = session();
     let plan = ask_about(&cluster, "plan addnode --weight 1.5 --bandwidth 1KB/s");
     assert_eq!(cells(&plan.tables[0], "vnodes"), [8, 16, 64, 256]);
     assert_same(&plan, &cluster.add_node("node6", 1.5).unwrap());
-    let plan = ask_about(&cluster, "plan removenode node2 --bandwidth 1KB/s");
+    let plan = ask_about(&cluster, "plan removenode node2 --vnodes 8");
     assert_same(&plan, &cluster.remove_node("node2", false).unwrap());
     cluster.kill("big").unwrap();
-    let plan = ask_about(&cluster, "plan removenode big --bandwidth 1KB/s");
+    let plan = ask_about(&cluster, "plan removenode big --vnodes 8 --bandwidth 1KB/s");
     assert_same(&plan, &cluster.remove_node("big", true).unwrap());
     // The survivors share the work.
-    assert!(numbers(&plan.tables[0], "hours")[0] * 3.6e6 < 0.9 * numbers(&plan.tables[0], "moved_bytes")[0]);
+    assert!(numbers(&plan.tables[1], "hours")[0] * 3.6e6 < 0.9 * numbers(&plan.tables[1], "moved_bytes")[0]);
 }
 
 #[test]
-fn a_new_node_receives_its_share_of_all_copies() {
-    let table = &ask("plan addnode --nodes 12 --data 2TB --bandwidth 1Gbit/s").unwrap().tables[0];
+fn virtual_nodes_narrow_the_interval_around_one_mean() {
+    let findings = ask("plan addnode --nodes 12 --vnodes 4,16 --data 2TB --bandwidth 1Gbit/s").unwrap();
+    assert!(findings.headline.contains("on average (99 % of rings: "), "{}", findings.headline);
+    let (table, fair) = (&findings.tables[0], 3.0 * 2e12 / 13.0);
     let moved = numbers(table, "moved_bytes");
-    assert_near(moved[2], 3.0 * 2e12 / 13.0, 0.1);
-    assert_near(numbers(table, "hours")[2], moved[2] / 125e6 / 3_600.0, 1e-9);
-    assert_eq!(numbers(&ask("plan removenode --nodes 13 --data 2TB").unwrap().tables[0], "moved_bytes"), moved);
+    moved.iter().for_each(|moved| assert_near(*moved, fair, 0.02));
+    assert_near(numbers(table, "hours")[1], moved[1] / 125e6 / 3_600.0, 1e-9);
+    let ends: Vec<[f64; 2]> = serde_json::from_value(cells(table, "moved_99").into()).unwrap();
+    assert!([ends[0][0], ends[1][0], fair, ends[1][1], ends[0][1]].is_sorted(), "{ends:?}");
+    let removal = ask("plan removenode --nodes 13 --vnodes 4,16 --data 2TB").unwrap();
+    assert_eq!(numbers(&removal.tables[0], "moved_bytes"), moved);
+}
+
+#[test]
+fn large_ring_has_only_a_mean() {
+    let findings = ask("plan addnode --nodes 200 --vnodes 256").unwrap();
+    assert!(findings.headline.contains("on average and") && cells(&findings.tables[0], "moved_99")[0].is_null());
 }
 
 #[test]
 fn with_few_nodes_each_holds_everything() {
     let moved = |line| numbers(&ask(line).unwrap().tables[0], "moved_bytes");
-    assert_eq!(moved("plan addnode --nodes 4 --replicas 5 --data 1GB"), [1e9; 3]);
-    assert_eq!(moved("plan removenode --nodes 3"), [0.0; 3]);
+    assert_eq!(moved("plan addnode --nodes 4 --vnodes 4 --replicas 5 --data 1GB"), [1e9]);
+    assert_eq!(moved("plan removenode --nodes 3 --vnodes 4"), [0.0]);
 }
 
 #[test]
