@@ -1,17 +1,19 @@
 //! `durability`: the chance that some key loses all its copies, when nodes die at once and within a year.
 //!
 //! Both figures come from one curve, the chance of a loss by the number of dead nodes. Every replica set is taken to
-//! hold a key, and nodes die independently: there are no racks.
+//! hold a key, and nodes die independently: there are no racks. A repair is a wait, and then the copying that `plan`
+//! computes.
 
 pub mod sets;
 
 use super::layout::{MAX_DESCRIBED_NODES, MAX_TOKENS, NodeLayout, default_copies, featured};
+use super::plan::{TERABYTE, duration, read_bandwidth, read_data, restore_seconds};
 use super::{QueryContext, line_plot, table};
 use crate::command::findings::{Figure, Findings, Plot, Scale};
-use crate::command::render::{chance, counted, grouped, significant};
+use crate::command::render::{bytes, chance, counted, grouped, significant};
 use crate::command::{CommandError, Query, UsageError, units};
 use crate::types::MAX_COPIES;
-use sets::ReplicaSets;
+use sets::{ReplicaSets, all_dead};
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let query = context.query;
@@ -31,15 +33,19 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let deaths = format!("{} of {} {verb}", grouped(model.dead), counted(nodes, "node"));
     let setting = format!("{}, {}", counted(copies[0], "copy"), counted(vnodes[main], "virtual node"));
     let [at_once, per_year] = [risks[main].at_once, risks[main].per_year].map(shown);
+    let blocked = chance(risks[main].without_quorum);
+    let [wait, copying] = [model.wait, risks[main].copying].map(duration);
     Ok(Findings {
         headline: format!(
-            "If {deaths} at once, the chance to lose some key is {at_once}. In a year of single failures and repairs it is {per_year} ({setting})."
+            "If {deaths} at once, the chance to lose some key is {at_once}, and {blocked} of the keys have no quorum. In a year of single failures the chance is {per_year}, if a repair waits {wait} and copies for {copying} ({setting})."
         ),
         fields: vec![
             ("nodes", nodes.into()),
             ("dead", model.dead.into()),
             ("failures_per_year", model.failures.into()),
-            ("repair_hours", model.repair_hours.into()),
+            ("repair_hours", (model.wait / 3_600.0).into()),
+            ("data_bytes", model.data.into()),
+            ("bytes_per_second", model.bandwidth.into()),
             ("trials", model.trials.into()),
         ],
         tables: vec![table("rows", "", 2, risks.iter().map(LossRisk::row).collect())],
@@ -64,7 +70,12 @@ struct FailureModel {
     dead: u64,
     /// Failures of one node in a year.
     failures: f64,
-    repair_hours: f64,
+    /// Seconds from a failure until the copying begins.
+    wait: f64,
+    /// Bytes of one copy of all keys.
+    data: u64,
+    /// Bytes per second that a node sends or receives.
+    bandwidth: u64,
     trials: u64,
 }
 
@@ -74,6 +85,9 @@ struct LossRisk {
     copies: u64,
     sets: usize,
     at_once: (f64, Option<f64>),
+    without_quorum: f64,
+    /// Seconds.
+    copying: f64,
     per_year: (f64, Option<f64>),
     curve: Vec<f64>,
 }
@@ -84,14 +98,15 @@ impl FailureModel {
             let of_percent = units::percent(text).map(|percent| (percent / 100.0 * nodes as f64).round() as u64);
             of_percent.or(units::count(text)).filter(|dead| *dead <= nodes)
         })?;
-        let hours = |text: &str| units::duration(text).map(|time| time.0 as f64 / 3.6e9);
-        let is_short = |hours: &f64| *hours > 0.0 && *hours <= 30.0 * 24.0;
-        let repair = query
-            .value("--repair", "a duration above 0, up to 30d (40m, 6h, 2d)", |text| hours(text).filter(is_short))?;
+        let wait = query.value("--repair", "a duration up to 30d (40m, 6h, 2d)", |text| {
+            units::duration(text).map(|time| time.0 as f64 / 1e6).filter(|seconds| *seconds <= MAX_SECONDS)
+        })?;
         Ok(FailureModel {
             dead: dead.unwrap_or(((nodes + 50) / 100).max(copies)),
             failures: query.share("--failures")?.unwrap_or(0.05),
-            repair_hours: repair.unwrap_or(24.0),
+            wait: wait.unwrap_or(3_600.0),
+            data: read_data(query)?.unwrap_or(nodes * TERABYTE),
+            bandwidth: read_bandwidth(query)?,
             trials: query.count("--trials", 1_000..=100_000_000)?.unwrap_or(10_000),
         })
     }
@@ -110,6 +125,17 @@ impl FailureModel {
                 ReplicaSets::copysets(layout.len(), copies as usize, width as usize, context.seed)
             }
         };
+        let (all, rate) = (self.data as f64, self.bandwidth as f64);
+        let copying = match rule {
+            // No other node can take the copies, so a new one receives them all.
+            _ if copies == layout.len() as u64 => all / rate,
+            SetRule::Ring(vnodes) => restore_seconds(context, layout, vnodes, copies, self.data, self.bandwidth)?,
+            // Each set of the dead node is copied by one of its survivors, all at once.
+            SetRule::Copysets(_) => all / sets.sets.len() as f64 / rate,
+        };
+        if copying > MAX_SECONDS {
+            return context.refuse("a repair would copy for more than 30 days; raise --bandwidth, or lower --data");
+        }
         context.pool.check()?;
         let curve = sets.curve(context, self.trials)?;
         // Trials that all agree show neither that there is no error nor that a loss is certain.
@@ -120,18 +146,35 @@ impl FailureModel {
         };
         let dead = self.dead as usize;
         let at_once = sets.obvious(dead).map_or_else(|| estimate(&|curve| curve[dead]), |chance| (chance, None));
-        let per_year = estimate(&|curve| loss_per_year(curve, self.failures, self.repair_hours / (365.0 * 24.0)));
-        Ok(LossRisk { rule, copies, sets: sets.sets.len(), at_once, per_year, curve: curve.chances })
+        let per_year = estimate(&|curve| loss_per_year(curve, self.failures, (self.wait + copying) / (365.0 * DAY)));
+        let without_quorum = without_quorum(copies as usize, dead, layout.len());
+        Ok(LossRisk {
+            rule,
+            copies,
+            sets: sets.sets.len(),
+            at_once,
+            without_quorum,
+            copying,
+            per_year,
+            curve: curve.chances,
+        })
     }
 
     fn remarks(&self, risks: &[LossRisk]) -> Vec<String> {
-        let (failures, hours) = (chance(self.failures), significant(self.repair_hours));
+        let (failures, wait) = (chance(self.failures), duration(self.wait));
+        let (data, bandwidth) = (bytes(self.data), bytes(self.bandwidth));
+        let share = |risk: &LossRisk| format!("{} with {}", chance(risk.without_quorum), counted(risk.copies, "copy"));
+        let mut blocked: Vec<_> = risks.iter().map(share).collect();
+        blocked.dedup();
         let mut remarks = vec![
             "A set is a group of nodes with all copies of some keys. Fewer sets make a loss rarer, but larger."
                 .to_owned(),
+            format!("Keys without a quorum, on average and for every placement: {}.", blocked.join(", ")),
             format!(
-                "In a year {failures} of the nodes fail, independently. A repair takes {hours} h with every placement."
+                "In a year {failures} of the nodes fail, independently. A repair waits {wait} (--repair), then copies the dead node's part of {data} (--data) at {bandwidth}/s per node (--bandwidth)."
             ),
+            "With more sets, more nodes share the copying. So the ranking for a year depends on these three flags."
+                .to_owned(),
         ];
         if risks.iter().any(|risk| risk.at_once.1.is_some()) {
             remarks.push(format!("A number under 'error' is the standard error of {} trials.", grouped(self.trials)));
@@ -168,6 +211,8 @@ impl LossRisk {
             Figure::new("loss", "loss\nat once", self.at_once.0, shown(self.at_once)),
             Figure::new("loss_error", "error", self.at_once.1, error(self.at_once)),
             Figure::words("method", "", if self.at_once.1.is_some() { "sampled" } else { "exact" }),
+            Figure::chance("without_quorum", "", self.without_quorum),
+            Figure::new("copying_hours", "copying", self.copying / 3_600.0, duration(self.copying)),
             Figure::new("loss_per_year", "loss in\na year", self.per_year.0, shown(self.per_year)),
             Figure::new("loss_per_year_error", "", self.per_year.1, ""),
         ]
@@ -198,6 +243,16 @@ fn plot(risks: &[LossRisk], dead: u64) -> Plot {
     line_plot(labels, (Scale::Linear, Scale::Percent), risks.iter().map(curve).collect(), vec![(dead as f64, mark)])
 }
 
+/// Returns the mean share of keys with no live majority if `dead` random nodes die. It is the same for every placement.
+fn without_quorum(copies: usize, dead: usize, nodes: usize) -> f64 {
+    let exactly = |alive: usize| {
+        let ways: f64 = (0..alive).map(|taken| (copies - taken) as f64 / (taken + 1) as f64).product();
+        ways * all_dead(alive, nodes - dead, nodes) * all_dead(copies - alive, dead, nodes - alive)
+    };
+    // Rounding must not turn a certainty into "nearly 100 %".
+    if nodes - dead <= copies / 2 { 1.0 } else { (0..=copies / 2).map(exactly).sum() }
+}
+
 /// Returns the chance of a loss within a year. `curve` has the chance of a loss by the number of dead nodes.
 ///
 /// The number of nodes under repair is binomial. One more failure causes a loss as often as the curve rises there.
@@ -221,6 +276,10 @@ pub fn binomial(nodes: usize, dead: usize, chance: f64) -> f64 {
     let deaths = if dead == 0 { 0.0 } else { dead as f64 * libm::log(chance) };
     libm::exp(ways + deaths + (nodes - dead) as f64 * libm::log1p(-chance))
 }
+
+const DAY: f64 = 86_400.0;
+/// The longest wait, and the longest copying: [`loss_per_year`] needs repairs that are short beside a year.
+const MAX_SECONDS: f64 = 30.0 * DAY;
 
 #[cfg(test)]
 mod tests;

@@ -93,6 +93,23 @@ fn headline(subject: &str, sample: &CostSample, known: Option<&ChangeCost>, band
     if stranded > 0.0 { format!("{headline} {} has no live copy, and cannot move.", size(stranded)) } else { headline }
 }
 
+/// Returns the mean seconds that `plan removenode` needs to restore the copies of a dead node: the last one.
+pub fn restore_seconds(
+    context: &QueryContext<'_>,
+    layout: &NodeLayout,
+    vnodes: u64,
+    copies: u64,
+    data: u64,
+    bandwidth: u64,
+) -> Result<f64, CommandError> {
+    let last = layout.len() - 1;
+    let (changed, down) = (vec![NodeId(last as u32)], vec![layout.labels[last].to_string()]);
+    let change = DescribedChange { layout: layout.clone(), changed, joins: false, copies, down };
+    let costs =
+        change.random_costs(context, vnodes, layout.rings_for_mean(vnodes), &DataVolume::Even(data), bandwidth)?;
+    Ok(CostSample { vnodes, costs, has_interval: false }.mean(|cost| cost.seconds))
+}
+
 /// A node that joins, or nodes that leave.
 struct DescribedChange {
     /// All nodes, with those that join or leave.
@@ -263,12 +280,7 @@ enum DataVolume {
 
 impl DataVolume {
     fn read(context: &QueryContext<'_>) -> Result<DataVolume, CommandError> {
-        let size = |text: &str| {
-            units::size(text)
-                .or_else(|| units::size(&format!("{text}B")))
-                .filter(|size| (1..=1_000_000 * TERABYTE).contains(size))
-        };
-        let given = context.query.value("--data", "a size from 1B to 1000PB (500GB, 2TB, 1TiB)", size)?;
+        let given = read_data(context.query)?;
         let (None, Some(cluster)) = (given, context.cluster) else {
             return Ok(DataVolume::Even(given.unwrap_or(TERABYTE)));
         };
@@ -291,8 +303,16 @@ impl DataVolume {
     }
 }
 
+/// Reads `--data`, in bytes.
+pub fn read_data(query: &Query) -> Result<Option<u64>, UsageError> {
+    query.value("--data", "a size from 1B to 1000PB (500GB, 2TB, 1TiB)", |text| {
+        let size = units::size(text).or_else(|| units::size(&format!("{text}B")));
+        size.filter(|size| (1..=1_000_000 * TERABYTE).contains(size))
+    })
+}
+
 /// Returns bytes a second. `1Gb/s` is refused, because it usually means bits.
-fn read_bandwidth(query: &Query) -> Result<u64, UsageError> {
+pub fn read_bandwidth(query: &Query) -> Result<u64, UsageError> {
     let rate = |text: &str| match ["bit/s", "bit", "bps"].iter().find_map(|unit| text.strip_suffix(unit)) {
         Some(bits) => units::size(&format!("{bits}B")).map(|bits| bits / 8),
         None => units::size(&format!("{}B", text.strip_suffix("B/s")?)),
@@ -310,7 +330,7 @@ fn size_cell(field: &'static str, heading: &'static str, amount: f64) -> Figure 
     Figure::new(field, heading, amount.round() as u64, size(amount))
 }
 
-fn duration(seconds: f64) -> String {
+pub fn duration(seconds: f64) -> String {
     match seconds {
         ..1.0 => format!("{} ms", significant(seconds * 1_000.0)),
         1.0..60.0 => format!("{} s", significant(seconds)),
@@ -319,7 +339,7 @@ fn duration(seconds: f64) -> String {
     }
 }
 
-const TERABYTE: u64 = 1_000_000_000_000;
+pub const TERABYTE: u64 = 1_000_000_000_000;
 
 #[cfg(test)]
 mod tests;

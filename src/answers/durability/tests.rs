@@ -90,7 +90,7 @@ fn a_year_agrees_with_failures_played_one_by_one() {
         }
     };
     let played = (0..20_000).filter(|_| loses()).count() as f64 / 20_000.0;
-    let table = table("--nodes 12 --vnodes 2 --replicas 2 --failures 100% --repair 3d");
+    let table = table("--nodes 12 --vnodes 2 --replicas 2 --failures 100% --repair 3d --data 1B");
     assert_near(numbers(&table, "loss_per_year")[0], played, 0.04);
 }
 
@@ -98,6 +98,37 @@ fn a_year_agrees_with_failures_played_one_by_one() {
 fn a_year_is_four_times_as_risky_as_backblazes_fixed_periods_say() {
     let curve: Vec<f64> = (0..=20).map(|dead| f64::from(dead >= 4)).collect();
     assert_near(loss_per_year(&curve, 0.00405, 6.5 / 365.0), 4.0 * 7.354e-12, 0.001);
+}
+
+#[test]
+fn copying_takes_as_long_as_plan_says() {
+    let mut cluster = session();
+    cluster.kill("big").unwrap();
+    let [plan, risk] = ["plan removenode big", "durability"]
+        .map(|command| ask_about(&cluster, &format!("{command} --vnodes 8 --data 2TB --bandwidth 1GB/s")));
+    assert_eq!(numbers(&risk.tables[0], "copying_hours"), numbers(&plan.tables[0], "hours"));
+    // Without a spare node, a new one gets everything. A copyset holds a third here.
+    assert_eq!(numbers(&table("--nodes 3 --vnodes 4 --data 360GB"), "copying_hours"), [1.0]);
+    assert_eq!(numbers(&table("--nodes 9 --vnodes 1 --copysets 2 --data 1080GB"), "copying_hours")[1], 1.0);
+}
+
+#[test]
+fn ranking_depends_on_the_wait() {
+    let year =
+        |wait| numbers(&table(&format!("--nodes 100 --vnodes 1,64 --trials 1k --repair {wait}")), "loss_per_year");
+    let (at_once, late) = (year("0s"), year("7d"));
+    assert!(at_once[1] < at_once[0] && late[1] > 10.0 * late[0], "{at_once:?} {late:?}");
+}
+
+#[test]
+fn keys_without_quorum_are_counted() {
+    let headline = ask("durability --nodes 6 --dead 2 --vnodes 4").unwrap().headline;
+    assert!(headline.contains("is 0 %, and 20.0 % of the keys have no quorum"), "{headline}");
+    for (copies, dead) in (1..=6).flat_map(|copies| (0..=6).map(move |dead| (copies, dead))) {
+        let failures = Vec::from_iter((0..64_u32).filter(|nodes| nodes.count_ones() == dead));
+        let blocked = failures.iter().filter(|nodes| 2 * (*nodes % (1 << copies)).count_ones() >= copies).count();
+        assert_near(without_quorum(copies as usize, dead as usize, 6), blocked as f64 / failures.len() as f64, 1e-12);
+    }
 }
 
 #[test]
@@ -111,6 +142,7 @@ fn extremes_have_answers() {
     assert_refused("durability --nodes 9 --dead 10", "from 0 to 9");
     assert_refused("durability --nodes 2 --replicas 3", "from 1 to 2");
     assert_refused("durability --repair 31d", "up to 30d");
+    assert_refused("durability --data 1000PB", "more than 30 days");
     assert_refused("durability --nodes 10k --vnodes 1k", "fewer --vnodes");
 }
 
@@ -124,6 +156,6 @@ fn figures_depend_on_the_seed_and_not_on_threads() {
 #[test]
 fn extreme_chances_are_put_in_words() {
     let headline = ask("durability --nodes 200 --dead 100 --vnodes 2 --trials 1k").unwrap().headline;
-    assert!(headline.contains("is over 99.70 %."), "{headline}");
+    assert!(headline.contains("is over 99.70 %,"), "{headline}");
     assert_eq!(super::shown((5e-8, None)), "1 in 20.0 million");
 }

@@ -107,7 +107,7 @@ pub static SPECS: &[Spec] = &[
             setting("--vnodes", "LIST", "virtual nodes to compare (16,64,256, and the session's)"),
             setting("--replicas", "N", "copies of each key (3, or the session's)"),
             setting("--data", "SIZE", "all keys and values, each counted once (1TB, or the session's)"),
-            setting("--bandwidth", "RATE", "bytes that one node can send or receive (100MB/s)"),
+            BANDWIDTH,
             SAVE,
         ])
         .summary("Shows what adding or removing a node would move. Changes nothing. With --data, --bandwidth or \
@@ -305,7 +305,9 @@ pub static SPECS: &[Spec] = &[
             setting("--replicas", "LIST", "copies of each key, such as 2,3 (3, or the session's)"),
             setting("--copysets", "LIST", "adds copysets; a node shares keys with so many others (scatter width)"),
             setting("--failures", "P%", "nodes that fail in a year (5%)"),
-            setting("--repair", "D", "time until a failed node's copies are restored (1d)"),
+            setting("--repair", "D", "the wait from a failure until the copying begins (1h)"),
+            setting("--data", "SIZE", "all keys and values, each counted once (1TB per node)"),
+            BANDWIDTH,
             setting("--trials", "N", "trials for a figure that is not exact (10k)"),
             SEED,
             THREADS,
@@ -490,6 +492,7 @@ const fn setting(name: &'static str, value: &'static str, summary: &'static str)
 }
 
 const SAVE: Flag = option("--save", FILE, "saves the answer as a page (.html) or a picture (.svg)");
+const BANDWIDTH: Flag = setting("--bandwidth", "RATE", "bytes that one node can send or receive (100MB/s)");
 const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");
 const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the figures do not depend on it");
 
