@@ -79,6 +79,6 @@ fn no_answer_is_saved_into_a_data_directory() {
     let folder = tempfile::tempdir().expect("a directory");
     assert!(program("--data-dir data -c count", folder.path()).status.success());
     assert!(
-        text(&program("validate tail --save data/a.svg", folder.path()).stderr).contains("inside the data directory")
+        text(&program("validate jump --save data/a.svg", folder.path()).stderr).contains("inside the data directory")
     );
 }

@@ -270,7 +270,7 @@ fn loss_per_year(curve: &[f64], failures: f64, repair_years: f64) -> f64 {
 }
 
 /// Returns the chance that exactly `dead` of `nodes` are dead, if each is dead with a chance below 1.
-pub fn binomial(nodes: usize, dead: usize, chance: f64) -> f64 {
+fn binomial(nodes: usize, dead: usize, chance: f64) -> f64 {
     let log_factorial = |number: usize| libm::lgamma(number as f64 + 1.0);
     let ways = log_factorial(nodes) - log_factorial(dead) - log_factorial(nodes - dead);
     let deaths = if dead == 0 { 0.0 } else { dead as f64 * libm::log(chance) };

@@ -1,4 +1,6 @@
 //! `validate`: computes published figures again, and compares.
+//!
+//! A figure belongs here if a command computes it. Each counts once, also where its paper repeats it.
 
 mod latency;
 mod placement;
@@ -9,19 +11,16 @@ use crate::command::findings::{Figure, Findings};
 use crate::command::render::counted;
 
 /// A published figure and ours.
-#[derive(Clone)]
 struct Claim {
     /// A short citation.
     source: &'static str,
     what: String,
-    /// As it was printed: `0.3152`, `99.99 %`, `7.354e-12`.
+    /// As it was printed: `0.3152`, `99.99 %`.
     published: &'static str,
     /// A share is a number from 0 to 1.
     ours: f64,
-    /// The standard error of the published sample, or 0 for a formula.
+    /// The standard error of the published sample, or 0 if it is exact.
     standard_error: f64,
-    /// The origin of our figure: a `formula`, `sampling` of a model, or requests to the simulated `cluster`.
-    method: &'static str,
     /// Explains a bias or a misprint.
     remark: &'static str,
 }
@@ -29,14 +28,8 @@ struct Claim {
 type Claims = fn(&QueryContext<'_>) -> Result<Vec<Claim>, CommandError>;
 
 /// The publications, by the names that `validate` takes.
-const SOURCES: &[(&str, Claims)] = &[
-    ("pbs", latency::staleness),
-    ("jump", placement::jump_hash),
-    ("copysets", placement::copysets),
-    ("vnodes", |_| Ok(placement::virtual_nodes())),
-    ("tail", |_| Ok(latency::tail_at_scale())),
-    ("backblaze", |_| Ok(placement::backblaze())),
-];
+const SOURCES: &[(&str, Claims)] =
+    &[("pbs", latency::staleness), ("jump", placement::jump_hash), ("copysets", placement::copysets)];
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     claims(context).map(|claims| judge(&claims))
@@ -83,24 +76,17 @@ fn judge(claims: &[Claim]) -> Findings {
 }
 
 impl Claim {
-    /// Returns a claim whose two figures are exact.
-    fn formula(source: &'static str, what: &str, published: &'static str, ours: f64) -> Claim {
-        Claim { source, what: what.to_owned(), published, ours, standard_error: 0.0, method: "formula", remark: "" }
-    }
-
-    /// Returns a claim whose figure was sampled, with the standard error of the published sample.
-    fn sampled(source: &'static str, what: &str, published: &'static str, (ours, standard_error): (f64, f64)) -> Claim {
-        Claim { standard_error, method: "sampling", ..Claim::formula(source, what, published, ours) }
+    fn new(source: &'static str, what: &str, published: &'static str, (ours, standard_error): (f64, f64)) -> Claim {
+        Claim { source, what: what.to_owned(), published, ours, standard_error, remark: "" }
     }
 
     fn remark(self, remark: &'static str) -> Claim {
         Claim { remark, ..self }
     }
 
-    /// Splits the published figure into its digits, its suffix (` %`, `e-12`), and the factor that the suffix stands for.
+    /// Splits the published figure into its digits, its suffix, and the number by which the digits are divided.
     fn printed(&self) -> (&'static str, &'static str, f64) {
-        let (digits, suffix) = self.published.split_at(self.published.find([' ', 'e']).unwrap_or(self.published.len()));
-        (digits, suffix, if suffix == " %" { 0.01 } else { format!("1{suffix}").parse().unwrap_or(f64::NAN) })
+        self.published.strip_suffix(" %").map_or((self.published, "", 1.0), |digits| (digits, " %", 100.0))
     }
 
     fn decimals(&self) -> usize {
@@ -108,12 +94,12 @@ impl Claim {
     }
 
     fn published_value(&self) -> f64 {
-        let (digits, suffix, _) = self.printed();
-        format!("{digits}{}", suffix.replace(" %", "e-2")).parse().unwrap_or(f64::NAN)
+        let (digits, _, scale) = self.printed();
+        digits.parse().unwrap_or(f64::NAN) / scale
     }
 
     fn tolerance(&self) -> f64 {
-        3.0 * self.standard_error + 0.5 * self.printed().2 / libm::exp10(self.decimals() as f64)
+        3.0 * self.standard_error + 0.5 / self.printed().2 / libm::exp10(self.decimals() as f64)
     }
 
     /// Returns the difference between the two figures, in tolerances.
@@ -126,9 +112,9 @@ impl Claim {
     }
 
     fn figures(&self, footnotes: &[&str]) -> Vec<Figure> {
-        let (_, suffix, factor) = self.printed();
+        let (_, suffix, scale) = self.printed();
         let like_published = |name, number: f64| {
-            Figure::new(name, name, number, format!("{:.*}{suffix}", self.decimals() + 1, number / factor))
+            Figure::new(name, name, number, format!("{:.*}{suffix}", self.decimals() + 1, number * scale))
         };
 
         let verdict = if self.agrees() { "ok" } else { "DIFFERS" };
@@ -140,7 +126,6 @@ impl Claim {
             Figure::new("published", "published", self.published_value(), self.published),
             like_published("ours", self.ours),
             like_published("tolerance", self.tolerance()),
-            Figure::words("method", "by", self.method),
             Figure::new("verdict", "verdict", verdict.to_lowercase(), format!("{verdict}{footnote}")),
             Figure::words("remark", "", self.remark),
         ]

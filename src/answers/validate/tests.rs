@@ -1,5 +1,7 @@
+use std::collections::BTreeSet;
+
 use super::{Claim, claims, judge, latency};
-use crate::answers::distribution::TimeCounter;
+use crate::answers::distribution::Distribution;
 use crate::answers::testing::{ask, with_context};
 
 fn computed(source: &str) -> Vec<Claim> {
@@ -9,16 +11,16 @@ fn computed(source: &str) -> Vec<Claim> {
 /// Returns true if the verdict is red with the figure 5 % lower, and with it 5 % higher.
 fn notices_five_percent(claim: &Claim) -> bool {
     [0.95, 1.05].iter().all(|factor| {
-        let findings = judge(&[Claim { ours: claim.ours * factor, ..claim.clone() }]);
+        let findings = judge(&[Claim { ours: claim.ours * factor, what: String::new(), ..*claim }]);
         findings.has_failed && findings.tables[0].rows[0].iter().any(|cell| cell.text.starts_with("DIFFERS"))
     })
 }
 
 #[test]
 fn a_figure_that_is_off_by_five_percent_is_red() {
-    let claims = [computed("tail"), computed("backblaze")].concat();
-    assert!(!judge(&claims).has_failed && claims.iter().all(notices_five_percent));
-    assert!(judge(&[Claim { ours: f64::NAN, ..claims[0].clone() }]).has_failed);
+    let claim = |ours| Claim::new("a paper", "a share", "63 %", (ours, 0.0));
+    assert!(!judge(&[claim(0.634)]).has_failed && notices_five_percent(&claim(0.634)));
+    assert!(judge(&[claim(f64::NAN)]).has_failed);
     assert!(ask("validate nothing").is_err());
 }
 
@@ -26,6 +28,8 @@ fn a_figure_that_is_off_by_five_percent_is_red() {
 #[ignore = "forty million trials: .ci/run runs it"]
 fn all_figures_are_green_and_each_table_notices_five_percent() {
     let claims = computed("");
+    let distinct: BTreeSet<_> = claims.iter().map(|claim| claim.ours.to_bits()).collect();
+    assert_eq!(distinct.len(), claims.len());
     for table in claims.chunk_by(|one, next| one.source == next.source) {
         assert!(!judge(table).has_failed && table.iter().any(notices_five_percent), "{}", table[0].source);
     }
@@ -33,20 +37,42 @@ fn all_figures_are_green_and_each_table_notices_five_percent() {
 
 #[test]
 fn the_tolerance_is_three_standard_errors_and_half_a_digit() {
-    for (published, standard_error, tolerance) in
-        [("45.5", 1.0, 3.05), ("202", 0.0, 0.5), ("99.99 %", 0.0, 5e-5), ("7.354e-12", 0.0, 5e-16)]
-    {
-        let claim = Claim { published, standard_error, ..computed("tail").remove(0) };
+    for (published, standard_error, tolerance) in [("45.5", 1.0, 3.05), ("202", 0.0, 0.5), ("99.99 %", 0.0, 5e-5)] {
+        let claim = Claim::new("", "", published, (0.0, standard_error));
         assert!((claim.tolerance() / tolerance - 1.0).abs() < 1e-9, "{published}");
     }
 }
 
-/// With exactly 0.1 % stale reads each step stops with P(Poisson(50) <= 50) = 0.5375: a geometric distribution.
+/// Table 4 of Bailis et al. also prints the time until 99.9 % of reads are fresh. `compare` gives more, and the guide says
+/// why: the authors raised t in steps, and stopped at the first step where a new sample was 99.9 % fresh.
 #[test]
-fn the_search_stops_at_its_first_lucky_sample() {
-    let mut counter = TimeCounter::new();
-    counter.add(&[0; 999]);
-    counter.add(&[1_000_000]);
-    let (mean, deviation) = latency::stepwise_search(&counter.distribution(), 1.0);
-    assert!((mean - 0.4625 / 0.5375).abs() < 1e-3 && (deviation - 0.4625_f64.sqrt() / 0.5375).abs() < 1e-3);
+#[ignore = "ten million trials: .ci/run runs it"]
+fn early_stop_explains_the_published_times() {
+    let prediction = with_context("validate", |context| latency::predict(context, "lnkd-disk").unwrap());
+    for (r, w, published) in [(1, 1, "45.5"), (1, 2, "43.3"), (2, 1, "13.6")] {
+        let fresh_after = prediction.of(r, w).fresh_after;
+        let claim = Claim::new("", "", published, stepwise_search(fresh_after, 0.1));
+        assert!(claim.agrees() && claim.ours < fresh_after.quantile(0.999), "{published}");
+    }
 }
+
+/// Returns the mean and the standard deviation of the t at which the authors' search stops.
+fn stepwise_search(fresh_after: &Distribution, step: f64) -> (f64, f64) {
+    let (mut goes_on, mut mean, mut mean_square, mut t) = (1.0, 0.0, 0.0, 0.0);
+    while goes_on > 1e-12 {
+        // The number of stale reads in a sample has a Poisson distribution.
+        let expected = SEARCH_TRIALS * (1.0 - fresh_after.share_within(t));
+        let (mut term, mut stops) = (libm::exp(-expected), 0.0);
+        for stale in 0..=(SEARCH_TRIALS / 1_000.0) as u32 {
+            stops += term;
+            term *= expected / f64::from(stale + 1);
+        }
+        mean += goes_on * stops * t;
+        mean_square += goes_on * stops * t * t;
+        goes_on *= 1.0 - stops;
+        t += step;
+    }
+    (mean, f64::max(mean_square - mean * mean, 0.0).sqrt())
+}
+
+const SEARCH_TRIALS: f64 = 50_000.0;

@@ -318,8 +318,8 @@ pub static SPECS: &[Spec] = &[
         .example("durability --nodes 60 --dead 4 --vnodes 1,16 --copysets 2"),
     command(Choose, "validate", "check the calculators against published figures", &[optional("SOURCE", ArgKind::Text)])
         .flags(&[SEED, THREADS, SAVE])
-        .summary("Computes published figures again, and compares. SOURCE chooses one publication: pbs, jump, copysets, vnodes, tail or backblaze.")
-        .example("validate backblaze"),
+        .summary("Computes published figures again, and compares. SOURCE chooses one publication: pbs, jump or copysets.")
+        .example("validate copysets"),
     command(Time, "advance", "let virtual time pass", &[required("D", ArgKind::Duration)])
         .summary("Lets virtual time pass.")
         .example("advance 5s")
