@@ -99,6 +99,8 @@ impl Cluster {
         self.note(TraceEvent { what: "voters appointed", number: topology.epoch().0, ..self.event("change") });
         self.simulation.topology = topology;
         self.simulation.faults.last_disruption = self.now;
+        // The new voters may have missed the last terms, so they may lead an earlier one next.
+        self.changes.term = 0;
         self.checkers.on_committed(&self.simulation, OPERATOR, &self.simulation.topology);
         self.hurry_election();
         Ok(())

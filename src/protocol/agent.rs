@@ -213,6 +213,9 @@ impl Agent {
                 // A leader that came with damaged gossip is not believed either (MEM-5).
                 if let Some((term, leader)) = leader.filter(|_| self.membership.dropped() == dropped) {
                     self.elect(now, out, |election, votes| election.learn_leader(term, leader, votes));
+                    if leader == from {
+                        self.elect(now, out, |election, votes| election.correct_leader(term, leader, votes));
+                    }
                 }
             }
             AgentMessage::Election(message) => {

@@ -81,6 +81,45 @@ fn appointment_survives_a_power_loss_before_its_sync() {
     assert_sound(&mut cluster);
 }
 
+/// Returns two nodes of which only node2 is up. It has missed the terms that node1, the only voter, has led.
+fn survivor_that_missed_terms() -> Cluster {
+    let mut cluster = cluster_of(2, copies(3, 5));
+    fill(&mut cluster, 10);
+    cluster.advance(Time::SECOND);
+    killed(&mut cluster, &[1, 2]);
+    for _ in 0..6 {
+        cluster.restart("node1").unwrap();
+        cluster.advance(Time::SECOND);
+        cluster.kill("node1").unwrap();
+    }
+    cluster.restart("node2").unwrap();
+    cluster
+}
+
+#[test]
+fn former_voter_with_a_later_term_follows_the_appointed_leader() {
+    let mut cluster = survivor_that_missed_terms();
+    cluster.set_interrupt(Arc::new(AtomicBool::new(true)));
+    cluster.remove_node("node1", true).unwrap_err();
+    cluster.set_interrupt(Arc::default());
+    cluster.restart("node1").unwrap();
+    cluster.advance(Time(20_000_000));
+    assert_eq!(cluster.leader().known_to, ["node1", "node2"]);
+    assert_sound(&mut cluster);
+}
+
+#[test]
+fn join_ends_under_an_appointed_leader_with_an_earlier_term() {
+    let mut cluster = survivor_that_missed_terms();
+    cluster.remove_node("node1", true).unwrap();
+    cluster.start_add_node("node3", 1.0).unwrap();
+    cluster.kill("node2").unwrap();
+    cluster.restart("node2").unwrap();
+    cluster.advance(Time(20_000_000));
+    assert_eq!(cluster.ring_change(), None);
+    assert_sound(&mut cluster);
+}
+
 #[test]
 fn dead_nodes_are_removed_together() {
     for (nodes, of, dead) in [(5, 3, [1, 2].as_slice()), (4, 2, &[2, 3]), (5, 3, &[1, 3, 4]), (3, 3, &[1, 3])] {

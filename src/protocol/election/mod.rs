@@ -293,6 +293,16 @@ impl Election {
         }
     }
 
+    /// Tells `leader`, which says in its own gossip that it leads `term`, if that term is over.
+    ///
+    /// A voter does so when it answers a heartbeat, but a non-voter gets none. A leader that an operator has appointed
+    /// may never have heard of the last terms, and the nodes that have would never follow it.
+    pub fn correct_leader(&self, term: u64, leader: NodeId, out: &mut ElectionOutbox) {
+        if term < self.state.term && !self.has_lost_vote && !self.voters().contains(self.me) {
+            self.report_progress(leader, out);
+        }
+    }
+
     /// Stops voting, because the node has found that it [lost its vote](self#a-lost-vote).
     pub fn lose_vote(&mut self, out: &mut ElectionOutbox) {
         self.step_down(out);
