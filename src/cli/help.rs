@@ -5,14 +5,17 @@ use clap::error::ErrorKind;
 use super::{command, queries};
 use crate::command::error::without_code;
 use crate::command::help::{self, HelpSubject};
-use crate::command::render::split_hint;
+use crate::command::render::{fold, split_hint};
 use crate::command::{UsageError, escape, topics};
 use crate::shell;
 
 /// Returns the text of `kvsim --help`: what a beginner needs, on one screen of 80 by 24.
 pub(super) fn first_screen() -> String {
     let calculators = queries::specs().map(|spec| format!("  kvsim {:<13}{}\n", spec.name, spec.brief));
-    format!("{BASICS}\nCalculators:\n{}\n{MORE}", String::from_iter(calculators))
+    let text = format!("{BASICS}\nCalculators:\n{}\n{MORE}", String::from_iter(calculators));
+    let width = shell::stdout_style().width;
+    let lines = text.lines().flat_map(|line| fold(line, width, if line.starts_with(' ') { 6 } else { 0 }));
+    lines.map(|line| line + "\n").collect()
 }
 
 /// Returns the help on a subcommand, or else on a command of the prompt or a term.
@@ -22,7 +25,7 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
     match (word, HelpSubject::find(word)) {
         ("", _) => Ok(first_screen()),
         (_, Some(HelpSubject::Everything)) => Ok(program.render_long_help().to_string()),
-        _ if let Some(subcommand) = program.find_subcommand_mut(word) => Ok(subcommand.render_long_help().to_string()),
+        _ if let Some(subcommand) = program.find_subcommand_mut(word) => Ok(subcommand.render_help().to_string()),
         (_, Some(subject)) => Ok(help::text(subject, shell::stdout_style().width).join("\n") + "\n"),
         (_, None) => {
             let typed = escape::abbreviated(word.as_bytes());
