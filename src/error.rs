@@ -152,7 +152,7 @@ pub enum Error {
     )]
     Busy { in_flight: usize },
     /// E203: simulated clients are still running.
-    #[error("KV-E203 busy: {clients} simulated clients are at work; advance until they have ended")]
+    #[error("KV-E203 busy: {clients} simulated clients are running; advance until they have ended")]
     ClientsRunning { clients: usize },
     /// E301: another ring change is in progress.
     #[error(

@@ -110,7 +110,7 @@ fn a_key_is_put_to_its_primary_and_read_from_there() {
     let opening = cli::text(&output.stderr);
     let labels: Vec<String> = nodes.iter().map(|node| node.port.to_string()).collect();
     assert!(
-        opening.starts_with(&format!("3 nodes ({}), 3 replicas, wall clock; epoch ", labels.join(", "))),
+        opening.starts_with(&format!("3 nodes ({}), 3 replicas, wall clock; leader ", labels.join(", "))),
         "{opening}"
     );
     assert!(opening.trim_end().lines().count() == 1 && opening.contains(", leader "), "{opening}");
@@ -155,7 +155,7 @@ fn what_does_not_go_on_live_nodes_says_what_to_do_instead() {
     assert!(said.contains("kill -9") && said.contains("KV-E401"), "{said}");
     let answers = cli::text(&output.stdout);
     assert!(answers.contains("Simulated only: do it to the process: kill -9"), "{answers}");
-    assert!(answers.contains("Simulated only: addnode, plan, explain, "), "{answers}");
+    assert!(answers.contains("Simulated only: addnode, kill, restart, "), "{answers}");
     assert!(cli::text(&output.stdout).contains("] PUT a = "));
     assert_eq!(output.status.code(), Some(1));
     let output = run(&nodes, "frobnicate; put a 1", &["--bail", "--format", "json"]);

@@ -222,14 +222,14 @@ fn a_wiped_node_is_refused_and_refilled_on_demand() {
     assert!(said.starts_with("KV-E102 ") && said.contains("node2"), "{said}");
     let (code, out, said) = on_directory(folder.path(), "get a -q; keys node2; check", &["--recover", "prefix"]);
     assert_eq!(code, Some(0), "{out}{said}");
-    assert!(said.contains("note: node2 may have lost data, and has merged it from its replicas\n"), "{said}");
+    assert!(said.contains("note: node2 may have lost data, so it was restored from the other replicas\n"), "{said}");
     assert!(out.starts_with("1\na\nb\nc\n"), "{out}");
     // Two of three: what only they had acknowledged is gone, and that is said.
     wipe("node1");
     wipe("node2");
     let (code, out, said) = on_directory(folder.path(), "get a -q", &["--recover", "prefix"]);
     assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
-    assert!(said.contains("from fewer replicas than a quorum needs"), "{said}");
+    assert!(said.contains("too few other replicas are intact"), "{said}");
 }
 
 /// A backup of one node's log, put back after a key was deleted for good.
@@ -250,7 +250,7 @@ fn a_log_from_a_backup_does_not_bring_a_deleted_key_back() {
     let look = "check; get a --via node2 --consistency quorum; explain get a --via node2 --consistency quorum";
     let (code, out, said) = on_directory(folder.path(), look, &[]);
     assert_eq!(code, Some(0), "{out}{said}");
-    assert!(out.contains("(nil): what node2 has was deleted, by the floor of another replica that lacks it"), "{out}");
+    assert!(out.contains("(nil): node2 has a value, but another replica knows that it was deleted"), "{out}");
     let (code, out, said) = on_directory(folder.path(), "repair; repair; metrics; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
     assert!(out.starts_with("repaired 1 version\n"), "{out}");

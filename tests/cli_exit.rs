@@ -405,7 +405,6 @@ fn an_output_that_is_full_is_an_error() {
 fn wrong_arguments_get_one_line_and_a_hint() {
     for (arguments, hint) in [
         ("put a 1", "kvsim -c 'put a 1'"),
-        ("help quorum", "kvsim -c 'help quorum'"),
         ("Cargo.toml", "kvsim run Cargo.toml"),
         ("run --demo x --data-dir d", "--help lists the arguments"),
         ("--node 5", "'--nodes'"),

@@ -126,7 +126,7 @@ fn all_script_sources_are_confined() {
     }
     home.run(&["--data-dir", "d", "-c", "count"], "");
     let output = home.run(&["run", "--demo", SCRIPT], "dump ../new; dump d/node1/REMOVED\n");
-    assert_eq!(refusals(&output), 2, "{output}");
+    assert_eq!(output.matches("dump is not allowed in a chapter").count(), 2, "{output}");
 }
 
 #[test]

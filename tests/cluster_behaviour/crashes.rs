@@ -267,7 +267,7 @@ fn a_damaged_log_is_refused_or_refilled() {
     let prefix = ClusterConfig { recover_prefix: true, ..config };
     let (mut cluster, opened) = Cluster::open(prefix, on(&disk)).unwrap();
     assert!(opened.notes.iter().any(|note| note.contains("set the damaged file aside")), "{:?}", opened.notes);
-    assert!(opened.notes.iter().any(|note| note.contains("merged it from its replicas")), "{:?}", opened.notes);
+    assert!(opened.notes.iter().any(|note| note.contains("restored from the other replicas")), "{:?}", opened.notes);
     assert_filled(&mut cluster, 30);
     assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 30, "it has everything again");
     assert_sound(&mut cluster);

@@ -278,7 +278,7 @@ fn a_dead_node_is_removed_by_force_only() {
     assert_sound(&mut cluster);
     // What is up is removed as without force.
     let report = cluster.remove_node("node3", true).unwrap();
-    assert_eq!(report.notes, ["2 copies a key, 3 wanted"]);
+    assert_eq!(report.notes, ["each key has only 2 replicas, not 3"]);
     assert_filled(&mut cluster, 60);
     assert_sound(&mut cluster);
 }

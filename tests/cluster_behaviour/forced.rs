@@ -77,6 +77,8 @@ fn appointment_survives_a_power_loss_before_its_sync() {
     cluster.advance(Time(20_000_000));
     assert_eq!(cluster.leader().leader.as_deref(), Some("node2"));
     cluster.remove_node("node1", true).unwrap();
+    // After its power loss it answers no reads until it is restored.
+    cluster.advance(Time::SECOND);
     assert_filled(&mut cluster, 10);
     assert_sound(&mut cluster);
 }

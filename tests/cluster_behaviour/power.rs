@@ -95,7 +95,7 @@ fn one_power_loss_at_any_moment_loses_nothing() {
             }
             let report = cluster.restart(&victim).unwrap();
             torn += report.notes.iter().filter(|note| note.contains("dropped an incomplete")).count() as u64;
-            assert!(report.notes.iter().any(|note| note.ends_with("merged it from its replicas")), "{report:?}");
+            assert!(report.notes.iter().any(|note| note.ends_with("restored from the other replicas")), "{report:?}");
             assert_eq!(state(&cluster, &victim), "up");
             let gone = cluster.check().notes.into_iter().find(|note| is_gone_note(note));
             assert_eq!(gone, None, "seed {seed}: fewer than a quorum lost it");
@@ -158,7 +158,7 @@ fn three_power_losses_at_once_lose_what_the_ledger_says_and_nothing_else() {
         let error = cluster.get(b"key1", &PLAIN).unwrap_err();
         assert!(error.to_string().contains("recovering"), "{error}");
         let report = cluster.restart("node3").unwrap();
-        assert!(report.notes.iter().any(|note| note.contains("fewer replicas than a quorum")), "{report:?}");
+        assert!(report.notes.iter().any(|note| note.contains("too few other replicas are intact")), "{report:?}");
         assert!(NODES.iter().all(|node| state(&cluster, node) == "up"));
         cluster.advance(Time(3_000_000));
         written.collect(&mut cluster);
@@ -198,7 +198,7 @@ fn a_node_that_lost_power_answers_no_read_before_it_has_merged() {
     }
     assert_eq!(cluster.get(b"key1", &at(Level::One)).unwrap().acks, ["node2"]);
     let report = cluster.restart("node3").unwrap();
-    assert_eq!(report.notes, ["node1 may have lost data, and has merged it from its replicas"]);
+    assert_eq!(report.notes, ["node1 may have lost data, so it was restored from the other replicas"]);
     assert_eq!(cluster.get(b"key1", &at(Level::All)).unwrap().value, Some((*b"newer").into()));
     assert_sound(&mut cluster);
 }
@@ -260,7 +260,7 @@ fn a_power_loss_outlives_the_session() {
     assert!(report.unsynced_bytes > 20 * 20, "{report:?}");
     cluster.close().unwrap();
     let (mut cluster, opened) = Cluster::open(config, backing()).unwrap();
-    let restored = "node2 may have lost data, and has merged it from its replicas";
+    let restored = "node2 may have lost data, so it was restored from the other replicas";
     assert!(opened.notes.iter().any(|note| note == restored), "{opened:?}");
     super::assert_filled(&mut cluster, 20);
     assert_sound(&mut cluster);

@@ -70,7 +70,10 @@ fn rots_down(disk: &MemoryDisk, name: &str, bit: usize, tally: &mut Tally) {
     match (open(&image, true), code) {
         (Ok((cluster, opened)), "KV-E101") => {
             let is_told = |what| opened.notes.iter().any(|note: &String| note.contains(what));
-            assert!(is_told("node2 may have lost data, and has merged it from its replicas"), "{context}: {opened:?}");
+            assert!(
+                is_told("node2 may have lost data, so it was restored from the other replicas"),
+                "{context}: {opened:?}"
+            );
             let rotten = &before[name];
             assert!(
                 image.dump().iter().any(|(name, bytes)| name.ends_with(".damaged-1") && bytes == rotten),

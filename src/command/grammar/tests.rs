@@ -41,7 +41,7 @@ fn every_command_can_be_typed_in_full() {
         ArgKind::Offset => "-400ms",
         ArgKind::DiskState => "Full",
         ArgKind::Stage => "copying",
-        ArgKind::Key | ArgKind::Value | ArgKind::Path | ArgKind::Lesson | ArgKind::Text => "x",
+        ArgKind::Key | ArgKind::NodeOrKey | ArgKind::Value | ArgKind::Path | ArgKind::Lesson | ArgKind::Text => "x",
         ArgKind::EventKind => "elect",
     };
     for spec in SPECS {

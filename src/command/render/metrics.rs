@@ -40,11 +40,11 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     }
     let (hits, reads) = (report.cache_hits, report.cache_hits + report.cache_misses);
     out.line(&format!("{} of values at replicas, {} from the cache", counted(reads, "read"), share(hits, reads)));
-    out.line(&format!("{} by reads", counted(report.read_repairs, "write-back")));
+    out.line(&counted(report.read_repairs, "read repair"));
     if repairs.passes > 0 {
         let (passes, versions) = (counted(repairs.passes, "repair"), counted(repairs.versions_streamed, "version"));
         let (size, tombstones) = (bytes(repairs.bytes_streamed), counted(repairs.tombstones_collectable, "tombstone"));
-        out.line(&format!("{passes}: {versions} ({size}) brought to replicas that lacked them, {tombstones} may go"));
+        out.line(&format!("{passes}: {versions} ({size}) brought to replicas that lacked them, {tombstones} purged"));
         if repairs.values_dropped > 0 {
             out.line(&format!("{} dropped that had been deleted", counted(repairs.values_dropped, "value")));
         }

@@ -117,7 +117,8 @@ fn sides_are_read_with_and_without_spaces() {
     assert!(["a,b | c", "a,b|c", "a, b | c", " a ,b |c "].iter().all(|text| shown(text) == two));
     assert_eq!(shown("a -> b-c"), Some((vec!["a".to_owned(), "b-c".to_owned()], true)));
     assert_eq!(shown("a|b|c").unwrap().0.len(), 3);
-    for wrong in ["", "a", "a |", "| a", "a b | c", "a,,b | c", "a -> b -> c", "a -> b | c", "a ->"] {
+    assert_eq!(shown("a"), Some((vec!["a".to_owned()], false)));
+    for wrong in ["", "a |", "| a", "a b | c", "a,,b | c", "a -> b -> c", "a -> b | c", "a ->"] {
         assert_eq!(shown(wrong), None, "{wrong}");
     }
 }

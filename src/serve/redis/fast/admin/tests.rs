@@ -54,7 +54,7 @@ fn keys_are_answered_for_as_in_a_simulation() {
     assert_says(&store, "get apple", &["(nil)"]);
     assert_says(&store, "mput a 1 b 2", &["PUT a = 1", "PUT b = 2", "2 of 2 keys written"]);
     assert_says(&store, "mget a b c", &["a = 1", "b = 2", "c (nil)"]);
-    assert_says(&store, "where apple", &[&format!("apple is on {copies}\nhash ")]);
+    assert_says(&store, "where apple", &[&format!("apple belongs on {copies}")]);
     assert_says(&store, "put short 1 --ttl 1us; get short", &["(nil)"]);
     assert_eq!(say(&store, "count"), "42 keys");
     assert_says(&store, "keys", &["key39", "42 keys"]);
@@ -71,8 +71,8 @@ fn keys_are_answered_for_as_in_a_simulation() {
 #[test]
 fn nodes_and_figures_are_shown() {
     let store = store();
-    assert_says(&store, "nodes", &["node   state  tokens\nnode1  up", "node5  up         16\n"]);
-    assert_says(&store, "show", &["node1  █", "40 keys, 120 copies"]);
+    assert_says(&store, "nodes", &["node   state  virtual nodes\nnode1  up", "node5  up                16\n"]);
+    assert_says(&store, "show", &["node1  █", "40 keys, stored as 120 copies"]);
     let stats = say(&store, "stats");
     assert!(stats.contains("40 keys, 120 copies; ") && !stats.contains("operations"), "{stats}");
     assert_says(&store, "status", &["UN", "node5"]);
@@ -102,7 +102,7 @@ fn ring_changes_are_accounted_for() {
     let added = say(&store, "addnode node6 --weight 2");
     assert!(added.starts_with("Node added: node6 (32 virtual nodes)\nmoved "), "{added}");
     assert!(added.contains(" of 120 copies (") && added.contains("; fair share 28.6 %)\n"), "{added}");
-    assert!(added.contains(" -> node6: ") && added.contains("\n0 keys between the other nodes"), "{added}");
+    assert!(added.contains(" -> node6: ") && added.contains("\n0 keys moved between the other nodes"), "{added}");
     let held = store.keys_for_server("node6").unwrap().len();
     assert!(added.contains(&format!("moved {held} of 120")), "{held}: {added}");
     assert_says(&store, "addnode node6", &["KV-E134"]);

@@ -33,6 +33,7 @@ fn every_command_is_answered_or_refused_with_a_code() {
         "dump",
         "durability",
         "exit",
+        "fill",
         "goto",
         "history",
         "lesson",
