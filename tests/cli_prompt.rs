@@ -124,6 +124,20 @@ fn help_folds_at_the_edge_of_the_window() {
 }
 
 #[test]
+fn line_that_is_not_utf8_is_dropped_and_the_session_goes_on() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send(b"put a caf\xe9 ; put b 2\r").expect("keys");
+    see(&mut terminal, "not UTF-8");
+    see(&mut terminal, PROMPT);
+    terminal.send("count\r").expect("keys");
+    see(&mut terminal, "0 keys");
+    see(&mut terminal, PROMPT);
+    terminal.send(CTRL_D).expect("a key");
+    assert_eq!(end_of(terminal), 0);
+}
+
+#[test]
 fn ctrl_c_clears_the_line_and_ctrl_d_leaves() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--data-dir", "d"]);

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 use std::path::PathBuf;
-use std::{fs, mem};
+use std::{fs, io, mem};
 
 use anstyle::Style;
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
@@ -32,6 +32,8 @@ use crate::types::Time;
 const PROMPT: &str = "kvsim> ";
 /// The hint on every further line of a quote.
 const OPEN_QUOTE: &str = "  (a quote is open: close it, or give up with Ctrl-C)";
+/// The note on a line that the editor cannot decode.
+const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
 /// The question between two chapters of the demo.
 const MORE: &str = "[Enter: next, b: back, l: list, or a number; q: end] ";
 /// The number of lines of history that are kept.
@@ -56,6 +58,12 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
         let line = match editor.readline(if session.lesson.is_some() { "lesson> " } else { PROMPT }) {
             Err(ReadlineError::Interrupted) => continue,
             Err(ReadlineError::Eof) => return Ok(Flow::Exit),
+            Err(ReadlineError::Io(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                session.output.note(NOT_UTF8);
+                // The rest of the line must not run as a command of its own.
+                editor = Editor::with_history(config.clone(), mem::take(editor.history_mut()))?;
+                continue;
+            }
             line => line?,
         };
         if paste.is_output(&line, waiting.now()) {
