@@ -402,6 +402,15 @@ fn an_output_that_is_full_is_an_error() {
 }
 
 #[test]
+fn an_error_is_printed_once() {
+    for arguments in ["lesson 99", "demo 99", "lesson 0 --format json", "run missing.kvsim"] {
+        let output = kvsim(&std::env::temp_dir()).args(arguments.split(' ')).output().expect("the program");
+        let said = text(&output.stderr);
+        assert!(said.matches("KV-E").count() == 1 && !output.status.success(), "{arguments}: {said}");
+    }
+}
+
+#[test]
 fn wrong_arguments_get_one_line_and_a_hint() {
     for (arguments, hint) in [
         ("put a 1", "kvsim -c 'put a 1'"),

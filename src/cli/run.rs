@@ -107,7 +107,11 @@ pub(super) fn print_error(error: &anyhow::Error, format: OutputFormat) -> Sessio
     if let Some(error) = error.downcast_ref() {
         return print_usage_error(error);
     }
-    let (text, code) = (format!("{error:#}"), error.downcast_ref().map(ShellError::code));
+    // Some errors quote their cause already.
+    let with_cause =
+        |text: String, cause: String| if text.contains(&cause) { text } else { format!("{text}: {cause}") };
+    let text = error.chain().map(ToString::to_string).reduce(with_cause).unwrap_or_default();
+    let code = error.downcast_ref().map(ShellError::code);
     if let (Some(code), OutputFormat::Json) = (code, format) {
         let _ = io::stderr().write_all(&json::failure(None, code, &text, None));
     } else {
