@@ -60,7 +60,10 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
         plots.insert(usize::from(layouts.len() == 1), vnodes_plot(&by_size, &vnodes));
     }
     let nodes = counted(largest.len() as u64, "node");
+    let copies_held = copies.min(largest.len() as u64) as f64;
+    let is_too_heavy = largest.fair_shares().iter().any(|share| share * copies_held > 1.0 + 1e-9);
     let rule = match count {
+        _ if is_too_heavy => " A node holds only one copy of a key, so the heaviest cannot take its share.",
         _ if copies >= largest.len() as u64 => " Every node holds every key.",
         None => " Four times as many virtual nodes about halve the spread.",
         // Few keys or popular ones leave a spread that no number of virtual nodes removes.

@@ -66,6 +66,13 @@ fn three_replicas_fill_three_nodes_equally() {
 }
 
 #[test]
+fn weight_above_one_copy_of_every_key_is_named() {
+    let says_so = |flags: &str| ask(&format!("balance --vnodes 16 {flags}")).unwrap().headline.contains("heaviest");
+    assert!(says_so("--nodes 4 --weights 10") && says_so("--nodes 3 --weights 2"));
+    assert!(!says_so("--nodes 3") && !says_so("--nodes 2") && !says_so("--nodes 8 --weights 2"));
+}
+
+#[test]
 fn large_ring_has_no_interval() {
     let findings = ask("balance --nodes 200 --vnodes 256").unwrap();
     assert!(cells(&findings.tables[0], "fullest_99")[0].is_null());
