@@ -45,7 +45,7 @@ pub enum Error {
     #[error("KV-E133 no node is called '{label}'; {}", known_nodes(.known))]
     UnknownNode { label: String, known: Vec<String> },
     /// E134: a node with this name exists. Names are compared ignoring case.
-    #[error("KV-E134 node '{label}' exists, and names that differ in case alone are one; choose another name")]
+    #[error("KV-E134 node '{label}' already exists (names ignore case); choose another name")]
     NodeExists { label: String },
     /// E135: the cluster has no nodes.
     #[error("KV-E135 there are no nodes; add one first (at the prompt: addnode node1)")]

@@ -90,6 +90,12 @@ fn write_that_is_read_back_is_not_lost() {
 }
 
 #[test]
+fn ring_draws_no_key_of_an_earlier_lesson() {
+    let output = played("lesson 11; lesson 12");
+    assert!(output.contains("share of the ring") && !output.contains("apple belongs"), "{output}");
+}
+
+#[test]
 fn solution_that_misses_its_goal_gets_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("own"), "# exercise: Kill.\n# goal: nodes_down = 2\n# solution: kill node1\n")

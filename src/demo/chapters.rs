@@ -56,7 +56,7 @@ pub struct Exercise {
 impl Exercise {
     /// Returns the task with the commands that it allows.
     pub fn task(&self) -> String {
-        let limit = format!(" (You may look, advance, go back, and use: {}.)", self.allowed.join(", "));
+        let limit = format!(" (Commands: {}. Also show, ring, where, advance, back.)", self.allowed.join(", "));
         format!("{}{}", self.text, if self.allowed.is_empty() { "" } else { &limit })
     }
 }

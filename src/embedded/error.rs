@@ -117,7 +117,7 @@ fn library_text(error: &ClusterError) -> Option<String> {
             format!("there is no server '{label}'; {}", known_nodes(known))
         }
         ClusterError::NodeExists { label } => {
-            format!("there is a server '{label}', and names that differ in case alone are one; choose another name")
+            format!("there is a server '{label}' already (names ignore case); choose another name")
         }
         ClusterError::NoNodes => "the store has no server; add one by add_server()".to_owned(),
         ClusterError::NoQuorum { is_write, needed, reachable, missing } if missing.is_empty() => format!(

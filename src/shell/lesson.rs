@@ -151,6 +151,7 @@ impl Session {
             self.return_to_checkpoint()?;
         } else {
             self.open_cluster(Rc::clone(&chapters), first, seed, is_demo)?;
+            self.last_key = None;
             for step in chapters[first..chapter].iter().flat_map(|earlier| &earlier.steps) {
                 step.commands().iter().try_for_each(|line| self.run_line(line, true))?;
             }
@@ -267,7 +268,7 @@ impl Session {
             (Next | Solution, Some(Step::Question(question))) => self.reveal(question, None),
             (Hint, Some(Step::Exercise(Exercise { hint, .. }))) => {
                 let missing = self.unmet_goals().join(", ");
-                self.say(format!("{hint} Still missing: {missing}. At a dead end, type again.").trim_start())
+                self.say(format!("{hint} Still missing: {missing}. To start over, type: again").trim_start())
             }
             (Again, Some(Step::Exercise(_))) => {
                 self.return_to_checkpoint()?;

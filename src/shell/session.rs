@@ -94,7 +94,7 @@ pub struct Session {
     sourcing: Vec<PathBuf>,
     names: KnownNames,
     /// The key that `ring` draws if it is given none.
-    last_key: Option<Vec<u8>>,
+    pub last_key: Option<Vec<u8>>,
     is_timing: bool,
 }
 
