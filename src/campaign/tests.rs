@@ -94,6 +94,12 @@ fn the_hash_of_a_campaign_is_that_of_its_seeds() {
     assert_ne!(hash((1, 13), 1), hash((2, 14), 1));
 }
 
+/// On a single node, repairs and clears follow each other so fast that they overtake all five versions of one put.
+#[test]
+fn put_may_fail_if_each_of_its_versions_is_overtaken() {
+    assert_eq!(summary(&settings((5_038_213, 5_038_214), Profile::Skew, 1_000, 1)).0, CampaignStatus::Clean);
+}
+
 /// DET-1 over machines and versions: a change of the engine that changes a run shows here, and changes these figures.
 #[test]
 fn ten_seeds_have_the_hashes_they_ever_had() {

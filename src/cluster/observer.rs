@@ -8,7 +8,7 @@ mod durability;
 mod moves;
 mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use self::{availability::Impairments, durability::Confirmations};
 use super::event::SimEvent;
@@ -22,7 +22,7 @@ use crate::sim::checkers::membership::{GroundTruth, MemberBelief, MembershipChec
 use crate::sim::checkers::{Finding, moves::RebalanceChecker};
 use crate::sim::latency::Latency;
 use crate::topology::Topology;
-use crate::types::{Epoch, Time, Version};
+use crate::types::{Epoch, Key, Time, Version};
 
 /// The checkers that need every event, and their memory.
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ pub(super) struct Observer {
     impairments: Impairments,
     /// The highest version up to which a clear or a repair has made replicas refuse writes.
     floor: Option<Version>,
-    /// The versions that were refused for that reason.
-    overtaken: BTreeSet<Version>,
+    /// The versions that were refused for that reason, each with its key and the time of its first refusal.
+    overtaken: BTreeMap<Version, (Key, Time)>,
     confirmed: BTreeMap<NodeId, Confirmations>,
     /// The newest term and epoch that each voter was checked to have accepted.
     accepted: BTreeMap<NodeId, (u64, Epoch)>,

@@ -5,12 +5,13 @@
 //! Caveats: a coordinator refuses at once if it believes that too few replicas are alive (KV-6). That is wrong only after
 //! gossip has had time to correct it. A write may stay indeterminate if a clear, or a repair that collects tombstones,
 //! overtakes it: replicas then refuse its version, and it cannot take a new one because a client may have read it.
+//! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
 
 use std::collections::BTreeMap;
 
 use crate::cluster::{Checkers, DiskFault, Fault, Probe, Simulation};
 use crate::node::ClientAnswer;
-use crate::protocol::operation::Outcome;
+use crate::protocol::operation::{MAX_NEW_VERSIONS, Outcome};
 use crate::sim::checkers::{Finding, shown};
 use crate::sim::latency::Latency;
 use crate::types::{Epoch, NodeId, Replicas, Time};
@@ -25,13 +26,16 @@ impl Checkers {
         (started, epoch): (Time, Epoch),
     ) {
         let Some(observer) = self.observer.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
-        let is_overtaken = || answer.written.as_ref().is_some_and(|entry| observer.overtaken.contains(&entry.version));
+        let overtaken = &observer.overtaken;
+        let is_overtaken = || answer.written.as_ref().is_some_and(|entry| overtaken.contains_key(&entry.version));
+        let times_overtaken = || overtaken.values().filter(|(key, at)| *key == answer.key && *at >= started).count();
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
                 return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
             }
             Ok(Outcome::Indeterminate(_)) if is_overtaken() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
+            Ok(Outcome::Failed(_)) if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) => return,
             Ok(Outcome::Failed(_)) | Err(_) => "refuses",
         };
         let impairments = &observer.impairments;

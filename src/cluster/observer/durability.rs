@@ -103,7 +103,7 @@ impl Checkers {
                 }
             } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= observer.floor {
                 confirmations.on_held(&key, Some(version));
-                observer.overtaken.insert(version);
+                observer.overtaken.entry(version).or_insert((key, sim.now));
             }
         }
     }

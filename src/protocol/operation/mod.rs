@@ -44,6 +44,7 @@ mod write;
 use std::sync::Arc;
 
 pub use node_list::NodeList;
+pub use put::MAX_NEW_VERSIONS;
 
 use super::message::{Refusal, Reply, Request};
 use crate::topology::{Need, NoPlan, Topology};

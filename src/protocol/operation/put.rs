@@ -46,7 +46,7 @@ enum PutState {
 
 /// The most new versions that one put may take. Each is above all floors seen, so a second refusal needs a whole repair
 /// pass in between. The limit keeps a replica that refuses every version from occupying the driver.
-const MAX_NEW_VERSIONS: u8 = 4;
+pub const MAX_NEW_VERSIONS: u8 = 4;
 
 impl Operation {
     /// Starts a put, or with a tombstone a delete. Replicas that are `absent` (believed dead) are asked only if the
