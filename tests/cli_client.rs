@@ -113,7 +113,7 @@ fn a_key_is_put_to_its_primary_and_read_from_there() {
         opening.starts_with(&format!("3 nodes ({}), 3 replicas, wall clock; leader ", labels.join(", "))),
         "{opening}"
     );
-    assert!(opening.trim_end().lines().count() == 1 && opening.contains(", leader "), "{opening}");
+    assert!(opening.trim_end().lines().count() == 1, "{opening}");
     assert_eq!(output.status.code(), Some(0));
     // Any one of them leads to the others.
     assert_eq!(primary(&nodes[2..], "username", &[]), node);

@@ -254,7 +254,7 @@ fn a_log_from_a_backup_does_not_bring_a_deleted_key_back() {
     let (code, out, said) = on_directory(folder.path(), "repair; repair; metrics; check", &[]);
     assert_eq!(code, Some(0), "{out}{said}");
     assert!(out.starts_with("repaired 1 version\n"), "{out}");
-    assert!(out.contains("1 value dropped that other replicas know to be deleted\n"), "{out}");
+    assert!(out.contains("dropped 1 value that the other replicas had deleted\n"), "{out}");
     assert!(out.contains("nothing to repair: the replicas are equal\n"), "{out}");
     assert!(out.contains("1 value dropped that had been deleted\n"), "{out}");
     let (_, out, _) = on_directory(folder.path(), "get a --via node2 --consistency one -q; repair", &[]);

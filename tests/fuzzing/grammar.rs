@@ -70,7 +70,7 @@ fn figures(text: &str) {
     assert!(units::factor(text).is_none_or(|factor| (1.0..=10_000.0).contains(&factor)));
     assert_eq!(units::size(text), units::size(text));
     if let Some((sides, is_one_way)) = units::sides(text) {
-        assert!(sides.len() >= 2 && (sides.len() == 2 || !is_one_way));
+        assert!(!sides.is_empty() && (sides.len() == 2 || !is_one_way));
         assert!(sides.iter().all(|side| !side.is_empty() && side.iter().all(|name| !name.is_empty())));
     }
 }

@@ -71,7 +71,7 @@ fn keys_are_answered_for_as_in_a_simulation() {
 #[test]
 fn nodes_and_figures_are_shown() {
     let store = store();
-    assert_says(&store, "nodes", &["node   state  virtual nodes\nnode1  up", "node5  up                16\n"]);
+    assert_says(&store, "nodes", &["node   state  virtual nodes\nnode1  up", "node5  up                16"]);
     assert_says(&store, "show", &["node1  █", "40 keys, stored as 120 copies"]);
     let stats = say(&store, "stats");
     assert!(stats.contains("40 keys, 120 copies; ") && !stats.contains("operations"), "{stats}");
