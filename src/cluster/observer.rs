@@ -8,21 +8,21 @@ mod durability;
 mod moves;
 mod values;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use self::{availability::Impairments, durability::Confirmations};
 use super::event::SimEvent;
 use super::{Checkers, Cluster, NodeId, OPERATOR, Probe, Simulation};
 use crate::protocol::agent::{Agent, AgentMessage, AgentOptions};
 use crate::protocol::election::{ELECTION_BOUND, ElectionMessage};
-use crate::protocol::envelope::{Body, Envelope};
+use crate::protocol::envelope::{Body, Envelope, OperationId};
 use crate::protocol::membership::{MemberState, MemberView};
 use crate::sim::checkers::election::{ElectionChecker, VoterPromises, VoterState, check_elected};
 use crate::sim::checkers::membership::{GroundTruth, MemberBelief, MembershipChecker};
 use crate::sim::checkers::{Finding, moves::RebalanceChecker};
 use crate::sim::latency::Latency;
 use crate::topology::Topology;
-use crate::types::{Epoch, Key, Time, Version};
+use crate::types::{Epoch, Time, Version};
 
 /// The checkers that need every event, and their memory.
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ pub(super) struct Observer {
     impairments: Impairments,
     /// The highest version up to which a clear or a repair has made replicas refuse writes.
     floor: Option<Version>,
-    /// The versions that were refused for that reason, each with its key and the time of its first refusal.
-    overtaken: BTreeMap<Version, (Key, Time)>,
+    /// The versions of each operation that were refused for that reason.
+    overtaken: BTreeMap<OperationId, BTreeSet<Version>>,
     confirmed: BTreeMap<NodeId, Confirmations>,
     /// The newest term and epoch that each voter was checked to have accepted.
     accepted: BTreeMap<NodeId, (u64, Epoch)>,

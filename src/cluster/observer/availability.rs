@@ -7,7 +7,7 @@
 //! overtakes it: replicas then refuse its version, and it cannot take a new one because a client may have read it.
 //! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::{Checkers, DiskFault, Fault, Probe, Simulation};
 use crate::node::ClientAnswer;
@@ -26,9 +26,10 @@ impl Checkers {
         (started, epoch): (Time, Epoch),
     ) {
         let Some(observer) = self.observer.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
-        let overtaken = &observer.overtaken;
-        let is_overtaken = || answer.written.as_ref().is_some_and(|entry| overtaken.contains_key(&entry.version));
-        let times_overtaken = || overtaken.values().filter(|(key, at)| *key == answer.key && *at >= started).count();
+        let overtaken = observer.overtaken.get(&answer.operation);
+        let is_overtaken =
+            || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains(&last.version));
+        let times_overtaken = || overtaken.map_or(0, BTreeSet::len);
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
                 return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));

@@ -103,7 +103,9 @@ impl Checkers {
                 }
             } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= observer.floor {
                 confirmations.on_held(&key, Some(version));
-                observer.overtaken.entry(version).or_insert((key, sim.now));
+                if let RequestId::Task { operation, .. } = envelope.request_id {
+                    observer.overtaken.entry(operation).or_default().insert(version);
+                }
             }
         }
     }
