@@ -42,7 +42,7 @@ pub enum Error {
     #[error(transparent)]
     Limit(#[from] LimitError),
     /// E133: no node has the name `label`. `known` lists the nodes there are.
-    #[error("KV-E133 no node is called '{label}'; {}", known_nodes(.known))]
+    #[error("KV-E133 unknown node '{label}'; {}", known_nodes(.known, "node"))]
     UnknownNode { label: String, known: Vec<String> },
     /// E134: a node with this name exists. Names are compared ignoring case.
     #[error("KV-E134 node '{label}' already exists (names ignore case); choose another name")]
@@ -62,37 +62,42 @@ pub enum Error {
     )]
     LeavingNodeDown { label: String },
     /// E136: the node to remove is suspected, but not yet declared dead.
-    #[error("KV-E136 node '{label}' does not answer, and is not taken for dead yet; try again in a few seconds")]
+    #[error("KV-E136 node '{label}' does not answer, but is not declared dead yet; try again in a few seconds")]
     LeavingNodeSuspect { label: String },
     /// E136: one of several nodes to remove by force is up.
     #[error(
-        "KV-E136 node '{label}' is up; only nodes that are down leave together, remove it by itself (removenode {label})"
+        "KV-E136 node '{label}' is up; remove it separately (removenode {label}): only nodes that are down can be \
+         removed together"
     )]
     LeavingNodeUp { label: String },
     /// E136: the node to restart is already up.
     #[error("KV-E136 node '{label}' is already up; kill it first (at the prompt: kill {label})")]
     NodeUp { label: String },
     /// E136: the node is paused, and the command needs it running or down.
-    #[error("KV-E136 node '{label}' is paused; let it go on first (at the prompt: resume {label})")]
+    #[error("KV-E136 node '{label}' is paused; resume it first (at the prompt: resume {label})")]
     NodePaused { label: String },
     /// E136: the node to resume is not paused.
     #[error("KV-E136 node '{label}' is not paused; pause it first (at the prompt: pause {label})")]
     NotPaused { label: String },
     /// E401: a node is named on two sides of a partition.
-    #[error("KV-E401 node '{label}' is on both sides; name it once, or not at all and it talks to both")]
+    #[error(
+        "KV-E401 node '{label}' is on both sides of the partition; name it once, or omit it to let it reach both sides"
+    )]
     TwoSides { label: String },
     /// E137: the value to increment is not a number. `key` is escaped.
     #[error(
-        "KV-E137 the value of '{key}' is not a whole number of 64 bits: nothing was changed; set it to one, or choose another key"
+        "KV-E137 the value of '{key}' is not a 64-bit integer: nothing was changed; set it to an integer, or choose \
+         another key"
     )]
     NotANumber { key: String },
     /// E137: adding `by` to the value `number` would overflow. `key` is escaped.
     #[error(
-        "KV-E137 '{key}' is {number}, and adding {by} leaves the range of 64 bits: nothing was changed; set it to another number first"
+        "KV-E137 '{key}' is {number}, and adding {by} would overflow a 64-bit integer: nothing was changed; set it to \
+         another number first"
     )]
     Overflow { key: String, number: i64, by: i64 },
     /// E120: the disks of all running nodes are full. The write was not sent; reads still work.
-    #[error("KV-E120 the disk is full, and {} can only be read: nothing was changed; free some space, then open the directory again, or restart each node (at the prompt: kill {1}, then restart {1})", .nodes.join(", "), .nodes.first().map_or("", String::as_str))]
+    #[error("KV-E120 the disk is full (read-only: {}): nothing was changed; free some space, then reopen the directory, or restart each node (at the prompt: kill {1}, then restart {1})", .nodes.join(", "), .nodes.first().map_or("", String::as_str))]
     DiskFull { nodes: Vec<String> },
     /// E120 if `is_full`, otherwise E121: there is no quorum without the replicas `failed`, whose disks refuse. **A write
     /// may still take effect**: another replica may have it, or a refusing disk a part of it.
@@ -126,7 +131,7 @@ pub enum Error {
     #[error("KV-E202 timeout: got {} of the {needed} {} needed{}: the write may or may not take effect; {}read the key, or write it again", .acks.len(), answers(*.needed), reasons(.missing), make_room(.missing))]
     WriteTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)> },
     /// E202: too few replicas answered a read in time. The fields are as for [`Error::WriteTimeout`].
-    #[error("KV-E202 timeout: got {} of the {needed} {} needed{}; read again, or at a lower level", .acks.len(), answers(*.needed), reasons(.missing))]
+    #[error("KV-E202 timeout: got {} of the {needed} {} needed{}; read again, or lower the consistency level", .acks.len(), answers(*.needed), reasons(.missing))]
     ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)> },
     /// An error that another node has reported. `text` begins with its code.
     #[error("{text}")]
@@ -141,48 +146,53 @@ pub enum Error {
     #[error("KV-E204 no leader: {why}: nothing was changed; {remedy}")]
     NoLeader { why: String, remedy: String },
     /// E203: a live node accepts no operations at the moment.
-    #[error("KV-E203 the node takes no operation now: {why}; try again in a moment, or at another")]
+    #[error("KV-E203 the node is not accepting requests: {why}; try again in a moment, or use another node")]
     NotServing { why: &'static str },
     /// E120, E121, E203: a live node cannot serve.
     #[error(transparent)]
     Outage(#[from] NodeOutage),
     /// E203: too many operations are in flight.
     #[error(
-        "KV-E203 busy: {in_flight} operations are in flight, the most there may be; try again when some have ended"
+        "KV-E203 busy: the limit of {in_flight} operations in flight is reached; try again when some have finished"
     )]
     Busy { in_flight: usize },
     /// E203: simulated clients are still running.
-    #[error("KV-E203 busy: {clients} simulated clients are running; advance until they have ended")]
+    #[error("KV-E203 busy: {clients} simulated clients are running; advance until they have finished")]
     ClientsRunning { clients: usize },
     /// E301: another ring change is in progress.
     #[error(
-        "KV-E301 another ring change is in progress ({percent} %): nothing was changed; try again when it has ended"
+        "KV-E301 another ring change is in progress ({percent} %): nothing was changed; try again when it has finished"
     )]
     ChangeInProgress { percent: u8 },
     /// E301: the requested ring change has begun, and continues in the background.
     #[error(
-        "KV-E301 the ring change is at {percent} % and goes on while virtual time moves: wait for it (at the prompt: advance 5s)"
+        "KV-E301 the ring change is at {percent} % and continues as virtual time advances; wait for it (at the \
+         prompt: advance 5s)"
     )]
     ChangeUnfinished { percent: u8 },
     /// E301: the running ring change needs a node that is down. It can neither continue nor be rolled back.
     #[error(
-        "KV-E301 the ring change under way ({percent} %) needs node '{label}', which is down or has stopped: it goes on when that is back; restart it (at the prompt: restart {label})"
+        "KV-E301 the ring change ({percent} %) is waiting for node '{label}', which is down or has stopped; restart \
+         the node to continue (at the prompt: restart {label})"
     )]
     ChangeBlocked { label: String, percent: u8 },
     /// E301: the running ring change waits for unreachable nodes. `nodes` lists each with the reason.
     #[error(
-        "KV-E301 the ring change under way ({percent} %) waits for nodes that do not answer{}: it goes on when they do; bring them back (at the prompt: {remedy})",
+        "KV-E301 the ring change ({percent} %) is waiting for nodes that do not answer{}; bring them back to continue \
+         (at the prompt: {remedy})",
         reasons(.nodes)
     )]
     ChangeNeeds { nodes: Vec<(String, Cow<'static, str>)>, percent: u8, remedy: String },
     /// E301: the running ring change waits for a paused node.
     #[error(
-        "KV-E301 the ring change under way ({percent} %) needs node '{label}', which is paused: it goes on when that does; resume it (at the prompt: resume {label})"
+        "KV-E301 the ring change ({percent} %) is waiting for node '{label}', which is paused; resume the node to \
+         continue (at the prompt: resume {label})"
     )]
     ChangePaused { label: String, percent: u8 },
     /// E301: the running ring change has lost its leader, and no other is elected yet.
     #[error(
-        "KV-E301 the ring change under way ({percent} %) has no leader: {why}: it resumes, or is rolled back, once a leader is elected; {remedy}"
+        "KV-E301 the ring change ({percent} %) has no leader: {why}: the change resumes, or is rolled back, once a \
+         leader is elected; {remedy}"
     )]
     ChangeHasNoLeader { percent: u8, why: String, remedy: String },
     /// E302: the last node cannot be removed while it holds keys.
@@ -190,27 +200,31 @@ pub enum Error {
     LastCopy { label: String, keys: u64 },
     /// E136: a ring change was rolled back, because a node that it needs does not answer.
     #[error(
-        "KV-E136 node '{label}' does not answer, and the change needs it: the ring is as before; bring it back first (at the prompt: heal, then restart {label} if it is down or its disk has failed)"
+        "KV-E136 node '{label}' does not answer, so the ring change was rolled back; bring the node back first (at \
+         the prompt: heal, then restart {label} if it is down or its disk has failed)"
     )]
     ChangeAborted { label: String },
     /// E136: a ring change was rolled back, because a node that it needs can only recover once `awaited` are up.
     #[error(
-        "KV-E136 node '{label}' has lost data and gets it back once {} {} up, and the change needs it: the ring is as before; bring {} back first (at the prompt: restart {})",
+        "KV-E136 node '{label}' has lost data and cannot be restored until {} {} up, so the ring change was rolled \
+         back; bring {} back first (at the prompt: restart {})",
         .awaited.join(" and "), if .awaited.len() == 1 { "is" } else { "are" }, if .awaited.len() == 1 { "it" } else { "them" }, .awaited.first().map_or("", String::as_str)
     )]
     ReceiverRecovering { label: String, awaited: Vec<String> },
     /// E136: a ring change was rolled back, because a node that it needs is up, but not restored yet.
     #[error(
-        "KV-E136 node '{label}' has lost data and is not restored yet, and the change needs it: the ring is as before; try again in a few seconds (at the prompt: advance 10s)"
+        "KV-E136 node '{label}' has lost data and is not restored yet, so the ring change was rolled back; try again \
+         in a few seconds (at the prompt: advance 10s)"
     )]
     ReceiverNotRestored { label: String },
     /// E136: a forced removal was rolled back, because a node that it needs is down too. `leavers` includes that node.
     #[error(
-        "KV-E136 node '{label}' does not answer, and the change needs it: the ring is as before; restart {label} first, or remove it too: removenode {} --force", .leavers.join(" ")
+        "KV-E136 node '{label}' does not answer, so the ring change was rolled back; restart {label} first, or remove \
+         it too: removenode {} --force", .leavers.join(" ")
     )]
     ReceiverDown { label: String, leavers: Vec<String> },
     /// E401: the value `given` for a setting is outside the range from `least` to `most`.
-    #[error("KV-E401 {setting} is from {least} to {most}, not {given}; choose another value")]
+    #[error("KV-E401 {setting} must be from {least} to {most}, not {given}; choose another value")]
     Setting { setting: &'static str, given: usize, least: usize, most: usize },
     /// E111: the store was opened before this process was forked.
     #[error(
@@ -218,7 +232,7 @@ pub enum Error {
     )]
     Forked,
     /// E401: the path of the store's directory is empty.
-    #[error("KV-E401 the path of the directory is empty; name a directory")]
+    #[error("KV-E401 the directory path is empty; specify a directory")]
     EmptyPath,
     /// E401: a request to join names an address at which no node can listen.
     #[error("KV-E401 the joining node's address is not on this machine; give it as 127.0.0.1:PORT")]
@@ -301,12 +315,12 @@ fn answers(needed: usize) -> &'static str {
     if needed == 1 { "answer" } else { "answers" }
 }
 
-/// Lists the nodes there are, for the error about an unknown one.
-pub(crate) fn known_nodes(known: &[String]) -> String {
+/// Lists the nodes there are, for the error about an unknown one. The library's `noun` for them is "server".
+pub(crate) fn known_nodes(known: &[String], noun: &str) -> String {
     match known {
-        [] => "there are no nodes".to_owned(),
-        [only] => format!("there is {only}"),
-        known => format!("there are {}", first_names(known, NAMED_NODES)),
+        [] => format!("there are no {noun}s"),
+        [only] => format!("the only {noun} is {only}"),
+        known => format!("the {noun}s are {}", first_names(known, NAMED_NODES)),
     }
 }
 

@@ -371,7 +371,7 @@ impl Serialize for Topology {
 /// Deserializes from borrowed bytes, by [`Topology::decode`].
 impl<'de> Deserialize<'de> for Topology {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Topology, D::Error> {
-        Topology::decode(<&[u8]>::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("no sound topology"))
+        Topology::decode(<&[u8]>::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("invalid topology"))
     }
 }
 

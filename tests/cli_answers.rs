@@ -66,6 +66,16 @@ fn wrong_arguments_exit_with_two() {
 }
 
 #[test]
+fn missing_latency_file_is_one_error() {
+    let folder = tempfile::tempdir().expect("a directory");
+    for line in ["--latency file:no -c count", "compare --latency file:no"] {
+        let said = text(&program(line, folder.path()).stderr);
+        assert_eq!((said.matches("KV-E").count(), said.lines().count()), (1, 2), "{said}");
+        assert!(said.trim_end().ends_with("hint: check the name and the permissions"), "{said}");
+    }
+}
+
+#[test]
 fn plan_takes_several_nodes_and_names_data_without_a_live_copy() {
     let several = program("plan removenode node1 node2 --data 2T --bandwidth 10Gbps --format json", Path::new("."));
     let answer = objects(&several.stdout).remove(0);

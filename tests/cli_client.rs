@@ -154,7 +154,7 @@ fn what_does_not_go_on_live_nodes_says_what_to_do_instead() {
     assert!(said.contains("KV-E147") && said.contains("kvsim node PORT --join HOST:PORT"), "{said}");
     assert!(said.contains("kill -9") && said.contains("KV-E401"), "{said}");
     let answers = cli::text(&output.stdout);
-    assert!(answers.contains("Simulated only: do it to the process: kill -9"), "{answers}");
+    assert!(answers.contains("Simulated only: kill the node's process: kill -9 PID"), "{answers}");
     assert!(answers.contains("Simulated only: addnode, kill, restart, "), "{answers}");
     assert!(cli::text(&output.stdout).contains("] PUT a = "));
     assert_eq!(output.status.code(), Some(1));
@@ -270,7 +270,7 @@ fn peers_that_never_joined_are_a_ring_by_the_clients_own() {
     // One that is in a ring of several is no peer of its own.
     let joined = world.cluster(2);
     let said = cli::text(&run(&joined, "put a 1", &flags).stderr);
-    assert!(said.contains("is in a ring of 2 nodes: leave --static out"), "{said}");
+    assert!(said.contains("is in a ring of 2 nodes: omit --static"), "{said}");
 }
 
 #[test]
@@ -413,7 +413,7 @@ fn partial_repair_is_reported() {
         members["members"].as_array()?.iter().all(|member| member["voter"] == true).then_some(())
     });
     world.kill(nodes[2]);
-    let without = format!("without {}: did not answer, or cannot write", nodes[2].port);
+    let without = format!("skipped {} (not answering, or unable to write)", nodes[2].port);
     let repair = || world::Client::new().ask(nodes[1], "POST", "/repair", b"");
     let (status, body) = world.until("it has run", || repair().filter(|(_, body)| body.contains("left_out")));
     assert!(status == 503 && body.contains(&without), "{status} {body}");
@@ -456,7 +456,7 @@ fn forced_removal_replaces_lost_majority() {
     });
     world.restart(nodes[2]);
     for node in &nodes[..2] {
-        world.says(*node, "the node has left its cluster and ends");
+        world.says(*node, "the node has left its cluster and is exiting");
         world.await_exit(*node);
     }
     let joiner = world.join(nodes[2]);

@@ -129,7 +129,7 @@ fn a_directory_that_cannot_be_made_is_no_node_that_failed() {
     let output = kvsim(Path::new("/")).args(["-c", "count", "--data-dir", "/proc/x"]).output().expect("the program");
     assert_eq!(output.status.code(), Some(1));
     let said = text(&output.stderr);
-    assert!(said.starts_with("KV-E122 /proc/x cannot be made ("), "{said}");
+    assert!(said.starts_with("KV-E122 cannot create /proc/x ("), "{said}");
 }
 
 /// The longest log below `d`.
@@ -325,7 +325,7 @@ fn a_directory_on_a_full_disk_can_be_read() {
     let before = image(&folder.join("d"));
     let (code, out, said) = on_directory(folder, "get a -q", &[]);
     assert_eq!((code, out.as_str()), (Some(0), "1\n"), "{said}");
-    assert!(said.contains("note: the disk is full: keys can be read"), "{said}");
+    assert!(said.contains("note: the disk is full: the cluster is read-only"), "{said}");
     let (code, out, said) = on_directory(folder, "put a 2; get a -q", &[]);
     assert_eq!((code, out.as_str()), (Some(1), "1\n"), "{said}");
     assert!(said.contains("KV-E120 line 1: the disk is full"), "{said}");

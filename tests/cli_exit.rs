@@ -327,7 +327,7 @@ fn load_reads_what_windows_writes_and_a_dump_byte_for_byte() {
     fs::write(folder.path().join("excel.tsv"), "\u{feff}apple\tred\r\npear\tgreen\r\n").expect("a file");
     let loaded = on("load excel.tsv; get apple -q; get pear -q; keys");
     assert!(
-        loaded.contains("note: written on Windows") && loaded.contains("\nred\ngreen\napple\npear\n"),
+        loaded.contains("and Windows line endings") && loaded.contains("\nred\ngreen\napple\npear\n"),
         "{loaded:?}"
     );
     fs::write(folder.path().join("wide.tsv"), b"\xff\xfea\0\t\0b\0").expect("a file");
@@ -354,9 +354,9 @@ fn a_script_says_which_cluster_it_is_for() {
 #[test]
 fn a_near_miss_names_the_node() {
     let said = text(&run("kill nod2", &[]).stderr);
-    assert!(said.ends_with("no node is called 'nod2'\nhint: did you mean node2?\n"), "{said}");
+    assert!(said.ends_with("unknown node 'nod2'\nhint: did you mean node2?\n"), "{said}");
     let said = text(&run("kill zebra", &[]).stderr);
-    assert!(said.ends_with("'zebra'\nhint: there are node1, node2, node3\n"), "{said}");
+    assert!(said.ends_with("'zebra'\nhint: the nodes are node1, node2, node3\n"), "{said}");
 }
 
 #[test]
@@ -370,7 +370,7 @@ fn timing_is_told_beside_the_answers() {
 #[test]
 fn a_refused_name_is_escaped_once() {
     let said = text(&run(r#"addnode "a\x1b[31m""#, &[]).stderr);
-    assert!(said.contains(r"KV-E132 line 1: 'a\x1b[31m' cannot name a node"), "{said}");
+    assert!(said.contains(r"KV-E132 line 1: 'a\x1b[31m' is not a valid node name"), "{said}");
 }
 
 #[test]
@@ -396,7 +396,7 @@ fn an_output_that_is_full_is_an_error() {
         assert_eq!(output.status.code(), Some(1));
         let said = text(&output.stderr);
         let last = said.lines().last().expect("a line");
-        assert!(last.contains("standard output cannot be written: No space left"), "{said}");
+        assert!(last.contains("cannot write to standard output: No space left"), "{said}");
         assert_eq!(said.matches("No space left").count(), 1, "{said}");
     }
 }

@@ -112,7 +112,7 @@ fn program_explains_subcommands_prompt_commands_and_terms() {
     assert!(printed("help addnode").contains("Example: addnode node4"));
     assert!(["completions", "--interactive", "--cache-entries"].iter().all(|word| printed("help all").contains(word)));
     let unknown = kvsim(&std::env::temp_dir()).args(["help", "qorum"]).output().expect("the program");
-    assert_eq!(text(&unknown.stderr), "KV-E401 help has nothing on 'qorum'\nhint: did you mean quorum?\n");
+    assert_eq!(text(&unknown.stderr), "KV-E401 there is no help for 'qorum'\nhint: did you mean quorum?\n");
 }
 
 #[test]
@@ -177,6 +177,6 @@ fn man_pages_of_the_program_and_of_each_command() {
     let unknown = kvsim(&std::env::temp_dir()).args(["man", "bench"]).output().expect("the program");
     assert_eq!(unknown.status.code(), Some(2));
     assert!(text(&unknown.stderr).contains(
-        "it is one of run, demo, lesson, ui, benchmark, simulate, node, serve, client, completions, guide, man"
+        "expected one of run, demo, lesson, ui, benchmark, simulate, node, serve, client, completions, guide, man"
     ));
 }

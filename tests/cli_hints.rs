@@ -85,7 +85,12 @@ fn e131_higher_limit_admits_value() {
 
 #[test]
 fn e132_described_name_is_taken() {
-    advised("addnode ../x", "KV-E132", "1 to 63 of A-Z a-z 0-9 . _ -", &format!("addnode Az09._-{}", "x".repeat(56)));
+    advised(
+        "addnode ../x",
+        "KV-E132",
+        "1 to 63 characters from A-Z a-z 0-9 . _ -",
+        &format!("addnode Az09._-{}", "x".repeat(56)),
+    );
 }
 
 #[test]
@@ -146,7 +151,7 @@ fn e137_number_can_be_incremented() {
     store.add_server("a").unwrap();
     store.set("visits", "many").unwrap();
     let error = store.increment("visits", 1).unwrap_err().to_string();
-    assert!(error.starts_with("KV-E137") && error.contains("; set it to one"), "{error}");
+    assert!(error.starts_with("KV-E137") && error.contains("; set it to an integer"), "{error}");
     store.set("visits", "1").unwrap();
     assert_eq!(store.increment("visits", 1).unwrap(), 2);
 }
@@ -172,7 +177,12 @@ fn e201_lower_level_or_more_nodes_answer() {
 #[test]
 fn e202_key_can_be_read_afterwards() {
     advised("kill node2; put a 1 --consistency all", "KV-E202", "read the key", "get a");
-    advised("kill node2; get a --consistency all", "KV-E202", "at a lower level", "get a --consistency quorum");
+    advised(
+        "kill node2; get a --consistency all",
+        "KV-E202",
+        "lower the consistency level",
+        "get a --consistency quorum",
+    );
 }
 
 #[test]
@@ -202,7 +212,7 @@ fn e301_change_goes_on_when_nodes_return() {
 
 #[test]
 fn e301_restarted_node_unblocks_change() {
-    let advice = "restart it (at the prompt: restart node2)";
+    let advice = "restart the node to continue (at the prompt: restart node2)";
     advised(BLOCKED_CHANGE, "KV-E301", advice, "restart node2; advance 10s; addnode node5");
 }
 
@@ -212,7 +222,7 @@ fn e301_resumed_node_unblocks_change() {
     let failing = format!("{BLOCKED_CHANGE}; pause node1; restart node2; addnode node5");
     let stderr = text(&run(&format!("{failing}\nresume node1; advance 10s; addnode node5"), &[]).stderr);
     let (_, after_first) = stderr.split_once("(at the prompt: restart node2)\n").unwrap();
-    assert_advises(after_first, "KV-E301", "resume it (at the prompt: resume node1)");
+    assert_advises(after_first, "KV-E301", "resume the node to continue (at the prompt: resume node1)");
     assert!(after_first.starts_with("KV-E301 line 1:"), "{stderr}");
 }
 

@@ -76,7 +76,7 @@ fn a_script_that_waits_for_a_line_ends() {
     output.read_line(&mut String::new()).expect("an answer");
     let (code, said) = interrupt(child);
     assert_eq!(code, Some(130), "{said}");
-    assert!(said.contains("stopped before line 2: what was answered is done\n"), "{said}");
+    assert!(said.contains("stopped before line 2: all earlier commands have run\n"), "{said}");
     assert!(said.ends_with("3 logs synced in d\n"), "{said}");
     drop(input);
 }

@@ -396,7 +396,7 @@ fn ctrl_c_stops_a_benchmark_at_the_prompt() {
     see(&mut terminal, "write: ");
     assert!(has_scratch(folder.path()));
     terminal.send(CTRL_C).expect("a key");
-    see(&mut terminal, "benchmark stopped: the cluster is as it was");
+    see(&mut terminal, "benchmark stopped: your cluster is unchanged");
     see(&mut terminal, PROMPT);
     assert!(!has_scratch(folder.path()), "and it has cleaned up");
     terminal.send("put a 1; count\r").expect("keys");

@@ -246,7 +246,7 @@ fn no_file_is_overwritten_or_misplaced() {
         (&["-c", "put a 1", "--save", "old.html"], "the file exists"),
         (&["demo", "1", "--save", "old.html"], "the file exists"),
         (&["simulate", "--seed", "1", "--save", "old.html"], "the file exists"),
-        (&["-c", "save a.png"], "no known ending"),
+        (&["-c", "save a.png"], "unknown file extension"),
         (&["-c", "put a 1", "--save", "no/a.html"], "its directory cannot be written"),
         (&["--data-dir", "data", "-c", "save data/a.html"], "inside the data directory"),
         (&["--data-dir", "data", "-c", "lesson 9; save data/a.html"], "inside the data directory"),
@@ -314,7 +314,7 @@ fn source_runs_a_script_on_this_cluster() {
     for part in [
         "\n1\n",
         "\n2\n",
-        "KV-E402 line 4: a: scripts run each other in a circle",
+        "KV-E402 line 4: a: scripts source each other in a cycle",
         "KV-E402 line 1: none",
         "runs on this cluster",
     ] {

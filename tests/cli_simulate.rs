@@ -49,17 +49,17 @@ fn what_makes_no_campaign_is_refused() {
     for (flags, why) in [
         ("--seeds 5..5", "A..B"),
         ("--seeds five", "A..B"),
-        ("--seeds 1..3 --seed 2", "--seed plays one seed"),
-        ("--gate ci --seed 2", "--seed plays one seed"),
+        ("--seeds 1..3 --seed 2", "--seed cannot be used with"),
+        ("--gate ci --seed 2", "--seed cannot be used with"),
         ("--gate ci --seeds 1..3", "cannot be used with"),
         ("--seeds 1..3 --minutes 1", "cannot be used with"),
         ("--for 1m --minutes 1", "cannot be used with"),
-        ("--for 1m --seed 2", "--seed plays one seed"),
+        ("--for 1m --seed 2", "--seed cannot be used with"),
         ("--for 10", "a duration above zero"),
-        ("--nodes 0", "a campaign needs nodes"),
+        ("--nodes 0", "requires --nodes of at least 1"),
         ("--sync always", "simulate does not take --sync"),
         ("--profile nonsense", "possible values: default"),
-        ("--format csv", "only benchmark has --format csv"),
+        ("--format csv", "only benchmark supports --format csv"),
     ] {
         let (code, out, said) = simulate(flags);
         assert_eq!((code, out.as_str()), (Some(2), ""), "{flags}");

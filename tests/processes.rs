@@ -137,8 +137,12 @@ fn another_cluster_at_the_address_of_a_member_is_not_that_member() {
     world.kill(nodes[2]);
     std::fs::remove_dir_all(world.directory(nodes[2].port)).unwrap();
     world.restart(nodes[2]);
-    world.says(nodes[2], "a new cluster begins here");
-    let note = format!("node {} ({}) does not answer: another node listens there", nodes[2].port, nodes[2].address());
+    world.says(nodes[2], "starting a new cluster");
+    let note = format!(
+        "node {} ({}) does not answer: a different node is listening at that address",
+        nodes[2].port,
+        nodes[2].address()
+    );
     world.says(nodes[0], &note);
     assert_eq!(get(nodes[2], "key"), None);
     assert_eq!(put(nodes[2], "key", "another"), 200);
@@ -338,7 +342,7 @@ fn a_node_that_is_alone_goes_on_with_what_is_left_of_its_log() {
     assert!(refused.contains("KV-E101"), "{refused}");
     world.start(node, &["--recover", "prefix"]);
     // Its log cannot prove that no other node has joined since.
-    assert!(world.says(node, "--recover alone").contains("set the damaged file aside"));
+    assert!(world.says(node, "--recover alone").contains("moved the damaged file"));
     assert!(!world::is_ready(node));
     assert_ne!(put(node, "key17", "alone"), 200);
     world.kill(node);

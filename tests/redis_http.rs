@@ -155,7 +155,7 @@ impl Redis {
 fn a_value_is_stored_read_and_deleted(server: &Server) {
     let http = server.http();
     let absent = http.get("apple");
-    assert_eq!((absent.status, &absent.json()["message"]), (404, &json!("there is no value under the key apple")));
+    assert_eq!((absent.status, &absent.json()["message"]), (404, &json!("key not found: apple")));
     let put = http.put("apple", "red");
     let version = put.field("etag").to_owned();
     assert_eq!(json!(version.trim_matches('"')), put.json()["version"]);
@@ -540,7 +540,7 @@ fn an_address_that_is_taken_is_refused_before_anything_is_begun() {
     assert!(code == Some(1) && said.starts_with("KV-E144"), "{said}");
     assert!(!path.exists());
     let (code, said) = refused("0.0.0.0:80");
-    assert!(code == Some(2) && said.contains("this machine only"), "{said}");
+    assert!(code == Some(2) && said.contains("localhost only"), "{said}");
 }
 
 #[expect(clippy::disallowed_methods, reason = "other processes have no other way to tell")]

@@ -180,7 +180,7 @@ fn settings_have_limits() {
         assert_eq!(code(refused.build()), "KV-E401");
     }
     let error = builder().copies(8).build().unwrap_err();
-    let text = "KV-E401 copies is from 1 to 7, not 8; choose another value";
+    let text = "KV-E401 copies must be from 1 to 7, not 8; choose another value";
     assert_eq!(error.to_string(), text);
     builder().tokens(1).copies(7).max_value(MAX_VALUE_CAP).cache_entries(0).build().unwrap();
 }
@@ -286,7 +286,7 @@ fn keys_lie_where_the_ring_says() {
     }
     let error = store.keys_for_server("node9").unwrap_err();
     assert_eq!(error.code(), "KV-E133");
-    assert!(error.to_string().contains("there are node1, node2, node3, node4, node5"), "{error}");
+    assert!(error.to_string().contains("the servers are node1, node2, node3, node4, node5"), "{error}");
 }
 
 #[test]

@@ -229,8 +229,8 @@ fn what_precedes_the_damage_is_kept_where_that_is_wanted() {
     assert_eq!(code(builder().recover_prefix(false).build()), "KV-E101");
     let store = builder().recover_prefix(true).build().unwrap();
     let [aside, merged] = &store.recovery_notes()[..] else { panic!("{:?}", store.recovery_notes()) };
-    assert!(aside.contains("node2: set the damaged file aside"), "{aside}");
-    assert_eq!(merged, "note: node2: merged what was lost from the other copies.");
+    assert!(aside.contains("node2: moved the damaged file"), "{aside}");
+    assert_eq!(merged, "note: node2: restored the lost writes from the other replicas.");
     assert_eq!(store.keys_for_server("node2").unwrap().len(), 100);
     assert_eq!(fs::read(node.join("00000000000000000001.wal.damaged-1")).unwrap(), bytes);
     drop(store);
@@ -340,7 +340,7 @@ fn server_from_a_backup_is_rebuilt() {
     fs::write(&log, backup).unwrap();
     let store = open(directory.path());
     assert!(
-        store.recovery_notes().iter().any(|note| note.contains("b: its log is older")),
+        store.recovery_notes().iter().any(|note| note.contains("b: its log was rolled back")),
         "{:?}",
         store.recovery_notes()
     );

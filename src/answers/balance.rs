@@ -27,19 +27,22 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let mut cases = build_cases(context, &layouts, &vnodes, copies as u8)?;
     if cases.iter().any(|case| case.vnodes().is_some() && case.random_rings().is_none()) {
         remarks.push(format!(
-            "A ring of more than {} tokens has intervals only with --replicas 1.",
+            "Rings of over {} tokens have intervals only with --replicas 1.",
             grouped(MAX_INTERVAL_TOKENS)
         ));
     }
     if copies > 1 {
         remarks.push("--replicas 1 adds jump hash, rendezvous hashing and Maglev, which place one copy.".to_owned());
     } else if !cases.iter().any(|case| case.scheme == HashScheme::Jump && case.layout.len() == largest.len()) {
-        remarks.push("Jump hash is left out: it has no weights.".to_owned());
+        remarks.push("Jump hash is omitted: it does not support weights.".to_owned());
     }
     if largest.weights.iter().any(|weight| *weight != 1.0) {
-        remarks.push("A node of weight 2 has twice the virtual nodes, and twice the fair share.".to_owned());
+        remarks.push("A node of weight 2 has twice the virtual nodes and twice the fair share.".to_owned());
     }
-    remarks.push("Virtual nodes also change the chance of losing data: see durability.".to_owned());
+    // With fewer spare nodes, or with one replica, every ring has the same replica sets.
+    if copies > 1 && copies + 1 < largest.len() as u64 {
+        remarks.push("Virtual nodes also affect the chance of data loss: see durability.".to_owned());
+    }
     let is_timed = context.query.has("--time");
     let costs = cases.iter().map(|case| context.pool.check().map(|()| case.cost_row(is_timed)));
     let costs = costs.collect::<Result<_, _>>()?;
@@ -59,21 +62,22 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     if vnodes.len() > 1 {
         plots.insert(usize::from(layouts.len() == 1), vnodes_plot(&by_size, &vnodes));
     }
-    let nodes = counted(largest.len() as u64, "node");
-    let copies_held = copies.min(largest.len() as u64) as f64;
-    let is_too_heavy = largest.fair_shares().iter().any(|share| share * copies_held > 1.0 + 1e-9);
+    let node = match largest.len() {
+        1 => "the only node".to_owned(),
+        nodes => format!("the fullest of {}", counted(nodes as u64, "node")),
+    };
+    let copies_held = copies.min(largest.len() as u64);
+    let is_too_heavy = largest.fair_shares().iter().any(|share| share * copies_held as f64 > 1.0 + 1e-9);
     let rule = match count {
-        _ if is_too_heavy => " A node holds only one copy of a key, so the heaviest cannot take its share.",
+        _ if is_too_heavy => " A node holds at most one copy of a key, so the heaviest cannot reach its share.",
         _ if copies >= largest.len() as u64 => " Every node holds every key.",
-        None => " Four times as many virtual nodes about halve the spread.",
+        None => " Four times as many virtual nodes roughly halve the spread.",
         // Few keys or popular ones leave a spread that no number of virtual nodes removes.
         Some(_) => "",
     };
-    let (replicas, fullest) = (counted(copies, "replica"), main.fullest());
+    let (replicas, fullest) = (counted(copies_held, "replica"), main.fullest());
     Ok(Findings {
-        headline: format!(
-            "With {ring} and {replicas}, the fullest of {nodes} has {fullest:.2} times its fair share.{rule}"
-        ),
+        headline: format!("With {ring} and {replicas}, {node} has {fullest:.2} times its fair share.{rule}"),
         fields: vec![
             ("ids", largest.labels.iter().map(|label| &**label).collect()),
             ("weights", largest.weights.clone().into()),
@@ -142,8 +146,7 @@ fn count_keys(
     let is_slow =
         |case: &mut BalanceCase<'_>| case.scheme == HashScheme::Rendezvous && case.layout.len() as u64 > max_nodes;
     if cases.extract_if(.., is_slow).count() > 0 {
-        remarks
-            .push(format!("Rendezvous is too slow to count these keys on more than {}.", counted(max_nodes, "node")));
+        remarks.push(format!("Rendezvous is omitted: it is too slow on more than {}.", counted(max_nodes, "node")));
     }
     let locators: Vec<_> = cases.iter().map(|case| (&case.locator, case.layout.len())).collect();
     let (count, shares) = keys.count(context, &locators)?;
@@ -275,11 +278,12 @@ fn vnodes_plot(by_size: &[&[BalanceCase<'_>]], vnodes: &[u64]) -> Plot {
     line_plot(labels, (Scale::Log, Scale::Linear), by_size.iter().map(curve).collect(), Vec::new())
 }
 
-const LOAD_REMARK: &str = "Load is a node's share of all copies over its fair share. Spread is its standard deviation.";
-const INTERVAL_REMARK: &str = "The intervals show what other node names could give, for uniform keys.";
+const LOAD_REMARK: &str =
+    "Load is a node's share of all copies divided by its fair share. Spread is the standard deviation of the loads.";
+const INTERVAL_REMARK: &str = "The intervals are over rings with random node names, for uniform keys.";
 const MOVE_REMARK: &str =
-    "Moves are shares of all copies. The minimum is the share of the node that joins or leaves (the last one).";
-const TIME_REMARK: &str = "Lookups are timed by this machine's wall clock, so they differ from run to run.";
+    "moved: the share of all copies that moves. minimum: the share of the node that joins, or of the last node.";
+const TIME_REMARK: &str = "Lookup times are wall-clock times on this machine. They vary from run to run.";
 /// The rings for one copy, which are cheap. Ten lie beyond each end of an interval.
 const RANDOM_RINGS: usize = 2_000;
 /// Rendezvous draws once for every key and node. These draws take a few seconds.

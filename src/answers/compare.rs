@@ -7,11 +7,13 @@ use super::{QueryContext, bar_plot, line_plot, measure, table};
 use crate::command::CommandError;
 use crate::command::findings::{Figure, Findings, Plot, Scale};
 use crate::command::render::{chance, counted, significant};
+use crate::protocol::operation::RETRY_EVERY;
+use crate::types::MAX_COPIES;
 
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let query = context.query;
     let (within, model) = (query.milliseconds("--within")?, StalenessModel::read(context)?);
-    let (ms, when) = (within.unwrap_or(0.0), within.map_or("right".to_owned(), |ms| format!("{ms} ms")));
+    let (ms, when) = (within.unwrap_or(0.0), within.map_or("immediately".to_owned(), |ms| format!("{ms} ms")));
     let limits = ChoiceLimits::read(query, ms, model.trials)?;
     let members = context.cluster.map_or(u64::MAX, |cluster| cluster.members().len() as u64);
     let default = limits.as_ref().map_or(vec![default_copies(context).min(members).max(1)], ChoiceLimits::replicas);
@@ -24,7 +26,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             // Three is the smallest N whose majorities survive a dead node.
             let main = predictions.iter().find(|prediction| prediction.n >= 3);
             let main = main.unwrap_or(&predictions[predictions.len() - 1]);
-            let title = "N replicas; a read waits for R of them, a write for W. Times in ms.";
+            let title = "A key has N replicas. A read waits for R of them, a write for W. Times in ms.";
             Findings {
                 headline: headline(main, ms, &when),
                 tables: vec![table("rows", title, 3, rows.iter().map(|row| figures(row, ms)).collect())],
@@ -33,11 +35,20 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
             }
         }
     };
+    if rows.iter().any(|row| row.quorums.n > MAX_COPIES) {
+        findings.headline += &format!(" A kvsim cluster supports at most {MAX_COPIES} replicas.");
+    }
+    // A resend cannot change a latency that is shorter than its interval.
+    let resend_ms = RETRY_EVERY.0 as f64 / 1_000.0;
+    if rows.iter().any(|row| row.write.quantile(0.999) > resend_ms) {
+        findings.headline +=
+            &format!(" The model sends a write once; kvsim resends it after {resend_ms} ms, which can be faster.");
+    }
     findings.headline += &format!(" {}", model.reads.sentence());
     findings.fields = [model.fields(), vec![("within_ms", ms.into())]].concat();
     findings.remarks.extend([
-        format!("fresh: the chance that a read sees a write, {when} after its acknowledgement."),
-        "stale age: half of all stale reads are out of date by more than this.".to_owned(),
+        format!("fresh: the chance that a read sees a write {when} after its acknowledgement."),
+        "stale age: the median time by which a stale read is out of date.".to_owned(),
         "may die: how many replicas may die while reads work / writes work / no acknowledged write is lost.".to_owned(),
         model.remark(),
     ]);
@@ -52,9 +63,13 @@ fn headline(prediction: &Prediction, within: f64, when: &str) -> String {
     let n = prediction.n;
     let (safe, fast) = (prediction.of(n - n / 2, n / 2 + 1), prediction.of(1, 1));
     let p999 = |row: &QuorumTimes<'_>| [row.read, row.write].map(|times| significant(times.quantile(0.999)));
-    let ([read, write], dead) = (p999(&safe), counted(safe.quorums.survives() as u64, "dead node"));
+    let [read, write] = p999(&safe);
+    let survival = match safe.quorums.survives() {
+        0 => "but does not survive a dead node".to_owned(),
+        dead => format!("and survives {}", counted(dead as u64, "dead node")),
+    };
     let choice = format!(
-        "{} is never stale and survives {dead}. With all nodes up, reads take {read} ms, writes {write} ms (p99.9).",
+        "{} is never stale {survival}. With all nodes up, reads take {read} ms and writes {write} ms (p99.9).",
         safe.quorums
     );
     if n == 1 {
@@ -62,7 +77,8 @@ fn headline(prediction: &Prediction, within: f64, when: &str) -> String {
     }
     let ([read, write], stale) = (p999(&fast), chance(1.0 - fast.fresh_after.share_within(within)));
     format!(
-        "{choice} R=1 W=1 takes {read} and {write} ms, and in the trials {stale} of reads {when} after a write were stale."
+        "{choice} With R=1 W=1, reads take {read} ms and writes {write} ms, and {stale} of the sampled reads were \
+         stale {when} after a write."
     )
 }
 

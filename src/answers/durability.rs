@@ -29,15 +29,25 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let risks =
         cases.map(|(rule, copies)| model.risk(context, &layout, rule, copies)).collect::<Result<Vec<_>, _>>()?;
     let main = featured(context, &vnodes);
-    let verb = if model.dead == 1 { "dies" } else { "die" };
-    let deaths = format!("{} of {} {verb}", grouped(model.dead), counted(nodes, "node"));
-    let setting = format!("{}, {}", counted(copies[0], "copy"), counted(vnodes[main], "virtual node"));
-    let [at_once, per_year] = [risks[main].at_once, risks[main].per_year].map(shown);
-    let blocked = chance(risks[main].without_quorum);
-    let [wait, copying] = [model.wait, risks[main].copying].map(duration);
+    let (ring, main) = (counted(vnodes[main], "virtual node"), &risks[main]);
+    let deaths = match model.dead {
+        1 if nodes == 1 => "the only node dies".to_owned(),
+        1 => format!("1 of {} dies", counted(nodes, "node")),
+        dead => format!("{} of {} die at once", grouped(dead), counted(nodes, "node")),
+    };
+    let [at_once, per_year] = [main.at_once, main.per_year].map(shown);
+    let (blocked, replicas) = (chance(main.without_quorum), counted(main.copies, "replica"));
+    let setting = match main.copying.map(duration) {
+        None => "With 1 replica there is no copy to repair from, so every failure loses data.".to_owned(),
+        Some(copying) => format!(
+            "This assumes {replicas}, {ring}, and a repair that waits {} and copies for {copying}.",
+            duration(model.wait)
+        ),
+    };
     Ok(Findings {
         headline: format!(
-            "If {deaths} at once, the chance to lose some key is {at_once}, and {blocked} of the keys have no quorum. In a year of single failures the chance is {per_year}, if a repair waits {wait} and copies for {copying} ({setting})."
+            "If {deaths}, the chance of data loss is {at_once}, and {blocked} of the keys have no quorum on average. \
+             With independent failures, the chance of data loss in a year is {per_year}. {setting}"
         ),
         fields: vec![
             ("nodes", nodes.into()),
@@ -86,8 +96,8 @@ struct LossRisk {
     sets: usize,
     at_once: (f64, Option<f64>),
     without_quorum: f64,
-    /// Seconds.
-    copying: f64,
+    /// Seconds. `None` with one replica, which leaves nothing to copy from.
+    copying: Option<f64>,
     per_year: (f64, Option<f64>),
     curve: Vec<f64>,
 }
@@ -127,14 +137,15 @@ impl FailureModel {
         };
         let (all, rate) = (self.data as f64, self.bandwidth as f64);
         let copying = match rule {
+            _ if copies == 1 => None,
             // No other node can take the copies, so a new one receives them all.
-            _ if copies == layout.len() as u64 => all / rate,
-            SetRule::Ring(vnodes) => restore_seconds(context, layout, vnodes, copies, self.data, self.bandwidth)?,
+            _ if copies == layout.len() as u64 => Some(all / rate),
+            SetRule::Ring(vnodes) => Some(restore_seconds(context, layout, vnodes, copies, self.data, self.bandwidth)?),
             // Each set of the dead node is copied by one of its survivors, all at once.
-            SetRule::Copysets(_) => all / sets.sets.len() as f64 / rate,
+            SetRule::Copysets(_) => Some(all / sets.sets.len() as f64 / rate),
         };
-        if copying > MAX_SECONDS {
-            return context.refuse("a repair would copy for more than 30 days; raise --bandwidth, or lower --data");
+        if copying.is_some_and(|seconds| seconds > MAX_SECONDS) {
+            return context.refuse("a repair would copy for more than 30 days; raise --bandwidth or lower --data");
         }
         context.pool.check()?;
         let curve = sets.curve(context, self.trials)?;
@@ -146,7 +157,8 @@ impl FailureModel {
         };
         let dead = self.dead as usize;
         let at_once = sets.obvious(dead).map_or_else(|| estimate(&|curve| curve[dead]), |chance| (chance, None));
-        let per_year = estimate(&|curve| loss_per_year(curve, self.failures, (self.wait + copying) / (365.0 * DAY)));
+        let repair_years = copying.map_or(0.0, |seconds| (self.wait + seconds) / (365.0 * DAY));
+        let per_year = estimate(&|curve| loss_per_year(curve, self.failures, repair_years));
         let without_quorum = without_quorum(copies as usize, dead, layout.len());
         Ok(LossRisk {
             rule,
@@ -163,24 +175,37 @@ impl FailureModel {
     fn remarks(&self, risks: &[LossRisk]) -> Vec<String> {
         let (failures, wait) = (chance(self.failures), duration(self.wait));
         let (data, bandwidth) = (bytes(self.data), bytes(self.bandwidth));
-        let share = |risk: &LossRisk| format!("{} with {}", chance(risk.without_quorum), counted(risk.copies, "copy"));
+        let share =
+            |risk: &LossRisk| format!("{} with {}", chance(risk.without_quorum), counted(risk.copies, "replica"));
         let mut blocked: Vec<_> = risks.iter().map(share).collect();
         blocked.dedup();
         let mut remarks = vec![
-            "A set is a group of nodes with all copies of some keys. Fewer sets make a loss rarer, but larger."
-                .to_owned(),
-            format!("Keys without a quorum, on average and for every placement: {}.", blocked.join(", ")),
-            format!(
-                "In a year {failures} of the nodes fail, independently. A repair waits {wait} (--repair), then copies the dead node's part of {data} (--data) at {bandwidth}/s per node (--bandwidth)."
-            ),
-            "With more sets, more nodes share the copying. So the ranking for a year depends on these three flags."
-                .to_owned(),
+            "sets: distinct replica sets. A key is lost when all nodes of its replica set are dead.".to_owned(),
+            format!("Keys without a quorum, on average, for any placement: {}.", blocked.join(", ")),
+            format!("Nodes fail independently, at a rate of {failures} per year (--failures)."),
         ];
-        if risks.iter().any(|risk| risk.at_once.1.is_some()) {
-            remarks.push(format!("A number under 'error' is the standard error of {} trials.", grouped(self.trials)));
+        let repaired: Vec<_> = risks.iter().filter(|risk| risk.copying.is_some()).collect();
+        if !repaired.is_empty() {
+            remarks.push(format!(
+                "A repair waits {wait} (--repair), then copies the dead node's part of {data} (--data) at \
+                 {bandwidth}/s per node (--bandwidth)."
+            ));
         }
-        if risks.iter().any(|risk| matches!(risk.rule, SetRule::Copysets(_))) {
-            remarks.push("With 'copysets S' a node shares keys with about S others (Cidon et al. 2013).".to_owned());
+        if repaired.iter().any(|risk| risk.sets == 1) {
+            remarks.push("If every node holds every key, a repair copies all data to a new node.".to_owned());
+        }
+        if repaired.windows(2).any(|pair| pair[0].copies == pair[1].copies && pair[0].sets != pair[1].sets) {
+            remarks.extend([
+                "Fewer sets make a loss at once rarer, but larger. More sets spread a repair over more nodes."
+                    .to_owned(),
+                "The ranking for a year therefore depends on --repair, --data and --bandwidth.".to_owned(),
+            ]);
+        }
+        if risks.iter().any(|risk| risk.at_once.1.is_some()) {
+            remarks.push(format!("error: the standard error of {} trials.", grouped(self.trials)));
+        }
+        if repaired.iter().any(|risk| matches!(risk.rule, SetRule::Copysets(_))) {
+            remarks.push("copysets S: each node shares keys with about S others (Cidon et al. 2013).".to_owned());
         }
         remarks
     }
@@ -202,17 +227,18 @@ impl LossRisk {
         let error = |(_, error): (f64, Option<f64>)| {
             error.map_or("exact".to_owned(), |error| significant(error * 100.0) + " %")
         };
+        let copying = self.copying.map_or("-".to_owned(), duration);
         vec![
             Figure::new("placement", "placement", placement, self.name()),
             Figure::new("vnodes", "", vnodes, ""),
             Figure::new("scatter_width", "", width, ""),
-            Figure::count("replicas", "copies", self.copies),
+            Figure::count("replicas", "replicas", self.copies),
             Figure::count("sets", "sets", self.sets as u64),
             Figure::new("loss", "loss\nat once", self.at_once.0, shown(self.at_once)),
             Figure::new("loss_error", "error", self.at_once.1, error(self.at_once)),
             Figure::words("method", "", if self.at_once.1.is_some() { "sampled" } else { "exact" }),
             Figure::chance("without_quorum", "", self.without_quorum),
-            Figure::new("copying_hours", "copying", self.copying / 3_600.0, duration(self.copying)),
+            Figure::new("copying_hours", "copying", self.copying.map(|seconds| seconds / 3_600.0), copying),
             Figure::new("loss_per_year", "loss in\na year", self.per_year.0, shown(self.per_year)),
             Figure::new("loss_per_year_error", "", self.per_year.1, ""),
         ]
@@ -237,9 +263,9 @@ fn plot(risks: &[LossRisk], dead: u64) -> Plot {
     let last = risks.iter().map(nearly_certain).fold(dead as usize, usize::max);
     let curve = |risk: &LossRisk| {
         let points = (0..last).step_by(last / 200 + 1).chain([last]).map(|dead| (dead as f64, risk.curve[dead]));
-        (format!("{}, {}", risk.name(), counted(risk.copies, "copy")), points.collect())
+        (format!("{}, {}", risk.name(), counted(risk.copies, "replica")), points.collect())
     };
-    let (labels, mark) = (["chance to lose some key", "nodes that die at once"], format!("{} dead", grouped(dead)));
+    let (labels, mark) = (["chance of data loss", "nodes that die at once"], format!("{} dead", grouped(dead)));
     line_plot(labels, (Scale::Linear, Scale::Percent), risks.iter().map(curve).collect(), vec![(dead as f64, mark)])
 }
 

@@ -59,9 +59,9 @@ impl NodeLayout {
         normalized(&self.weights)
     }
 
-    /// Returns each node's number of tokens, which is at least 1.
+    /// Returns each node's number of tokens, for one of [`NodeLayout::vnodes`].
     pub fn tokens(&self, vnodes: u64) -> impl Iterator<Item = u64> {
-        self.weights.iter().map(move |weight| ((weight * vnodes as f64).round() as u64).max(1))
+        self.weights.iter().map(move |weight| (weight * vnodes as f64).round() as u64)
     }
 
     /// Returns the members of a ring, for one of [`NodeLayout::vnodes`].
@@ -86,22 +86,26 @@ impl NodeLayout {
         (self.tokens(vnodes).sum::<u64>() <= MAX_INTERVAL_TOKENS).then(|| self.rings_for_mean(vnodes).max(200))
     }
 
-    /// Returns the numbers of virtual nodes to compare, at least one: `--vnodes`, or the defaults and the session's.
+    /// Returns the numbers of virtual nodes to compare, at least one: `--vnodes`, or the session's and valid defaults.
     pub fn vnodes(&self, context: &QueryContext<'_>, defaults: &[u64]) -> Result<Vec<u64>, UsageError> {
-        let fits = |vnodes: &u64| {
-            self.tokens(*vnodes).all(|tokens| tokens <= MAX_VNODES.into())
-                && self.tokens(*vnodes).sum::<u64>() <= MAX_TOKENS
+        let check = |vnodes: &u64| -> Result<(), UsageError> {
+            self.weights.iter().try_for_each(|weight| UsageError::check_weight(*weight, *vnodes as u16))?;
+            if self.tokens(*vnodes).sum::<u64>() > MAX_TOKENS {
+                let problem = format!("a ring has at most {} tokens; use fewer --vnodes", grouped(MAX_TOKENS));
+                return Err(context.query.error(problem));
+            }
+            Ok(())
         };
+        let valid_defaults = defaults.iter().copied().filter(|vnodes| check(vnodes).is_ok());
         let given = context.query.counts("--vnodes", 1..=MAX_VNODES.into())?;
-        let mut list =
-            given.unwrap_or_else(|| defaults.iter().copied().chain(session_vnodes(context)).filter(fits).collect());
+        let mut list = given.unwrap_or_else(|| valid_defaults.chain(session_vnodes(context)).collect());
+        if list.is_empty() {
+            // No default is valid. The check of the first one reports why.
+            list.push(defaults[0]);
+        }
         list.sort_unstable();
         list.dedup();
-        if list.is_empty() || !list.iter().all(fits) {
-            let (node, ring) = (grouped(MAX_VNODES.into()), grouped(MAX_TOKENS));
-            let problem = format!("a node has at most {node} tokens and a ring {ring}; use fewer --vnodes");
-            return Err(context.query.error(problem));
-        }
+        list.iter().try_for_each(check)?;
         Ok(list)
     }
 }

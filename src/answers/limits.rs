@@ -25,9 +25,7 @@ impl ChoiceLimits {
         }
         let stale = query.share("--stale")?;
         if stale.is_some_and(|stale| stale > 0.0 && stale * (trials as f64) < 9.999) {
-            return Err(
-                query.error("--stale is too small to judge by so few trials; raise --trials, or say --stale 0%")
-            );
+            return Err(query.error("there are too few trials for this --stale; raise --trials or use --stale 0%"));
         }
         let survive = query.count("--survive", 0..=(MAX_REPLICAS as u64 - 1) / 2)?;
         let is_given = !latencies.is_empty() || stale.is_some() || survive.is_some();
@@ -64,17 +62,18 @@ impl ChoiceLimits {
         if let Some(best) = possible.first() {
             let [read, write] = [best.read, best.write].map(|times| significant(times.quantile(0.999)));
             let caution =
-                if best.quorums.survives() == 0 { ", if it need not survive a dead node (see --survive)" } else { "" };
+                if best.quorums.survives() == 0 { " It does not survive a dead node (see --survive)." } else { "" };
             let (choice, count, all) = (best.quorums, possible.len(), rows.len());
             findings.headline = format!(
-                "Choose {choice}{caution}. With all nodes up, reads take {read} ms, writes {write} ms (p99.9). It is the cheapest of the choices that meet your limits ({count} of {all})."
+                "Choose {choice}.{caution} With all nodes up, reads take {read} ms and writes {write} ms (p99.9). \
+                 It is the cheapest choice that meets your limits (possible: {count} of {all})."
             );
             findings.plots.push(plot("cheapest", &possible));
             findings.remarks = self.remarks(best);
         } else if let Some(near) = others.first() {
             let misses = self.misses(near).join(", ");
-            findings.headline = format!("No choice meets your limits. {} misses the fewest: {misses}.", near.quorums);
-            findings.plots.push(plot("nearest", &others));
+            findings.headline = format!("No choice meets your limits. The closest is {}: {misses}.", near.quorums);
+            findings.plots.push(plot("closest", &others));
         }
         findings
     }
@@ -103,14 +102,12 @@ impl ChoiceLimits {
 
     fn remarks(&self, best: &QuorumTimes<'_>) -> Vec<String> {
         let choice = best.quorums;
-        let mut remarks = vec![format!(
-            "{choice} is the cheapest: it has the fewest replicas, then the lowest sum of the two latencies."
-        )];
+        let mut remarks = vec!["cheapest: the fewest replicas, then the lowest read p99.9 + write p99.9.".to_owned()];
         let at_least = |times: &Distribution, ms| share_range(times.share_within(ms), best.trials as f64, 3.0)[0];
         let is_near = |(limit, ms): &(&Percentile, f64)| at_least(limit.times(best), *ms) < limit.share;
         let may_be_stale = |stale| !choice.overlap() && at_least(best.fresh_after, self.within) < 1.0 - stale;
         if self.latencies.iter().any(is_near) || self.stale.is_some_and(may_be_stale) {
-            remarks.push(format!("{choice} is within the sampling error of a limit: raise --trials to be sure."));
+            remarks.push(format!("{choice} is within the sampling error of a limit. Raise --trials to be sure."));
         }
         remarks
     }

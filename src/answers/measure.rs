@@ -29,17 +29,17 @@ pub fn add(
     findings: &mut Findings,
 ) -> Result<(), CommandError> {
     if rows.iter().any(|row| row.quorums.n > MAX_COPIES) {
-        return context.refuse(format!("a cluster has at most {MAX_COPIES} replicas; leave out --measure"));
+        return context.refuse(format!("a cluster has at most {MAX_COPIES} replicas; remove --measure"));
     }
     let slowest = rows.iter().flat_map(|row| [row.read, row.write]).map(|times| times.quantile(0.999));
     if slowest.chain(within).any(|ms| ms > MAX_MS) {
-        return context.refuse("--measure takes times up to 10 s; leave it out, or give shorter ones");
+        return context.refuse("--measure supports times up to 10 s; use shorter times or remove --measure");
     }
     // Without --within, the later read comes when half of the stalest row's stale reads have become fresh.
     let half_life = |row: &QuorumTimes<'_>| row.fresh_after.quantile(row.fresh_after.share_within(0.0).midpoint(1.0));
     let later = within.or(rows.iter().find(|row| !row.quorums.overlap()).map(half_life)).unwrap_or(0.0).min(MAX_MS);
     let trials = (model.trials / 50).next_multiple_of(PART_TRIALS);
-    let title = format!("The model beside the simulated cluster, {} writes and reads a row:", grouped(trials));
+    let title = format!("Model and simulated cluster, {} writes and reads per row:", grouped(trials));
     let mut table = table("measured", &title, 4, Vec::new());
     let (mut differing, mut bars) = (Vec::new(), Vec::new());
     for row in rows {
@@ -57,11 +57,11 @@ pub fn add(
                 predicted.iter().zip(&ranges).map(|(one, range)| MeasuredFigure { value: range[side], ..*one }),
             )
         });
-        let lines = [("model", &predicted), ("low", &low), ("high", &high), ("cluster", &cluster), ("own way", &kvsim)];
+        let lines = [("model", &predicted), ("low", &low), ("high", &high), ("cluster", &cluster), ("kvsim", &kvsim)];
         for (source, figures) in lines {
             let mut cells = row.quorums.figures();
             cells.iter_mut().filter(|_| source != "model").for_each(|cell| cell.text.clear());
-            cells.push(Figure::words("source", "from", source));
+            cells.push(Figure::words("source", "source", source));
             cells.extend(figures.iter().map(MeasuredFigure::cell));
             table.rows.push(cells);
             if row.quorums.r == row.quorums.w && !["low", "high"].contains(&source) {
@@ -71,7 +71,7 @@ pub fn add(
     }
     findings.has_failed = !differing.is_empty();
     findings.headline += &match differing.is_empty() {
-        true => " A simulated cluster that works as the model assumes agrees with it.".to_owned(),
+        true => " Under the model's assumptions, the simulated cluster agrees with the model.".to_owned(),
         false => format!(" The simulated cluster differs from the model in {}.", differing.join(", ")),
     };
     let agrees = differing.is_empty().into();
@@ -79,19 +79,24 @@ pub fn add(
     findings.tables.push(table);
     findings.plots.insert(0, bar_plot("reads at p99", bars, None));
     findings.remarks.extend(remarks(later));
-    if rows.iter().any(|row| levels(row.quorums).is_none()) {
-        findings.remarks.push("Only R and W that are levels of kvsim were measured: 1, 2, 3, quorum, all.".to_owned());
-    }
     Ok(())
 }
 
 fn remarks(later: f64) -> [String; 4] {
     let (widen, retry) = (timespan(WIDEN_AFTER), timespan(RETRY_EVERY));
     [
-        format!("low, high: the model with {ERRORS} standard errors of the sample. later: {later} ms after the write (--within)."),
-        "cluster: set up as the model assumes. A coordinator without a copy asks all N replicas, once. Its figures must lie between low and high.".to_owned(),
-        format!("own way: the same with kvsim's own reads. It asks only R replicas, and the others after {widen}: fewer messages, but it waits for a slow one. A majority read repairs before it answers."),
-        format!("kvsim also repeats a request after {retry}. That cuts long tails here, for each message has a delay of its own."),
+        format!(
+            "low, high: the model minus and plus {ERRORS} standard errors. later: fresh reads {later} ms after the \
+             write (--within)."
+        ),
+        "cluster: the coordinator is not a replica and sends each request once to all N replicas, as in the model. \
+         These figures must lie between low and high."
+            .to_owned(),
+        format!(
+            "kvsim: the same cluster with kvsim's default behaviour. A read asks R replicas, and any others after \
+             {widen}. A quorum read repairs stale replicas before it returns."
+        ),
+        format!("kvsim also resends a request after {retry}. This shortens the tail, because delays are independent."),
     ]
 }
 
@@ -111,7 +116,7 @@ pub struct MeasuredFigure {
 impl MeasuredFigure {
     fn cell(&self) -> Figure {
         let text = match self.value {
-            f64::INFINITY => "open".to_owned(),
+            f64::INFINITY => "inf".to_owned(),
             ms if self.field.ends_with("_ms") => significant(ms),
             share => chance(share),
         };

@@ -42,12 +42,12 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     };
     let copies = counted(change.copies.min(nodes), "copy");
     let mut remarks = vec![
-        format!("Before: {} with {copies} of {}.", counted(nodes, "node"), bytes(total)),
-        format!("A node sends or receives at most {}/s. The busiest node sets the time.", bytes(bandwidth)),
-        "The names of the nodes decide their tokens. A random ring has other names.".to_owned(),
+        format!("Before the change: {} with {copies} of {}.", counted(nodes, "node"), bytes(total)),
+        format!("A node sends or receives at most {}/s. The busiest node determines the time.", bytes(bandwidth)),
+        "Tokens are derived from node names. The random rings use random names.".to_owned(),
     ];
     if samples.iter().any(|sample| !sample.has_interval) {
-        remarks.push(format!("A ring of more than {} tokens has no interval.", grouped(MAX_INTERVAL_TOKENS)));
+        remarks.push(format!("Intervals are omitted for rings of over {} tokens.", grouped(MAX_INTERVAL_TOKENS)));
     }
     if !change.down.is_empty() {
         remarks.push(format!("Nodes that are down send nothing: {}.", change.down.join(" ")));
@@ -90,7 +90,7 @@ fn headline(subject: &str, sample: &CostSample, known: Option<&ChangeCost>, band
             bytes(bandwidth)
         ),
     };
-    if stranded > 0.0 { format!("{headline} {} has no live copy, and cannot move.", size(stranded)) } else { headline }
+    if stranded > 0.0 { format!("{headline} {} has no live copy and cannot move.", size(stranded)) } else { headline }
 }
 
 /// Returns the mean seconds that `plan removenode` needs to restore the copies of a dead node: the last one.
@@ -182,15 +182,15 @@ impl DescribedChange {
         for id in ids {
             check_label(&escape::abbreviated(id.as_bytes())).map_err(Error::from)?;
             if joins && layout.has(id) {
-                return context.refuse(format!("{id} is a member already; choose another name"));
+                return context.refuse(format!("node '{id}' already exists; choose another name"));
             } else if !joins && !layout.labels.contains(&id.as_str().into()) {
-                return context.refuse(format!("{id} is not a member; name one, such as {}", layout.labels[0]));
+                return context.refuse(format!("node '{id}' does not exist; name one, such as {}", layout.labels[0]));
             }
         }
         match joins {
-            true if ids.len() > 1 => return context.refuse("only one node joins at a time"),
+            true if ids.len() > 1 => return context.refuse("only one node can join at a time"),
             true => layout = layout.with(ids.first().cloned(), weight.unwrap_or(1.0)),
-            false if weight.is_some() => return context.refuse("--weight goes with addnode"),
+            false if weight.is_some() => return context.refuse("--weight applies only to addnode"),
             false => {}
         }
         let is_changed = |node: &usize| match ids {
@@ -261,7 +261,7 @@ impl DescribedChange {
             Figure::words("", "busiest pair", &pair.map_or("-".to_owned(), |(from, to)| format!("{from} -> {to}"))),
             Figure::new("busiest_from", "", pair.map(|(from, _)| from), ""),
             Figure::new("busiest_to", "", pair.map(|(_, to)| to), ""),
-            size_cell("busiest_bytes", "its bytes", cost.pair_bytes),
+            size_cell("busiest_bytes", "pair bytes", cost.pair_bytes),
         ]
     }
 
@@ -311,7 +311,7 @@ pub fn read_data(query: &Query) -> Result<Option<u64>, UsageError> {
     })
 }
 
-/// Returns bytes a second. `1Gb/s` is refused, because it usually means bits.
+/// Returns bytes per second. `1Gb/s` is refused, because it usually means bits.
 pub fn read_bandwidth(query: &Query) -> Result<u64, UsageError> {
     let rate = |text: &str| match ["bit/s", "bit", "bps"].iter().find_map(|unit| text.strip_suffix(unit)) {
         Some(bits) => units::size(&format!("{bits}B")).map(|bits| bits / 8),

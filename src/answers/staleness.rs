@@ -81,7 +81,7 @@ impl ReadStrategy {
             (_, false) => Ok(given.unwrap_or(ReadStrategy::KVSIM)),
             // Only then can a cluster do exactly as the model assumes. Its own reads also repair and repeat.
             (None | Some(ReadStrategy::All), true) => Ok(ReadStrategy::All),
-            (Some(_), true) => Err(query.error("--measure checks only --reads all; leave out one of the two")),
+            (Some(_), true) => Err(query.error("--measure checks only --reads all; remove --measure or --reads")),
         }
     }
 
@@ -123,7 +123,7 @@ impl StalenessModel {
         let presets = format!("one of {}", Delays::PRESETS.join(", "));
         let preset = query.value("--preset", &presets, |name| Delays::preset(&name.to_ascii_lowercase()))?;
         if ["--preset", "--latency", "--round-trips"].iter().filter(|flag| query.has(flag)).count() > 1 {
-            return Err(query.error("--preset, --latency and --round-trips each set all delays; give one").into());
+            return Err(query.error("--preset, --latency and --round-trips cannot be combined; give one").into());
         }
         let (mut delays, mut name) = match (preset.zip(query.text("--preset")), query.text("--latency")) {
             (Some((delays, name)), _) => (delays, name.to_owned()),
@@ -131,7 +131,7 @@ impl StalenessModel {
                 // Two halves that are drawn apart would add up to other times than were measured.
                 let (out, back) = (read_latency(query, &format!("file:{path}"))?, Latency::Constant { ms: 0.0 });
                 let delays = Delays { write: out.clone(), read: out, ..Delays::equal(&back) };
-                (delays, format!("the round trips of {path} on the way out, none on the way back"))
+                (delays, format!("round trips from {path}, counted entirely on the request"))
             }
             (None, Some(spec)) => (Delays::equal(&read_latency(query, spec)?), spec.to_owned()),
             (None, None) => {
@@ -175,12 +175,14 @@ impl StalenessModel {
             |delay: &Latency| if let Latency::Measured { times, .. } = delay { Some(times.len() as u64) } else { None };
         let caution = match [write, ack, read, response].into_iter().filter_map(measured).min() {
             Some(count @ ..10_000) => {
-                format!(" Caution: a file has only {}, and p99.9 needs about 10,000.", counted(count, "time"))
+                format!(" Warning: a file has only {}; p99.9 needs about 10,000.", counted(count, "sample"))
             }
             _ => String::new(),
         };
         format!(
-            "One-way delays: {name}. Model of Bailis et al. (VLDB 2012), {trials} trials. All nodes are up, the coordinator has no copy, and a write is sent once (kvsim repeats a slow one).{caution}"
+            "One-way delays: {name}. Model of Bailis et al. (VLDB 2012), {trials} trials. It assumes that all nodes \
+             are up, that the coordinator is not a replica, and that no request is retried apart from a hedged read. \
+             In kvsim, retries and local replicas can make requests faster.{caution}"
         )
     }
 
@@ -214,7 +216,7 @@ fn read_latency(query: &Query, spec: &str) -> Result<Latency, CommandError> {
     latency::read(spec).map_err(|error| match error {
         CommandError::Usage(UsageError::BadLatency { typed, at, expected }) => {
             let hint = "for example uniform:1,3, or file:times.txt for measured times";
-            query.error(format!("'{typed}' is wrong from character {at} on, expected {expected}; {hint}")).into()
+            query.error(format!("'{typed}' is invalid at character {at}: expected {expected}; {hint}")).into()
         }
         CommandError::File { path, problem, remedy, .. } => {
             CommandError::File { path, problem, changed: "nothing was computed".to_owned(), remedy }

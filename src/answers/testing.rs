@@ -61,7 +61,7 @@ pub fn with_context<T>(line: &str, act: impl FnOnce(&QueryContext<'_>) -> T) -> 
     act(&QueryContext::new(&parsed(line).unwrap(), None, Default::default()).unwrap())
 }
 
-fn parsed(line: &str) -> Result<Query, CommandError> {
+pub fn parsed(line: &str) -> Result<Query, CommandError> {
     let statement = split::statements(line.as_bytes())?.next().unwrap()?;
     let Command::Query(query) = parse(statement)?.command else { panic!("{line} is no query") };
     Ok(query)

@@ -44,7 +44,7 @@ fn claims(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     }
     if claims.is_empty() {
         let names: Vec<_> = SOURCES.iter().map(|(name, _)| *name).collect();
-        return context.refuse(format!("there is no such source; choose one of {}", names.join(", ")));
+        return context.refuse(format!("unknown source; choose one of {}", names.join(", ")));
     }
     Ok(claims)
 }
@@ -63,7 +63,7 @@ fn judge(claims: &[Claim]) -> Findings {
         tables.push(table("rows", title, 1, rows));
     }
     let mut remarks: Vec<_> = (1..).zip(footnotes).map(|(number, text)| format!("[{number}] {text}")).collect();
-    remarks.push("tolerance: three standard errors of the published sample, plus its rounding.".to_owned());
+    remarks.push("tolerance: three standard errors of the published sample, plus its rounding error.".to_owned());
     let agreeing = claims.iter().filter(|claim| claim.agrees()).count();
     Findings {
         headline: format!("kvsim reproduces {agreeing} of {}.", counted(claims.len() as u64, "published figure")),

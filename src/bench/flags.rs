@@ -141,12 +141,12 @@ impl Settings {
     /// Checks that the settings fit each other. An error is a sentence for the user.
     pub fn validate(&self) -> Result<(), String> {
         if self.nodes == 0 {
-            return Err("benchmark needs a node: --nodes is at least 1".to_owned());
+            return Err("benchmark requires --nodes of at least 1".to_owned());
         }
         let (needed, copies) = (self.quorum(), self.copies_held());
         if needed > copies {
             let level = self.level.name();
-            return Err(format!("--consistency {level} needs {needed} copies, and each key has {copies}"));
+            return Err(format!("--consistency {level} needs {needed} replicas, but each key has {copies}"));
         }
         Ok(())
     }

@@ -70,7 +70,7 @@ impl PlanClients {
         // The oldest request is the first to be overdue.
         let (oldest, start) = self.open.values().next()?;
         let is_overdue = start.plus(cluster.config().timeout).plus(GRACE) < now;
-        is_overdue.then(|| format!("KV-11 {}: a client has no answer though its deadline is over", oldest.key))
+        is_overdue.then(|| format!("KV-11 {}: a client has no answer after its deadline", oldest.key))
     }
 
     /// KV-5: checks that the history is linearizable. Returns the time of the first read that is not, and the violation.

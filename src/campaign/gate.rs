@@ -63,9 +63,9 @@ fn add_counts<K: Ord + Copy>(sums: &mut BTreeMap<K, u64>, counts: &BTreeMap<K, u
 /// The minimum that a campaign has to do.
 #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CoverageGate {
-    /// 2,000 seeds, 300,000 faults, four probes in five: minutes
+    /// 2,000 seeds, 300,000 faults, 80% of the probes; takes minutes
     Ci,
-    /// 80,000 seeds, 13,000,000 faults, every probe: most of an hour
+    /// 80,000 seeds, 13,000,000 faults, every probe; takes most of an hour
     Hour,
 }
 
@@ -88,7 +88,7 @@ impl CoverageGate {
             short("faults", totals.faults(), faults),
             // A seed that ends without a leader skips the checks of the healing.
             short("seeds that healed", totals.seeds - totals.stranded, totals.seeds - totals.seeds / 100),
-            probes.map(|probes| format!("{probes}; never: {}", totals.unmet().join(", "))),
+            probes.map(|probes| format!("{probes}; never hit: {}", totals.unmet().join(", "))),
         ];
         lacks.into_iter().flatten().collect()
     }

@@ -5,7 +5,7 @@
 //! recover: all nodes answer, the replicas are equal, a node can join. The requests at quorum on keys without deletes are
 //! also checked for [linearizability](crate::sim::checkers::history).
 //!
-//! A seed that fails is [shrunk](shrink), and reported with the command that plays it again on any machine.
+//! A seed that fails is [shrunk](shrink), and reported with the command that replays it on any machine.
 //!
 //! Caveats: a run is only as good as its checkers, which see one process. Disks are in memory. After a clear, a wrong clock,
 //! or a power loss under another policy than `always`, linearizability is no longer checked; acknowledged writes still are.
@@ -39,11 +39,11 @@ use crate::command::{grammar::ArgKind, units};
 /// The flags of `kvsim simulate` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct CampaignFlags {
-    /// Seeds from A up to, but without, B; --seed N plays one alone [default: 1..1001]
+    /// Run seeds A to B, excluding B; --seed N runs a single seed [default: 1..1001]
     #[arg(long, value_name = "A..B", value_parser = parse_seeds, conflicts_with_all = ["duration", "minutes"])]
     pub seeds: Option<(u64, u64)>,
 
-    /// Play seeds from 1 on, for this long: 90s, 10m, 1h
+    /// Run seeds, starting at 1, for this long: 90s, 10m, 1h
     #[arg(long = "for", value_name = "D", value_parser = parse_duration, conflicts_with = "minutes")]
     pub duration: Option<Duration>,
 
@@ -51,19 +51,19 @@ pub struct CampaignFlags {
     #[arg(long, value_name = "M", value_parser = value_parser!(u32).range(1..=MAX_MINUTES))]
     pub minutes: Option<u32>,
 
-    /// Fail unless the campaign was large and met enough dangerous situations
+    /// Fail unless the campaign ran enough seeds and faults, and hit enough coverage probes
     #[arg(long, value_enum, value_name = "GATE", conflicts_with_all = ["seeds", "duration", "minutes"])]
     pub gate: Option<CoverageGate>,
 
-    /// Which faults there are
+    /// Kinds of faults to inject
     #[arg(long, value_enum, value_name = "PROFILE", default_value_t = Profile::Default)]
     pub profile: Profile,
 
-    /// Operations of each seed
+    /// Operations per seed
     #[arg(long, value_name = "N", default_value_t = DEFAULT_OPS, value_parser = value_parser!(u32).range(1..=MAX_OPS))]
     pub ops: u32,
 
-    /// Seeds played at once [default: one a core]
+    /// Seeds to run in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=MAX_THREADS))]
     pub threads: Option<u16>,
 }
@@ -77,12 +77,12 @@ impl CampaignFlags {
 
 fn parse_seeds(text: &str) -> Result<(u64, u64), &'static str> {
     let seeds = text.split_once("..").and_then(|(first, end)| first.parse().ok().zip(end.parse().ok()));
-    seeds.filter(|(first, end)| first < end).ok_or("it is A..B, as 1..1001: from A up to, not including, B")
+    seeds.filter(|(first, end)| first < end).ok_or("expected A..B with A less than B, such as 1..1001 (B is excluded)")
 }
 
 fn parse_duration(text: &str) -> Result<Duration, String> {
     let time = units::duration(text).filter(|time| time.0 > 0);
-    time.map(|time| Duration::from_micros(time.0)).ok_or_else(|| format!("it is {}", ArgKind::Lifetime.name()))
+    time.map(|time| Duration::from_micros(time.0)).ok_or_else(|| format!("expected {}", ArgKind::Lifetime.name()))
 }
 
 /// The settings of a campaign.
@@ -157,7 +157,7 @@ pub fn run(
     });
     let mut page = TextWriter::new(style);
     if let Some((seed, violation)) = &campaign.failed {
-        bar.set_message("a seed has failed: looking for a smaller run that fails in the same way");
+        bar.set_message("a seed failed: shrinking it to a smaller run with the same failure");
         let plan = config.plan(*seed);
         let small = shrink::shrink(&plan, violation, &seed_run::play, &|| stop.load(Ordering::Relaxed));
         bar.finish_and_clear();

@@ -226,9 +226,9 @@ impl fmt::Display for NemesisOp {
             NemesisOp::Damage { node, damage } => match damage {
                 DiskCorruption::Rot => write!(f, "kill {node} --power-loss, and flip a bit in its log"),
                 DiskCorruption::Wiped => write!(f, "kill {node} --power-loss, and remove its files"),
-                DiskCorruption::Backup => write!(f, "kill {node}, and put its files back unless its ring has changed"),
+                DiskCorruption::Backup => write!(f, "kill {node}, and restore its backup unless its ring has changed"),
             },
-            NemesisOp::BackUp(node) => write!(f, "copy the files of {node}"),
+            NemesisOp::BackUp(node) => write!(f, "back up the files of {node}"),
             NemesisOp::Restart(node) => write!(f, "restart {node}"),
             NemesisOp::Resume(node) => write!(f, "resume {node}"),
             NemesisOp::Heal(scope) => write!(f, "heal {}", scope.name()),

@@ -7,18 +7,18 @@ named_enum! {
     #[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
     #[value(rename_all = "kebab-case")]
     pub enum Profile {
-        /// Everything within the contract
+        /// All faults that the cluster must tolerate
         #[default]
         Default = "default",
-        /// Losses, duplicates, delays, partitions, slow and paused nodes
+        /// Lost, duplicated and delayed messages, partitions, slow and paused nodes
         Network = "network",
-        /// Crashes, power losses, disks that are full, slow, fail to sync, rot, are wiped or put back from a backup
+        /// Crashes, power losses, and disks that are full, slow, failing, corrupted, wiped or restored from a backup
         Disk = "disk",
         /// Joins, removals, and crashes at every stage of them
         Membership = "membership",
-        /// Wrong clocks
+        /// Clock skew
         Skew = "skew",
-        /// More power losses at once than there are copies: losses are legal, silent ones are not
+        /// More power losses at once than there are replicas: data may be lost, but never silently
         BeyondBudget = "beyond-budget",
     }
 }

@@ -15,7 +15,7 @@ use crate::types::Time;
 pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Campaign) {
     let totals = &campaign.totals;
     let seeds = match (totals.seeds, config.seeds.start()) {
-        (0, _) => "no seed".to_owned(),
+        (0, _) => "no seeds".to_owned(),
         (1, first) => format!("seed {first}"),
         (count, first) => format!("{} seeds, {first} to {}", grouped(count), first + count - 1),
     };
@@ -25,28 +25,28 @@ pub(super) fn text(page: &mut TextWriter, config: &CampaignConfig, campaign: &Ca
     page.lead(&format!("{seeds}, profile {}", config.profile.name()));
     page.line(&format!("{} operations: {}", grouped(totals.ops()), ranked(&totals.answers)));
     page.line(&format!("{} faults: {}", grouped(totals.faults()), ranked(&totals.faults)));
-    page.line(&format!("mended by: {}", ranked(&totals.mended)));
+    page.line(&format!("recovery actions: {}", ranked(&totals.mended)));
     let probes = totals.probes.iter().map(|(probe, count)| (probe.name(), *count)).collect();
     page.line(&format!("{} of {} probes: {}", totals.probes.len(), Probe::ALL.len(), ranked(&probes)));
     if !totals.unmet().is_empty() {
-        page.line(&format!("never: {}", totals.unmet().join(", ")));
+        page.line(&format!("never hit: {}", totals.unmet().join(", ")));
     }
-    page.line(&format!("{} messages, {} things checked", grouped(totals.messages), grouped(totals.checks)));
+    page.line(&format!("{} messages, {} checks", grouped(totals.messages), grouped(totals.checks)));
     if totals.stranded > 0 {
-        let why = "most voters' logs were damaged, and they could not be removed";
+        let why = "most voters' logs were damaged, and those voters could not be removed";
         page.line(&format!("{} ended without a leader: {why}", grouped(totals.stranded)));
     }
     let rate = totals.seeds as f64 / campaign.elapsed.as_secs_f64().max(f64::EPSILON);
     let [simulated, wall] = [totals.virtual_us, campaign.elapsed.as_micros() as u64].map(Time).map(timespan);
     let threads = counted(config.threads as u64, "thread");
-    page.line(&format!("{simulated} virtual, {wall} by the wall clock on {threads}, {rate:.1} seeds a second"));
+    page.line(&format!("{simulated} virtual, {wall} wall-clock on {threads}, {rate:.1} seeds per second"));
     page.line(&format!("campaign hash {:016x}", totals.hash));
     match &campaign.failed {
         None if campaign.is_stopped => page.lead("stopped: no violation so far"),
         None => page.lead("no violation"),
         Some((seed, _)) => page.error(&format!("seed {seed} violates an invariant")),
     }
-    campaign.lacks.iter().for_each(|lack| page.error(&format!("below the floor of --gate: {lack}")));
+    campaign.lacks.iter().for_each(|lack| page.error(&format!("below the minimum for --gate: {lack}")));
 }
 
 /// Lists the counts that are not zero, the largest first, and equal ones by name.
@@ -92,7 +92,7 @@ pub(super) fn failure(
         format!("{} and {}", counted(plan.ops() as u64, "operation"), counted(faults as u64, "fault"))
     });
     let ClusterConfig { seed, nodes, copies, vnodes, sync, recover_prefix, .. } = small.config;
-    let cluster = format!("{nodes} nodes, {copies} copies, {vnodes} tokens a node, --sync {}", sync.name());
+    let cluster = format!("{nodes} nodes, {copies} replicas, {vnodes} vnodes per node, --sync {}", sync.name());
     let recover = if recover_prefix { " --recover prefix" } else { "" };
     page.line(&format!("shrunk from {before} to {after}: {cluster}{recover}"));
     page.line("");
@@ -113,7 +113,7 @@ pub(super) fn failure(
     let nodes = config.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
     let flags = format!("--seed {seed} --profile {}{nodes} --ops {}", config.profile.name(), config.ops);
     page.line("");
-    page.line(&format!("again: kvsim simulate {flags}"));
+    page.line(&format!("to reproduce: kvsim simulate {flags}"));
 }
 
 const TIME_WIDTH: usize = 12;

@@ -82,7 +82,7 @@ fn play_seed(config: &CampaignConfig, seed: u64) -> SeedOutcome {
     let mut outcome = play(&plan);
     if outcome.violation.is_none() && seed.is_multiple_of(TWICE_EVERY) {
         let (one, other) = (outcome.hash, play(&plan).hash);
-        let what = format!("DET-1 played twice, it had the hashes {one:016x} and {other:016x}");
+        let what = format!("DET-1 two runs of the seed gave the hashes {one:016x} and {other:016x}");
         outcome.violation = (one != other).then_some(Violation { what, at: outcome.took, steps: plan.steps.len() });
     }
     outcome

@@ -109,7 +109,7 @@ pub(super) fn record(plan: &SeedPlan) -> Option<Cluster> {
 
 fn panic_text(panic: &dyn Any) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-    format!("PANIC {}", text.unwrap_or("without a word"))
+    format!("PANIC {}", text.unwrap_or("(no message)"))
 }
 
 struct SeedRun<'a> {

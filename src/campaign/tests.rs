@@ -245,13 +245,13 @@ fn a_failing_seed_is_told_as_a_story() {
     report::failure(&mut page, TextStyle::default().width, &settings, [&plan, &small], &outcome);
     insta::assert_snapshot!(String::from_utf8(page.into_bytes()).unwrap(), @"
     KV-1 quorum1: acknowledged version 5.1.0 is gone
-    shrunk from 30 operations and 5 faults to 2 operations and 1 fault: 3 nodes, 3 copies, 8 tokens a node, --sync never
+    shrunk from 30 operations and 5 faults to 2 operations and 1 fault: 3 nodes, 3 replicas, 8 vnodes per node, --sync never
 
             0 us  put quorum1 7... --consistency quorum
           1.5 ms  kill node2 --power-loss
           1.5 ms  get quorum1 --consistency quorum
           1.5 ms  heal all
-          1.5 ms  from here on the others must do without node2
+          1.5 ms  the other nodes must now continue without node2
           1.5 ms  wait for a leader, equal replicas, no hints and merged logs
          1.001 s  heal network
          1.001 s  put, get and del 1 key --consistency quorum
@@ -262,7 +262,7 @@ fn a_failing_seed_is_told_as_a_story() {
                 node1   node3
        900 us      ├──────►│     put (sent 10 us)
 
-    again: kvsim simulate --seed 5 --profile network --ops 30
+    to reproduce: kvsim simulate --seed 5 --profile network --ops 30
     ");
 }
 

@@ -38,11 +38,11 @@ pub(super) fn text(word: &str) -> Result<String, clap::Error> {
 }
 
 const BASICS: &str = "\
-A distributed key-value store to learn from: type at it, break it, go back.
+A distributed key-value store for learning: use it, break it, rewind it.
 
-  kvsim              open the prompt, on three nodes in ./kvsim-data
+  kvsim              open the prompt with three nodes in ./kvsim-data
   kvsim --demo       watch a short tour
-  kvsim benchmark    measure the speed on this machine
+  kvsim benchmark    measure performance on this machine
   kvsim lesson       learn with questions and exercises
   kvsim ui           watch a cluster in the browser
   kvsim run FILE     run a script; kvsim -c 'put a 1; get a' runs one line

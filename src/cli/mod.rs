@@ -71,15 +71,15 @@ fn check_and_run(matches: &ArgMatches, format: OutputFormat) -> anyhow::Result<S
 fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     let (subcommand, has_commands) = (matches.subcommand_name(), matches.contains_id("commands"));
     if matches.get_flag("interactive") && (matches.get_flag("demo") || has_commands || subcommand.is_some()) {
-        Err("--interactive opens the prompt: leave out the command, -c and --demo".to_owned())
+        Err("--interactive cannot be used with a subcommand, -c or --demo".to_owned())
     } else if matches.get_flag("demo") && (has_commands || subcommand.is_some()) {
-        Err("--demo stands instead of a command or of -c: give one of them".to_owned())
+        Err("--demo cannot be used with a subcommand or -c".to_owned())
     } else if has_commands && subcommand.is_some() {
-        Err("-c stands instead of a command: give one of the two".to_owned())
+        Err("-c cannot be used with a subcommand".to_owned())
     } else if let Some(problem) = shared::find_unsupported(matches) {
         Err(problem)
     } else if matches.get_one("format") == Some(&bench::Format::Csv) && subcommand != Some("benchmark") {
-        Err("only benchmark has --format csv".to_owned())
+        Err("only benchmark supports --format csv".to_owned())
     } else {
         Ok(())
     }
@@ -100,16 +100,16 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     clap::Error::raw(error.kind(), format!("unknown subcommand '{unknown}'\nhint: {hint}"))
 }
 
-/// A distributed key-value store to learn from: type at it, break it, go back in time.
+/// A distributed key-value store for learning: use it, break it, rewind it.
 ///
-/// Without a command it opens the prompt, on the cluster in ./kvsim-data.
+/// Without a command, kvsim opens the prompt on the cluster in ./kvsim-data.
 #[derive(Parser, Debug)]
 #[command(name = "kvsim", version, max_term_width = 100, after_long_help = AFTER_HELP, disable_help_subcommand = true)]
 struct Cli {
     #[command(subcommand)]
     action: Option<CliCommand>,
 
-    /// Run these commands and end. In memory, unless --data-dir is given
+    /// Run these commands and exit. In memory, unless --data-dir is given
     #[arg(short = 'c', value_name = "COMMANDS", allow_hyphen_values = true)]
     commands: Option<String>,
 
@@ -117,7 +117,7 @@ struct Cli {
     #[arg(long)]
     interactive: bool,
 
-    /// Show what kvsim does, chapter by chapter
+    /// Show a tour of kvsim, chapter by chapter
     #[arg(long)]
     demo: bool,
 
@@ -135,52 +135,52 @@ enum CliCommand {
     Run {
         /// The script; - reads standard input
         file: PathBuf,
-        /// Show it as `kvsim demo` shows its chapters
+        /// Present the script in chapters, like `kvsim demo`
         #[arg(long)]
         demo: bool,
         /// With --demo: do not wait for Enter between chapters
         #[arg(long, requires = "demo")]
         no_pause: bool,
     },
-    /// Show what kvsim does, chapter by chapter
+    /// Show a tour of kvsim, chapter by chapter
     Demo {
-        /// The number of one chapter to show alone
+        /// Show only the chapter with this number
         chapter: Option<usize>,
         /// Do not wait for Enter between chapters
         #[arg(long)]
         no_pause: bool,
     },
-    /// List the lessons, or play one with its questions and exercises
+    /// List the lessons, or start one with its questions and exercises
     Lesson {
-        /// The number of a lesson, or a file with your own
+        /// A lesson number, or a lesson file of your own
         #[arg(value_name = "N|FILE")]
         name: Option<String>,
-        /// Mark this script as a solution: exit with 0 if it solves every exercise, else with 1
+        /// Grade this script: exit with 0 if it solves every exercise, otherwise with 1
         #[arg(long, value_name = "SCRIPT", requires = "name")]
         answer: Option<PathBuf>,
     },
     /// Show a simulated cluster in the browser, with a prompt. In memory, unless --data-dir is given
     Ui {
-        /// A script or a lesson to play first
+        /// A script or a lesson to run first
         script: Option<PathBuf>,
-        /// The port on 127.0.0.1 [default: any free one]
+        /// The port on 127.0.0.1 [default: any free port]
         #[arg(long)]
         port: Option<u16>,
-        /// Only print the address, and open no browser
+        /// Print the address without opening a browser
         #[arg(long)]
         no_open: bool,
     },
     /// Measure throughput and latency on this machine, in about ten seconds
     Benchmark(bench::Flags),
-    /// Play clusters under random faults, seed by seed, and check every invariant
+    /// Run clusters under random faults, one per seed, and check every invariant
     Simulate(campaign::CampaignFlags),
-    /// Run one node of a cluster as a process, with HTTP on this machine. Its files are in ./kvsim-node-PORT
+    /// Run one cluster node as a process that serves HTTP on localhost. Data is kept in ./kvsim-node-PORT
     Node(node::NodeFlags),
-    /// Serve a cluster over the Redis protocol on this machine. In memory, unless --data-dir is given
+    /// Serve a cluster over the Redis protocol on localhost. In memory, unless --data-dir is given
     Serve(redis::ServeFlags),
-    /// Open the prompt on live nodes
+    /// Connect the prompt to running nodes
     Client(client::ClientFlags),
-    /// Print the completions for a shell
+    /// Print a shell completion script
     Completions {
         /// The shell
         shell: Shell,
@@ -199,7 +199,7 @@ enum CliCommand {
     },
     /// Explain a command or a term; `all` lists every command and option
     Help {
-        /// A command of the program or of the prompt, or a term such as quorum
+        /// A subcommand, a prompt command, or a term such as quorum
         #[arg(value_name = "WORD")]
         words: Vec<String>,
     },
@@ -213,29 +213,27 @@ impl Cli {
         let problem = match &self.action {
             Some(CliCommand::Benchmark(flags)) => return self.shared.benchmark(flags.clone()).validate(),
             Some(CliCommand::Simulate(flags)) if seed.is_some() && flags.selects_seeds() => {
-                "--seed plays one seed: give it, --seeds, --for, --minutes or --gate"
+                "--seed cannot be used with --seeds, --for, --minutes or --gate"
             }
             Some(CliCommand::Simulate(_)) if save.is_some() && seed.is_none() => {
-                "--save records one seed: give --seed too"
+                "--save requires --seed: it records a single run"
             }
-            Some(CliCommand::Simulate(_)) if *nodes == Some(0) => "a campaign needs nodes: --nodes from 1 on",
+            Some(CliCommand::Simulate(_)) if *nodes == Some(0) => "simulate requires --nodes of at least 1",
             Some(CliCommand::Lesson { name, answer }) if save.is_some() && (name.is_none() || answer.is_some()) => {
-                "--save takes one lesson, without --answer"
+                "--save requires a lesson, and cannot be used with --answer"
             }
             Some(CliCommand::Node(flags)) if flags.join.is_some() && (replicas.is_some() || vnodes.is_some()) => {
-                "--replicas and --vnodes are the cluster's that is joined: leave them out, or --join"
+                "--replicas and --vnodes cannot be used with --join: the cluster sets them"
             }
             // A node has a data directory by default.
             Some(CliCommand::Node(_)) => return Ok(()),
             Some(CliCommand::Client(flags)) if let Some(peer) = flags.duplicate_peer() => {
-                &format!("--peers names {peer} twice: name each node once")
+                &format!("--peers lists {peer} twice")
             }
             Some(CliCommand::Client(flags)) if vnodes.is_some() && !flags.is_static => {
-                "--vnodes is the nodes' own: leave it out, or take the peers for the ring with --static"
+                "--vnodes requires --static: otherwise the cluster sets it"
             }
-            _ if recover.is_some() && data_dir.is_none() && is_script => {
-                "--recover needs a directory: give --data-dir too"
-            }
+            _ if recover.is_some() && data_dir.is_none() && is_script => "--recover requires --data-dir",
             _ => return Ok(()),
         };
         Err(problem.to_owned())
@@ -246,21 +244,21 @@ impl Cli {
 fn guide_page(name: &str) -> Result<&'static str, String> {
     let of_topic = || topics::find(name).and_then(|topic| guide::page(topic.page));
     let names = || guide::PAGES.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", ");
-    guide::page(name).or_else(of_topic).ok_or_else(|| format!("it is one of {}, or a topic of help", names()))
+    guide::page(name).or_else(of_topic).ok_or_else(|| format!("expected one of {}, or a help topic", names()))
 }
 
 /// Parses the argument of `kvsim man`.
 fn subcommand_name(name: &str) -> Result<String, String> {
     let program = command();
     let names: Vec<&str> = program.get_subcommands().map(Command::get_name).collect();
-    if names.contains(&name) { Ok(name.to_owned()) } else { Err(format!("it is one of {}", names.join(", "))) }
+    if names.contains(&name) { Ok(name.to_owned()) } else { Err(format!("expected one of {}", names.join(", "))) }
 }
 
 /// The end of `--help` and of the man page.
 const AFTER_HELP: &str = "\
 Environment:
-  KVSIM_DATA_DIR  The prompt's data directory, where --data-dir is not given
-  NO_COLOR        No colour, if set and not empty
+  KVSIM_DATA_DIR  The prompt's data directory, if --data-dir is not given
+  NO_COLOR        Disables colour, if set and not empty
 
-Exit codes: 0 done, 1 a command or a check failed, 2 wrong arguments.
+Exit codes: 0 success, 1 a command or a check failed, 2 invalid arguments.
 At the prompt, help lists the commands.";

@@ -91,7 +91,7 @@ fn simulate(config: &CampaignConfig) -> io::Result<SessionStatus> {
         if INTERRUPTED.swap(true, Ordering::Relaxed) {
             process::exit(SessionStatus::Interrupted as i32);
         }
-        eprint_line("stopping once the seeds under way have ended; Ctrl-C again stops at once");
+        eprint_line("stopping after the running seeds finish; press Ctrl-C again to stop now");
     });
     // The campaign reports a panic as the failure of its seed.
     std::panic::set_hook(Box::new(|_| {}));

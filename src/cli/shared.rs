@@ -19,7 +19,7 @@ use crate::types::{Level, Levels, MAX_COPIES, MAX_NODES, MAX_VALUE_CAP, MAX_VNOD
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Shared options")]
 pub(super) struct SharedFlags {
-    /// Keep the data in this directory, and recover what is there
+    /// Store data in this directory, and load any existing data
     #[arg(long, value_name = "DIR", global = true)]
     pub(super) data_dir: Option<PathBuf>,
 
@@ -27,43 +27,43 @@ pub(super) struct SharedFlags {
     #[arg(long, global = true, conflicts_with = "data_dir")]
     ephemeral: bool,
 
-    /// Nodes of a new cluster; 0 for none [default: 3; 5 for serve and benchmark]
+    /// Number of nodes in a new cluster; 0 for none [default: 3; 5 for serve and benchmark]
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u16).range(0..=MAX_NODES as i64))]
     pub(super) nodes: Option<u16>,
 
-    /// Replicas of each key [default: 3]
+    /// Replicas per key [default: 3]
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u8).range(1..=MAX_COPIES as i64))]
     pub(super) replicas: Option<u8>,
 
-    /// Virtual nodes (tokens) of each node [default: 128]
+    /// Virtual nodes (tokens) per node [default: 128]
     #[arg(long, value_name = "N", global = true, value_parser = value_parser!(u16).range(1..=i64::from(MAX_VNODES)))]
     pub(super) vnodes: Option<u16>,
 
-    /// Values in each node's cache
+    /// Cache size per node, in values
     #[arg(long, value_name = "N", global = true, default_value_t = 1_000, value_parser = value_parser!(u32).range(..=MAX_CACHE_ENTRIES))]
     cache_entries: u32,
 
-    /// When logs are synced; interval is every 100 ms
+    /// When to sync logs to disk; interval means every 100 ms
     #[arg(long, value_name = "POLICY", global = true, default_value = "interval", value_parser = one_of(SyncPolicy::ALL, SyncPolicy::name))]
     sync: SyncPolicy,
 
-    /// How many replicas must answer a read or a write. A number, strong (quorum) and eventual (one) work too
+    /// How many replicas must answer a read or a write. Also accepts a number, strong (quorum) or eventual (one)
     #[arg(long, value_name = "LEVEL", global = true, default_value = "quorum", value_parser = level(), ignore_case = true)]
     consistency: Level,
 
-    /// The same for reads only
+    /// Consistency level for reads only
     #[arg(long, value_name = "LEVEL", global = true, value_parser = level(), ignore_case = true)]
     read: Option<Level>,
 
-    /// The same for writes and deletes only
+    /// Consistency level for writes and deletes only
     #[arg(long, value_name = "LEVEL", global = true, value_parser = level(), ignore_case = true)]
     write: Option<Level>,
 
-    /// Time limit of an operation. It is virtual, except for node and client
+    /// Timeout per operation, in virtual time except for node and client
     #[arg(long, value_name = "D", global = true, default_value = "1s", value_parser = timeout)]
     timeout: Time,
 
-    /// Seed of all randomness [default: 1]
+    /// Random seed [default: 1]
     #[arg(long, value_name = "N", global = true)]
     pub(super) seed: Option<u64>,
 
@@ -72,15 +72,15 @@ pub(super) struct SharedFlags {
     #[arg(long, value_name = "HOW", global = true, value_parser = ["prefix", "alone"], conflicts_with = "ephemeral")]
     pub(super) recover: Option<String>,
 
-    /// The largest value
+    /// Maximum size of a value
     #[arg(long, value_name = "SIZE", global = true, default_value = "1MiB", value_parser = max_value)]
     max_value: usize,
 
-    /// How long messages take, in ms or with a unit: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.. or file:PATH
+    /// Message latency, in ms or with a unit: const:MS, uniform:FROM,TO, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.. or file:PATH
     #[arg(long, value_name = "SPEC", global = true, value_parser = latency)]
     latency: Option<Latency>,
 
-    /// Form of the output; json is one object a line, csv is for benchmark
+    /// Output format; json prints one object per line, csv is for benchmark only
     #[arg(long, value_name = "FORMAT", global = true, default_value = "text", value_parser = one_of(bench::Format::ALL, bench::Format::name))]
     format: bench::Format,
 
@@ -92,7 +92,7 @@ pub(super) struct SharedFlags {
     #[arg(long, global = true)]
     pub(super) trust: bool,
 
-    /// Save the run: .html is a page that plays it, .kvsim the commands, .jsonl the events, .svg a picture
+    /// Save the run as a replay page (.html), a script (.kvsim), events (.jsonl) or a picture (.svg)
     #[arg(long, value_name = "FILE", global = true)]
     pub(super) save: Option<PathBuf>,
 }
@@ -238,21 +238,23 @@ fn level() -> impl TypedValueParser<Value = Level> {
 
 fn timeout(text: &str) -> Result<Time, String> {
     let timeout = units::duration(text).filter(|time| (Time(1)..=MAX_TIMEOUT).contains(time));
-    timeout.ok_or_else(|| format!("it is {}, above zero and at most 1h", units::DURATION_FORM))
+    timeout.ok_or_else(|| format!("expected {}, above zero and at most 1h", units::DURATION_FORM))
 }
 
 fn latency(text: &str) -> Result<Latency, String> {
     command::latency::read(text).map_err(|error| match error {
         CommandError::Usage(UsageError::BadLatency { at, expected, .. }) => {
-            format!("from character {at} on, expected {expected}")
+            format!("at character {at}: expected {expected}")
         }
+        // clap adds the code and the value. Its tip is printed as the hint.
+        CommandError::File { problem, remedy, .. } => format!("{problem}\n  tip: {remedy}"),
         error => error.to_string(),
     })
 }
 
 fn max_value(text: &str) -> Result<usize, String> {
     let size = units::size(text).filter(|size| (1..=MAX_VALUE_CAP as u64).contains(size));
-    size.map(|size| size as usize).ok_or_else(|| format!("it is {}, at most 16MiB", units::SIZE_FORM))
+    size.map(|size| size as usize).ok_or_else(|| format!("expected {}, at most 16MiB", units::SIZE_FORM))
 }
 
 /// The default of `--nodes` for `kvsim serve`.

@@ -160,12 +160,12 @@ impl Cluster {
             ChangeKind::Add => format!("{} joins", nodes.join(", ")),
             ChangeKind::Remove { .. } if nodes.len() == 1 => format!("{} leaves", nodes.join(", ")),
             ChangeKind::Remove { .. } => format!("{} leave", nodes.join(", ")),
-            ChangeKind::Clear(_) => "all data is deleted".to_owned(),
-            ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair) => "the replicas are made equal".to_owned(),
-            ChangeKind::Resume => "what was under way before the start goes on".to_owned(),
-            ChangeKind::Task(LeaderTask::HandOff(id)) => format!("{} hands over what is not its own", self.label(id)),
-            ChangeKind::Task(LeaderTask::Restore(id)) => format!("{} gets back what it lost", self.label(id)),
-            ChangeKind::Task(LeaderTask::ReplaceVoters) => "voters are seated".to_owned(),
+            ChangeKind::Clear(_) => "deleting all data".to_owned(),
+            ChangeKind::Repair | ChangeKind::Task(LeaderTask::Repair) => "repairing the replicas".to_owned(),
+            ChangeKind::Resume => "resuming an interrupted change".to_owned(),
+            ChangeKind::Task(LeaderTask::HandOff(id)) => format!("{} hands over keys it does not own", self.label(id)),
+            ChangeKind::Task(LeaderTask::Restore(id)) => format!("restoring {}", self.label(id)),
+            ChangeKind::Task(LeaderTask::ReplaceVoters) => "replacing voters".to_owned(),
         };
         Some(ChangeUnderWay { stage, percent, what })
     }
@@ -330,7 +330,7 @@ impl Cluster {
                 let lost = self.retire(&change.nodes(), is_forced);
                 let mut report = self.move_report(tracker, &moved, &lost, change.started);
                 for host in self.nodes.values().filter(|host| host.is_recovering() && !host.is_retiring) {
-                    report.notes.push(format!("{} answers no reads until the leader has restored it", host.label));
+                    report.notes.push(format!("{} serves no reads until the leader has restored it", host.label));
                 }
                 self.changes.retiring = Some((change, report));
                 return self.finish_retirement();

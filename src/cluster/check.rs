@@ -23,7 +23,7 @@ impl CheckReport {
         let mut violations = violations.into_iter();
         self.violations.extend(violations.by_ref().take(MAX_FINDINGS));
         let more = violations.count();
-        self.violations.extend((more > 0).then(|| format!("{invariant} and {more} more of the kind")));
+        self.violations.extend((more > 0).then(|| format!("{invariant} and {more} more like this")));
     }
 
     /// Records one result for each thing checked: its violation, or `None`.
@@ -58,31 +58,33 @@ impl Cluster {
 
     /// Returns a note for each circumstance that limits the check.
     fn check_limits(&self) -> Vec<String> {
-        let (one, many) = ("what only it holds cannot be judged", "what only they hold cannot be judged");
+        let (one, many) = ("data that only it holds is not checked", "data that only they hold is not checked");
         let mut notes = Vec::from_iter(down_note(&self.down_nodes(), one, many));
         notes.extend(self.running().filter(|(id, ..)| !self.is_readable(*id)).map(|(_, label, _)| failed_log(label)));
         if let Some((stage, percent)) = self.ring_change() {
-            notes.push(format!("a ring change is under way ({stage}, {percent} %): copies are not counted"));
+            notes.push(format!("a ring change is in progress ({stage}, {percent} %): copies are not counted"));
         }
         if let in_flight @ 1.. = self.clients.counts().in_flight {
-            notes.push(format!("{in_flight} operations are in flight: their writes may or may not count"));
+            notes.push(format!("{in_flight} operations are in flight: their writes may or may not take effect"));
         }
         let faults: Vec<String> = self.faults().iter().map(ToString::to_string).collect();
-        notes.extend((!faults.is_empty()).then(|| format!("faults are on: {}; heal ends them", faults.join("; "))));
+        notes.extend((!faults.is_empty()).then(|| format!("active faults: {}; heal clears them", faults.join("; "))));
         let acks = &self.checkers.acks;
         for (cause, count) in [("clock skew", acks.lost_to_skew.count), ("conflicts", acks.lost_to_conflict.count)] {
             notes.extend(
-                (count > 0).then(|| format!("acknowledged writes lost to {cause}: {count}; metrics tells which")),
+                (count > 0).then(|| format!("acknowledged writes lost to {cause}: {count}; metrics lists them")),
             );
         }
-        notes.extend(acks.is_recovered.then(|| "what was found on disk counts as written and acknowledged".to_owned()));
+        notes.extend(
+            acks.is_recovered.then(|| "data recovered from disk counts as written and acknowledged".to_owned()),
+        );
         notes
     }
 
     /// STAT-1 and HINT-1: checks that counters which are kept in different places agree. Returns a result for each pair.
     fn check_counters(&self) -> Vec<Option<String>> {
         let hints = self.hint_counts();
-        let equation = "HINT-1 hints created = delivered + expired + dropped, each for its reason, + pending";
+        let equation = "HINT-1 hints created = delivered + expired + dropped + pending";
         let mut results = vec![unequal(equation, hints.created, hints.ended.values().sum::<u64>() + hints.pending)];
         let mut equal = |equation: &str, one, other| results.push(unequal(&format!("STAT-1 {equation}"), one, other));
 
@@ -90,14 +92,14 @@ impl Cluster {
         let accounted = delivered + dropped + in_flight;
         equal("messages sent + duplicated = delivered + dropped + in flight", sent + duplicated, accounted);
         let queued = self.queue.iter().chain(self.faults.waiting()).filter(|event| event.is_in_flight()).count();
-        equal("messages in flight = those in the queue, or at a process that is paused", in_flight, queued as u64);
+        equal("messages in flight = queued + waiting at paused nodes", in_flight, queued as u64);
 
         let counts = self.clients.counts();
         let accounted = counts.ok + counts.failed + counts.indeterminate + counts.in_flight;
         equal("operations issued = ok + failed + indeterminate + in flight", counts.issued, accounted);
         let totals = [("ok", counts.ok), ("failed", counts.failed), ("indeterminate", counts.indeterminate)];
         for ((status, total), sum) in totals.into_iter().zip(self.clients.metrics.sums()) {
-            equal(&format!("operations {status} = their sum over the coordinators, and over none"), total, sum);
+            equal(&format!("operations {status} = sum per coordinator + those without one"), total, sum);
         }
 
         let (mut reads, mut served) = (0, 0);
@@ -141,7 +143,7 @@ impl Simulation {
                 }
                 // `verify` first writes what is staged, and an injected disk fault has hit that write.
                 Err(_) if !self.is_readable(id) => report.notes.push(failed_log(label)),
-                Err(error) => violations.push(format!("WAL-3 {label}: the log cannot be read again: {error}")),
+                Err(error) => violations.push(format!("WAL-3 {label}: the log cannot be reread: {error}")),
             }
         }
         report.add("WAL-3, CACHE-1", stores, violations);
@@ -153,7 +155,9 @@ impl Simulation {
         for (_, keeper, process) in self.running() {
             let topology = process.replica().topology();
             for (target, key) in process.node.hints().iter().filter(|_| topology.stage().is_none()) {
-                let what = |target| format!("HINT-2 {keeper} keeps {} for {target}, which is no replica", shown(key));
+                let what = |target| {
+                    format!("HINT-2 {keeper} keeps a hint of {} for {target}, which is not a replica", shown(key))
+                };
                 results.push((!topology.is_replica(target, key.token())).then(|| what(self.label(target))));
             }
         }
@@ -166,24 +170,24 @@ fn unequal(equation: &str, one: u64, other: u64) -> Option<String> {
 }
 
 fn failed_log(label: &str) -> String {
-    format!("the log of {label} has failed: it is not judged before a restart")
+    format!("the log of {label} has failed: it is not checked until the node restarts")
 }
 
 /// Invariants that only the observer can check.
 const NEED_EVERY_EVENT: [(&str, &str); 8] = [
     ("AV-1", "an operation with enough replicas succeeds"),
     ("KV-2", "a replica keeps what it confirms"),
-    ("KV-9", "a replica's version never falls"),
-    ("REP-1", "a repair lowers no version"),
+    ("KV-9", "a replica's version never decreases"),
+    ("REP-1", "a repair never lowers a version"),
     ("WAL-4", "only faults damage a log"),
     ("WAL-6", "only faults stop a log"),
     ("HINT-1, in part", "a delivered hint has arrived"),
-    ("RING, MOVE, ELECT, MEM", "they also hold between two checks"),
+    ("RING, MOVE, ELECT, MEM", "these invariants also hold between checks"),
 ];
 
 /// Invariants whose check would change the cluster, or needs the histories of clients.
 const NEED_A_CAMPAIGN: [(&str, &str); 3] = [
     ("KV-5", "quorum reads and writes are linearizable"),
     ("AV-2", "a healed cluster recovers by itself"),
-    ("DET-1", "a seed gives the same run again"),
+    ("DET-1", "the same seed gives the same run"),
 ];

@@ -372,7 +372,7 @@ impl Cluster {
         for (_, process) in self.processes() {
             process.replica().store().stop(file, &std::io::ErrorKind::StorageFull.into());
         }
-        "the disk is full: keys can be read, and nothing is written; free some space, then open the directory again"
+        "the disk is full: the cluster is read-only; free some space, then reopen the directory"
     }
 
     /// Marks a member's missing log as lost, so that the node starts empty and recovering, and returns a note for the operator.
@@ -384,7 +384,7 @@ impl Cluster {
         }
         self.dir.directory.vacate_if_removed(label)?;
         Log::mark_lost(&*self.dir.disk(), label)?;
-        Ok(format!("note: {label}: its log is gone. The node recovers from the others."))
+        Ok(format!("note: {label}: its log is missing. The node recovers from the others."))
     }
 
     /// Calls [`Cluster::replace_log`] if a node has no log.
@@ -404,7 +404,7 @@ fn missing_log(label: &str) -> StorageError {
 
 /// Returns the note for a node that has left, but whose files could not be deleted.
 pub(super) fn files_remain(label: &str, why: &StorageError) -> String {
-    format!("the files of {label}, which has left, remain until a start can remove them: {why}")
+    format!("{label} has left, but its files could not be removed (the next start tries again): {why}")
 }
 
 #[cfg(test)]

@@ -500,7 +500,7 @@ impl Cluster {
 
     fn stopped_log_note(&self, id: NodeId) -> Option<String> {
         let label = self.log_error(id).map(|_| self.label(id))?;
-        Some(format!("the log of {label} stays as it is until a restart: kill {label}; restart {label}"))
+        Some(format!("the log of {label} accepts no writes until a restart: kill {label}; restart {label}"))
     }
 }
 

@@ -235,7 +235,7 @@ impl StatsReport {
         let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
         let mut notes = down_note(&down, "its copies are not counted", "their copies are not counted");
         if !down.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
-            let until = "none is purged until all nodes are up, or the dead are removed";
+            let until = "none is purged until all nodes are up, or the dead ones are removed";
             notes.push(format!("tombstones wait for {}: {until}", down.join(", ")));
         }
         let copies = nodes.iter().map(|node| node.keys).sum();

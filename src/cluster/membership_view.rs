@@ -49,10 +49,10 @@ impl Cluster {
         let (voters, missing) = (&self.topology.record().voters, Vec::from_iter(self.missing_voters()));
         let named = self.labels_of(voters).join(", ");
         let why = match (&voters[..], &missing[..]) {
-            ([], _) => "there are no nodes that elect one".to_owned(),
-            (_, []) if self.check_room().is_err() => "the disk is full, and a vote has to be written".to_owned(),
-            (_, []) => format!("no majority of the voters ({named}) agrees on one"),
-            _ => format!("of the voters ({named}) {} cannot vote", self.labels_of(&missing).join(", ")),
+            ([], _) => "there are no voters".to_owned(),
+            (_, []) if self.check_room().is_err() => "the disk is full, so votes cannot be written".to_owned(),
+            (_, []) => format!("no majority of the voters ({named}) agrees on a leader"),
+            _ => format!("{} cannot vote (voters: {named})", self.labels_of(&missing).join(", ")),
         };
         NoLeaderReason { why, remedy: self.remedy(&missing) }
     }
@@ -66,26 +66,27 @@ impl Cluster {
         let down = self.labels_of(missing.iter().filter(|id| self.is_down(**id)));
         let stopped = self.topology.record().voters.iter().find(|id| self.log_error(**id).is_some());
         if let (true, [alone]) = (nobody_votes, &self.members()[..]) {
-            reopen(&format!("{alone} is left alone, and votes when it is opened again"), alone)
+            reopen(&format!("restart {alone}, the only member left, so that it votes again"), alone)
         } else if nobody_votes {
-            "all members have lost their votes; they vote again if they start together: exit, and open the directory again".to_owned()
+            "exit and reopen the directory: all members have lost their votes, and must start together to vote again"
+                .to_owned()
         } else if let Some(first) = down.first() {
-            let restart = advice("bring them back until a majority is up", &format!("restart {first}"));
+            let restart = advice("restart voters until a majority is up", &format!("restart {first}"));
             // A removal cannot begin while another change is in progress.
-            let remove = format!(", or if they are gone for good: removenode {} --force", down.join(" "));
+            let remove = format!(", or if they are permanently lost: removenode {} --force", down.join(" "));
             if self.ring_change().is_some() { restart } else { restart + &remove }
         } else if let Some(&id) = missing.iter().find(|id| self.has_lost_vote(**id)) {
             let commands = format!("kill {0}; removenode {0} --force", self.label(id));
-            advice("it has lost its vote with its log, and no leader can restore it: remove it", &commands)
+            advice("remove the voter that lost its log: no leader can restore its vote", &commands)
         } else if let Some(&paused) = missing.first() {
-            advice("let them go on", &format!("resume {}", self.label(paused)))
+            advice("resume the paused voters", &format!("resume {}", self.label(paused)))
         } else if let Some(&id) = stopped {
-            let room = if self.check_room().is_err() { "free some space: " } else { "" };
-            reopen(&format!("{room}logs have stopped, and vote when they are opened again"), &self.label(id))
+            let room = if self.check_room().is_err() { "free some space, then " } else { "" };
+            reopen(&format!("{room}restart the voters whose logs have stopped"), &self.label(id))
         } else if self.faults().is_empty() {
-            advice("advance until they have elected one", "advance 5s")
+            advice("advance until a leader is elected", "advance 5s")
         } else {
-            advice("heal the network, and give them time", "heal; advance 5s")
+            advice("heal the network, and wait for an election", "heal; advance 5s")
         }
     }
 
@@ -105,9 +106,9 @@ impl Cluster {
                 rows.insert((node, observer), MemberViewReport { id, state, phi, incarnation, epoch, as_seen_by });
             }
         }
-        let mut notes = down_note(&self.down_nodes(), "it is not asked", "they are not asked");
+        let mut notes = down_note(&self.down_nodes(), "its view is not shown", "their views are not shown");
         let paused = self.processes().filter(|(id, _)| self.faults.is_paused(*id));
-        notes.extend(paused.map(|(id, _)| format!("{} is paused: it is not asked", self.label(id))));
+        notes.extend(paused.map(|(id, _)| format!("{} is paused: its view is not shown", self.label(id))));
         Ok(MembersReport {
             members: rows.into_values().collect(),
             leaders: observers.into_iter().map(|(id, agent)| self.leader_view(id, agent)).collect(),

@@ -102,7 +102,7 @@ impl Checkers {
     /// AV-2: reports a message that does not fit into a frame. Its sender would repeat it for ever.
     pub fn on_too_long(&mut self, sim: &Simulation, envelope: &Envelope) {
         let (name, bytes, limit) = (envelope.name(), envelope.body.data_bytes(), sim.config.limits.frame_bytes);
-        let what = format!("sends '{name}' with {bytes} bytes of keys and values, and a frame has room for {limit}");
+        let what = format!("sends '{name}' with {bytes} bytes of keys and values, but the frame limit is {limit}");
         self.violations.report(sim, [Finding::new("AV-2", &[envelope.from], what)]);
     }
 
@@ -241,7 +241,7 @@ impl Observer {
         let epoch = replica.topology_epoch();
         let is_new = self.epochs.insert(node, epoch) != Some(epoch) && !self.moves.precedes_chain(epoch);
         let is_wrong = is_new && self.moves.record(epoch) != Some(replica.topology().record());
-        let what = || format!("has adopted a topology of epoch {} that is not agreed on", epoch.0);
+        let what = || format!("has adopted a topology of epoch {} that is not committed", epoch.0);
         is_wrong.then(|| Finding::new("RING-7", &[node], what()))
     }
 }

@@ -153,10 +153,10 @@ impl Recorder {
             }
             "fault" | "heal" | "stage" | "change" | "stop" => return self.is_state_stale = true,
             "kill" if event.what.is_empty() => ("fault", "is killed"),
-            "kill" => ("fault", "loses its power"),
+            "kill" => ("fault", "loses power"),
             "restart" => {
                 event.node.into_iter().for_each(|node| self.record_keys(sim, node, "restart"));
-                ("heal", "starts again")
+                ("heal", "restarts")
             }
             "elect" => ("election", &*format!("is elected leader of term {}", event.number)),
             "add" => ("ring", "begins to join the ring"),
@@ -264,7 +264,7 @@ impl Recorder {
         self.tape.count(sim.now, Activity { ok, failed, stale, ..Activity::default() });
         let name = ShortKey(key.clone());
         if let Some(missed) = missed {
-            let describe = || format!("stale read of {name}: {} was acknowledged before", written(&missed.write));
+            let describe = || format!("stale read of {name}: {} was already acknowledged", written(&missed.write));
             self.mark_operation(sim, op, key, Sample::Stale, &[None, Some(missed.write.version)], describe);
         } else if let Err(error) = answer {
             let describe = || format!("{name}: {}", error.to_string().split("; ").next().unwrap_or_default());

@@ -336,10 +336,10 @@ impl Cluster {
     pub(super) fn on_client_timeout(&mut self, id: OperationId) {
         let Some(client) = self.clients.open.get(&id) else { return };
         let why = match self.process(client.coordinator) {
-            _ if self.faults.is_paused(client.coordinator) => "paused while it coordinated this",
+            _ if self.faults.is_paused(client.coordinator) => "paused while coordinating this request",
             // The coordinator has resumed, and answers at the deadline itself.
             Some(process) if process.node.tasks().any(|task| task.operation() == id && !task.is_answered()) => return,
-            _ => "died while it coordinated this",
+            _ => "died while coordinating this request",
         };
         let needed = client.request.level.need(self.topology.replicas(client.request.key.token()).len());
         let (acks, missing) = (Vec::new(), vec![(self.label(client.coordinator), why.into())]);

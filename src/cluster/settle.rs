@@ -47,8 +47,8 @@ impl Cluster {
             Err(error) => return Poll::Ready(Err(error)),
         };
         if let Some((percent, needs)) = blocker {
-            let behind = format!("the rest waits behind a ring change ({percent} %) that needs {needs}");
-            notes.extend(unsettled.map(|id| format!("{} serves; {behind}", self.label(id))));
+            let behind = format!("its recovery waits for a ring change ({percent} %) that needs {needs}");
+            notes.extend(unsettled.map(|id| format!("{} is serving; {behind}", self.label(id))));
         }
         Poll::Ready(Ok(notes))
     }
@@ -107,10 +107,10 @@ impl Cluster {
                 (true, true, _) => format!("{label} {limited}: it does not answer the leader"),
                 (true, false, other) => format!("{label} {limited} until {other} answers: {NOBODY_KNOWS}"),
                 (false, true, _) => {
-                    format!("{label} does not answer the leader: it has yet to hear of the ring from it")
+                    format!("{label} does not answer the leader: it has not received the current ring yet")
                 }
                 (false, false, other) => {
-                    format!("{label} holds keys that are no longer its own: {other} does not answer")
+                    format!("{label} holds keys that it no longer owns: {other} does not answer")
                 }
             },
         })
@@ -122,15 +122,15 @@ impl Cluster {
         if self.is_down(id) {
             return format!("{label} has gone down again");
         } else if !self.is_recovering(id) {
-            return format!("{label} serves, and no leader has heard it yet");
+            return format!("{label} is serving, but no leader has heard from it yet");
         }
         let limited = self.limitation(id);
         let leader = self.leader_agent().filter(|leader| self.is_heard_by(leader, id));
         let awaited = self.labels_of(&leader.map(|leader| leader.awaited_by(id)).unwrap_or_default());
         let (nodes, why) = match self.labels_of(&self.missing_voters()) {
             _ if !awaited.is_empty() => (awaited, NOBODY_KNOWS),
-            voters if !voters.is_empty() => (voters, "without a majority there is no leader to have it restored"),
-            _ => return format!("{label} {limited} until a leader hears it: the leader has it restored"),
+            voters if !voters.is_empty() => (voters, "without a majority there is no leader to restore it"),
+            _ => return format!("{label} {limited} until a leader hears from it and restores it"),
         };
         let verb = if nodes.len() == 1 { "is" } else { "are" };
         format!("{label} {limited} until {} {verb} up: {why}", nodes.join(" and "))
@@ -139,11 +139,11 @@ impl Cluster {
     /// Says what a recovering node does not do.
     fn limitation(&self, id: NodeId) -> &'static str {
         if self.has_lost_vote(id) {
-            "has lost data and serves nothing"
+            "has lost data and serves no requests"
         } else {
-            "may have lost data and takes only writes"
+            "may have lost data and accepts only writes"
         }
     }
 }
 
-const NOBODY_KNOWS: &str = "nobody else knows what it lacks";
+const NOBODY_KNOWS: &str = "no other node knows which writes are missing";

@@ -4,27 +4,27 @@
 pub fn alternative(command: &str) -> Option<&'static str> {
     Some(match command {
         "addnode" => "start one: kvsim node PORT --join HOST:PORT",
-        "plan" => "a simulated cluster plans: kvsim",
-        "explain" => "where KEY names its replicas, kvsim shows the messages of a simulated cluster",
-        "events" => "metrics has the nodes' figures, kvsim the events of a simulated cluster",
-        "check" => "repair compares live replicas, kvsim checks a simulated cluster",
-        "kill" => "do it to the process: kill -9",
+        "plan" => "run kvsim in your shell to plan on a simulated cluster",
+        "explain" => "use where KEY to list the replicas, or run kvsim to see simulated messages",
+        "events" => "use metrics for counters, or run kvsim to see simulated events",
+        "check" => "use repair to compare the replicas, or run kvsim to check a simulated cluster",
+        "kill" => "kill the node's process: kill -9 PID",
         "restart" => "start its process again: kvsim node PORT",
-        "pause" => "do it to the process: kill -STOP",
-        "resume" => "do it to the process: kill -CONT",
+        "pause" => "stop the node's process: kill -STOP PID",
+        "resume" => "continue the node's process: kill -CONT PID",
         "partition" | "heal" | "drop" | "duplicate" | "latency" => {
-            "the network is the machine's, kvsim breaks a simulated one"
+            "run kvsim in your shell to inject faults into a simulated network"
         }
-        "slow" | "skew" | "disk" => "clocks and disks are the machine's, kvsim breaks simulated ones",
+        "slow" | "skew" | "disk" => "run kvsim in your shell to inject faults into simulated clocks and disks",
         "advance" | "step" | "clock" | "goto" => "these nodes run in real time: just wait",
-        "back" => "kvsim can undo, live nodes cannot",
-        "save" => "the address of a node shows the cluster in a browser",
-        "clients" | "demo" | "lesson" => "simulated clusters have it: kvsim",
-        "benchmark" => "it measures clusters of its own: kvsim benchmark",
+        "back" => "run kvsim in your shell for a simulated cluster, which can undo",
+        "save" => "open the address of a node in a browser to see the cluster",
+        "clients" | "demo" | "lesson" => "run kvsim in your shell to use it on a simulated cluster",
+        "benchmark" => "run kvsim benchmark in your shell",
         "compare" | "balance" | "durability" | "validate" => INSTEAD_OF_QUERY,
         _ => return None,
     })
 }
 
 /// The hint for `compare` and the other queries on a server, which they would keep busy.
-pub const INSTEAD_OF_QUERY: &str = "type it in your shell, with kvsim in front";
+pub const INSTEAD_OF_QUERY: &str = "run it in your shell, with kvsim in front";

@@ -99,7 +99,7 @@ pub(super) fn load(
         let number = loaded.keys + 1;
         let text = line.strip_prefix(BYTE_ORDER_MARK).filter(|_| is_first).unwrap_or(&line);
         let text = text.strip_suffix(b"\r\n").filter(|_| has_returns).unwrap_or(text);
-        let malformed = |what| failure(&format!("line {number} {what}"), loaded.keys, "mend the line and load again");
+        let malformed = |what| failure(&format!("line {number} {what}"), loaded.keys, "fix the line and load again");
         let (key, value) = parse_line(text, max_value).map_err(malformed)?;
         let reply = call(backend, BackendRequest::Put(&key, &value, options));
         let report = reply.map_err(|source| CommandError::Load { path: name.clone(), line: number, source })?.written();

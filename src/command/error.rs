@@ -22,20 +22,20 @@ pub enum UsageError {
     #[error("KV-E401 unknown command '{typed}'; {}", did_you_mean(.meant.as_deref(), "help lists the commands"))]
     UnknownCommand { typed: String, meant: Option<String> },
     /// Neither a command nor a topic has this name.
-    #[error("KV-E401 help has nothing on '{typed}'; {}", did_you_mean(*.nearest, "help all lists the commands and terms"))]
+    #[error("KV-E401 there is no help for '{typed}'; {}", did_you_mean(*.nearest, "help all lists the commands and terms"))]
     UnknownTopic { typed: String, nearest: Option<&'static str> },
     /// An argument is missing. `commented` is true if a comment ended the statement.
     #[error("KV-E401 {} needs {name}; usage: {}{}", .spec.name, .spec.usage(), comment_hint(*.commented))]
     MissingArgument { spec: &'static Spec, name: &'static str, commented: bool },
     /// There are too many arguments.
-    #[error("KV-E401 {} does not take '{typed}'; usage: {} (quote what has spaces)", .spec.name, .spec.usage())]
+    #[error("KV-E401 {} does not take '{typed}'; usage: {} (quote arguments that contain spaces)", .spec.name, .spec.usage())]
     ExtraArgument { spec: &'static Spec, typed: String },
     /// An argument, or the value of a flag, is of the wrong kind.
     #[error("KV-E401 {}: '{typed}' is not {expected}; usage: {}", .spec.name, .spec.usage())]
     BadArgument { spec: &'static Spec, typed: String, expected: &'static str },
     /// A latency distribution is malformed. `at` counts characters from 1.
     #[error(
-        "KV-E401 latency: '{typed}' is wrong from character {at} on, expected {expected}; for example latency uniform:1,3"
+        "KV-E401 latency: '{typed}' is invalid at character {at}: expected {expected}; for example latency uniform:1,3"
     )]
     BadLatency { typed: String, at: usize, expected: &'static str },
     /// A value of a [`Query`](super::Query) is wrong, or conflicts with another. `problem` ends with a hint.
@@ -48,14 +48,14 @@ pub enum UsageError {
     #[error("KV-E401 {}: {flag} {problem}; usage: {}", .spec.name, .spec.usage())]
     BadFlag { spec: &'static Spec, flag: &'static str, problem: &'static str },
     /// A quote is not closed.
-    #[error("KV-E401 a {} is not closed: nothing of the line was run; close it, or put the word in {}", quote_name(*.quote), other_quotes(*.quote))]
+    #[error("KV-E401 a {} is not closed: the line was not run; close it, or put the word in {}", quote_name(*.quote), other_quotes(*.quote))]
     UnclosedQuote { quote: char },
     /// Text follows a closing quote without a space.
-    #[error("KV-E401 a closing {} is followed by text: nothing of the line was run; put a space between, or quote the whole word", quote_name(*.quote))]
+    #[error("KV-E401 a closing {} is followed by text: the line was not run; add a space after the quote, or quote the whole word", quote_name(*.quote))]
     TextAfterQuote { quote: char },
     /// A backslash in double quotes begins no known escape.
     #[error(
-        "KV-E401 unknown escape {typed} in double quotes: nothing of the line was run; write a backslash as \\\\, or use single quotes"
+        "KV-E401 unknown escape {typed} in double quotes: the line was not run; write a backslash as \\\\, or use single quotes"
     )]
     UnknownEscape { typed: String },
     /// A partition with one side names every node.
@@ -63,16 +63,16 @@ pub enum UsageError {
     NoOtherSide,
     /// The line is longer than [`MAX_LINE`].
     #[error(
-        "KV-E401 a line has at most {MAX_LINE} bytes: nothing of this one was run; load takes large data from a file"
+        "KV-E401 a line has at most {MAX_LINE} bytes: the line was not run; use load to read large data from a file"
     )]
     LineTooLong,
     /// A statement has more than [`MAX_WORDS`] words.
     #[error(
-        "KV-E401 a command has at most {MAX_WORDS} words: nothing of the line was run; load takes many keys from a file"
+        "KV-E401 a command has at most {MAX_WORDS} words: the line was not run; use load to read many keys from a file"
     )]
     TooManyWords,
     /// `clear --data` lacks `--yes`, and there is no terminal to ask at.
-    #[error("KV-E401 clear --data deletes every key: nothing was changed; in a script, say clear --data --yes")]
+    #[error("KV-E401 clear --data deletes every key: nothing was changed; in a script, use clear --data --yes")]
     NotConfirmed,
     /// `remove` names a node, but it is an alias of `del` and deletes keys.
     #[error(
@@ -93,6 +93,13 @@ pub enum UsageError {
 }
 
 impl UsageError {
+    /// Returns E401 unless `weight` times `vnodes` rounds to a valid number of virtual nodes.
+    pub(crate) fn check_weight(weight: f64, vnodes: u16) -> Result<(), UsageError> {
+        let tokens = (weight * f64::from(vnodes)).round();
+        let is_valid = (1.0..=f64::from(crate::types::MAX_VNODES)).contains(&tokens);
+        if is_valid { Ok(()) } else { Err(UsageError::BadWeight { weight, tokens, vnodes }) }
+    }
+
     /// Returns the error for an unknown command. It suggests a synonym, a help topic or a similar name.
     pub(super) fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
         let typed = escape::abbreviated(&typed.bytes);
@@ -156,14 +163,14 @@ pub enum CommandError {
     CannotUndo { why: String, remedy: &'static str },
     /// E142: the disk failed while an undo exchanged the files. The session takes no more commands.
     #[error(
-        "KV-E142 the disk failed while going back: {why}; exit and start kvsim again, it finds the old state or the new one"
+        "KV-E142 the disk failed while going back: {why}; restart kvsim: it will recover either the old or the new state"
     )]
     UndoFailed { why: String },
     /// E143: the command needs delays, and the cluster runs without them.
-    #[error("KV-E143 {command} is not for a cluster without delays (--fast); {instead}")]
+    #[error("KV-E143 {command} is not available with --fast; {instead}")]
     NeedsTime { command: &'static str, instead: &'static str },
     /// E147: this kind of cluster does not support the command.
-    #[error("KV-E147 {command} is not for {of}; {instead}")]
+    #[error("KV-E147 {command} is not available on {of}; {instead}")]
     NotLive { command: &'static str, of: &'static str, instead: &'static str },
     /// E147: the command came over the network, and would open a file on the server.
     #[error("KV-E147 {command} opens a file on the server, which a client may not do over the network; {instead}")]
@@ -172,7 +179,7 @@ pub enum CommandError {
     #[error("{command} stopped{holds}")]
     Stopped { command: &'static str, holds: String },
     /// The response could not be written: the reader is gone, or the disk is full.
-    #[error("the answer cannot be written: {0}")]
+    #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
 }
 

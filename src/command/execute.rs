@@ -6,7 +6,7 @@ use super::response::{KeyResult, LoadProgress, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk};
 use crate::cluster::{AdminCommand, Cluster, RequestOptions, down_note};
 use crate::error::Error;
-use crate::types::{Key, Levels, LimitError, MAX_VNODES, Time};
+use crate::types::{Key, Levels, LimitError, Time};
 
 /// A callback that a long command calls now and then. An error from it stops a `load`.
 pub type ProgressFn<'a> = &'a mut dyn FnMut(Milestone) -> std::io::Result<()>;
@@ -282,7 +282,7 @@ fn advance(cluster: &mut Cluster, duration: Time, progress: ProgressFn<'_>) -> R
         }
     });
     if cluster.now() < until {
-        let holds = format!(" at virtual time {}: what was due until then has happened", clock(cluster.now()));
+        let holds = format!(" at virtual time {}: all earlier events have run", clock(cluster.now()));
         return Err(CommandError::Stopped { command: "advance", holds });
     }
     Ok(Response::Advanced { now: cluster.now(), change: cluster.change_under_way() })
@@ -293,7 +293,7 @@ fn interrupted(backend: &mut impl Backend, command: &'static str, error: Error) 
     match error {
         Error::ChangeUnfinished { percent } if backend.must_stop() => {
             let holds = format!(
-                " at {percent} %: the ring change goes on while virtual time moves (at the prompt: advance 5s)"
+                " at {percent} %: the ring change continues as virtual time advances (at the prompt: advance 5s)"
             );
             CommandError::Stopped { command, holds }
         }
@@ -316,11 +316,7 @@ fn check(command: &Command, backend: &mut impl Backend) -> Result<(), CommandErr
     match command {
         Command::ClearData { confirmed: false } => return Err(UsageError::NotConfirmed.into()),
         &Command::AddNode { weight, .. } | &Command::PlanAddNode { weight, .. } => {
-            let vnodes = backend.base_vnodes();
-            let tokens = (weight * f64::from(vnodes)).round();
-            if !(1.0..=f64::from(MAX_VNODES)).contains(&tokens) {
-                return Err(UsageError::BadWeight { weight, tokens, vnodes }.into());
-            }
+            UsageError::check_weight(weight, backend.base_vnodes())?;
         }
         Command::GetMany { keys, .. } => keys.iter().try_for_each(|key| check_limits(key, 0, 0))?,
         Command::PutMany { pairs, .. } => {

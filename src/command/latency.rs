@@ -24,7 +24,7 @@ pub fn read(spec: &str) -> Result<Latency, CommandError> {
     let text = files::read_text(Path::new(path))
         .map_err(|error| failure(error.to_string(), "check the name and the permissions"))?;
     Latency::measured(&name, &text).map_err(|error| {
-        let problem = format!("line {} is wrong, expected {}", error.at, error.expected);
-        failure(problem, "write one number of milliseconds a line, and # before a heading")
+        let problem = format!("line {} is invalid: expected {}", error.at, error.expected);
+        failure(problem, "write one number per line, in milliseconds, and start other lines with #")
     })
 }

@@ -50,7 +50,7 @@ impl Query {
 
     /// Reads up to eight whole numbers, `16,64,256`, and returns them sorted, each once.
     pub fn counts(&self, flag: &str, range: RangeInclusive<u64>) -> Result<Option<Vec<u64>>, UsageError> {
-        let expected = format!("a whole number {}, or up to {MAX_LIST} of them with commas between", from_to(&range));
+        let expected = format!("a whole number {}, or up to {MAX_LIST} of them separated by commas", from_to(&range));
         self.value(flag, &expected, |text| {
             // 1,024 is no list.
             let count = |text: &str| units::count(text).filter(|count| range.contains(count) && !text.starts_with('0'));

@@ -112,7 +112,9 @@ impl Chapter {
             ("#:" | "#=", Some(Step::Say(begun) | Step::Conclude(begun))) if has_same_mark => append(begun),
             ("# question:", Some(Step::Question(question))) if has_same_mark => append(&mut question.text),
             ("# exercise:", Some(Step::Exercise(exercise))) if has_same_mark => append(&mut exercise.text),
-            ("# with:", _) if self.continues => return Err("`# with:` cannot change a cluster that goes on".to_owned()),
+            ("# with:", _) if self.continues => {
+                return Err("`# with:` cannot change the cluster of a continued chapter".to_owned());
+            }
             ("# with:", _) => self.header = ScriptHeader::read(&text, &self.access)?,
             ("#:", _) => self.steps.push(Step::Say(text)),
             ("#=", _) => self.steps.push(Step::Conclude(text)),

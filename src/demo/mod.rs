@@ -36,7 +36,7 @@ pub fn titles(chapters: &[Chapter]) -> impl Iterator<Item = String> {
 
 /// Returns the error for Ctrl-C during a command that runs on clusters of its own.
 pub fn stopped(command: &'static str) -> CommandError {
-    CommandError::Stopped { command, holds: ": the cluster is as it was".to_owned() }
+    CommandError::Stopped { command, holds: ": your cluster is unchanged".to_owned() }
 }
 
 /// The most columns that a chapter uses.

@@ -16,7 +16,7 @@ use crate::types::LimitError;
 ///
 /// let error = KeyValueStore::new().set("apple", "red").unwrap_err();
 /// assert_eq!(error.kind(), ErrorKind::NoServer);
-/// assert_eq!(error.to_string(), "KV-E135 the store has no server; add one by add_server()");
+/// assert_eq!(error.to_string(), "KV-E135 the store has no servers; add one with add_server()");
 /// ```
 pub struct Error(ClusterError);
 
@@ -105,44 +105,49 @@ fn library_text(error: &ClusterError) -> Option<String> {
     Some(match error {
         ClusterError::Storage(error) => storage_text(error)?,
         ClusterError::Limit(LimitError::Value { len, max }) => format!(
-            "a value has at most {max} bytes, this one {len}; raise max_value() (to 16 MiB at most), or split the value"
+            "the value is too large ({len} bytes, the limit is {max}); raise max_value() (up to 16 MiB), or split the \
+             value"
         ),
         ClusterError::Limit(LimitError::Label { label }) => format!(
-            "'{label}' cannot name a server; use 1 to 63 of A-Z a-z 0-9 . _ -, the first a letter or digit, and not LOCK, FORMAT or PEERS"
+            "'{label}' is not a valid server name; use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a \
+             letter or digit (LOCK, FORMAT and PEERS are reserved)"
         ),
         ClusterError::UnknownNode { label, known } if known.is_empty() => {
-            format!("there is no server '{label}', nor any other; add one by add_server()")
+            format!("unknown server '{label}': the store has no servers; add one with add_server()")
         }
         ClusterError::UnknownNode { label, known } => {
-            format!("there is no server '{label}'; {}", known_nodes(known))
+            format!("unknown server '{label}'; {}", known_nodes(known, "server"))
         }
         ClusterError::NodeExists { label } => {
-            format!("there is a server '{label}' already (names ignore case); choose another name")
+            format!("server '{label}' already exists (names ignore case); choose another name")
         }
-        ClusterError::NoNodes => "the store has no server; add one by add_server()".to_owned(),
+        ClusterError::NoNodes => "the store has no servers; add one with add_server()".to_owned(),
         ClusterError::NoQuorum { is_write, needed, reachable, missing } if missing.is_empty() => format!(
-            "the level needs {needed} servers, the store has {reachable}{}; add servers, or lower the level",
+            "the consistency level needs {needed} servers, the store has {reachable}{}; add servers, or lower the \
+             level",
             unchanged(*is_write)
         ),
         ClusterError::NoQuorum { is_write, needed, reachable, missing } => format!(
-            "the level needs {needed} servers, {reachable} can answer{}{}; check the disk, then open the store again",
+            "the consistency level needs {needed} servers, {reachable} can answer{}{}; check the disk, then open the \
+             store again",
             reasons(missing),
             unchanged(*is_write)
         ),
         ClusterError::WriteTimeout { needed, acks, missing } => format!(
-            "the level needs {needed} servers, {} answered{}: the write may or may not take effect; check the disk, open the store again, then read the key, or write it again",
+            "the consistency level needs {needed} servers, {} answered{}: the write may or may not take effect; check \
+             the disk, open the store again, then read the key, or write it again",
             acks.len(),
             reasons(missing)
         ),
         ClusterError::ReplicaDisks { is_full, is_write, needed, acks, missing, .. } => format!(
-            "the level needs {needed} servers, {} answered{}{}; {}, then open the store again",
+            "the consistency level needs {needed} servers, {} answered{}{}; {}, then open the store again",
             acks.len(),
             reasons(missing),
             if *is_write { ": the write may or may not take effect" } else { "" },
             if *is_full { "free some space" } else { "check the disk" }
         ),
         ClusterError::ReadTimeout { needed, acks, missing } => format!(
-            "the level needs {needed} servers, {} answered{}; check the disk, then open the store again",
+            "the consistency level needs {needed} servers, {} answered{}; check the disk, then open the store again",
             acks.len(),
             reasons(missing)
         ),
@@ -153,9 +158,9 @@ fn library_text(error: &ClusterError) -> Option<String> {
             "'{label}' is the last server and holds {keys} {}: nothing was changed; add another server first, or delete the keys",
             if *keys == 1 { "key" } else { "keys" }
         ),
-        ClusterError::ChangeAborted { label } => format!(
-            "server '{label}' has failed, and the change needs it: the servers are as before; open the store again"
-        ),
+        ClusterError::ChangeAborted { label } => {
+            format!("server '{label}' has failed, so the change was rolled back; open the store again")
+        }
         _ => return None,
     })
 }
@@ -164,23 +169,26 @@ fn library_text(error: &ClusterError) -> Option<String> {
 fn storage_text(error: &StorageError) -> Option<String> {
     Some(match error {
         StorageError::Damaged { file, offset, why } | StorageError::BadMerge { file, offset, why } => format!(
-            "{file} is damaged at byte {offset} ({why}); keep what precedes the damage, and get the rest from the other servers, by recover_prefix(true)"
+            "{file} is damaged at byte {offset} ({why}); use recover_prefix(true) to keep the intact part and restore \
+             the rest from the other servers"
         ),
         StorageError::DamagedFormat { file } => {
             format!("{file} is damaged; restore it from a backup, or choose another directory")
         }
         StorageError::MissingSegment { directory, .. } => format!(
-            "files of {directory} are missing; put them back, or let the server recover from the others by recover_prefix(true)"
+            "files of {directory} are missing; put them back, or restore the server from the others with \
+             recover_prefix(true)"
         ),
-        StorageError::AllLogsGone { directory } => format!(
-            "{directory} had servers, and the files of all of them are gone; put them back, or choose another directory"
-        ),
+        StorageError::AllLogsGone { directory } => {
+            format!("the files of all servers in {directory} are missing; put them back, or choose another directory")
+        }
         StorageError::Foreign { file } => format!(
-            "'{}' is not a file of a store; move it elsewhere, or choose another directory",
+            "'{}' does not belong to the store; move it elsewhere, or choose another directory",
             file.escape_debug()
         ),
         StorageError::NotPlain { file } => format!(
-            "'{}' is a link or a special file, and may lead out of the directory; replace it with a copy of its content, or choose another directory",
+            "'{}' is a link or a special file, and may point outside the directory; replace it with a copy of its \
+             content, or choose another directory",
             file.escape_debug()
         ),
         StorageError::NoFormat { directory } => format!(
@@ -192,39 +200,42 @@ fn storage_text(error: &StorageError) -> Option<String> {
             )
         }
         StorageError::FromCopy { label } => format!(
-            "the log of {label} has records that it lacked when the store was closed, so it comes from a copy or from another store; move {label} out of the directory, then put back the one that belongs there, or rebuild it by recover_prefix(true)"
+            "the log of {label} has more records than when the store was closed, so it comes from a copy or from \
+             another store; move {label} out of the directory, then put back the original, or rebuild the server with \
+             recover_prefix(true)"
         ),
         StorageError::OtherClock { directory, .. } => {
             format!("{directory} holds a simulated cluster; choose another directory")
         }
         StorageError::OfLiveNode { directory } => {
-            format!(
-                "{directory} belongs to one live node of a cluster; start it with kvsim node, or choose another directory"
-            )
+            format!("{directory} belongs to a single live node; start it with kvsim node, or choose another directory")
         }
         StorageError::InUse { directory, pid } => format!(
-            "{directory} is in use{}; close the store that has it, or choose another directory",
+            "{directory} is in use{}; close the store that has it open, or choose another directory",
             pid.map_or(String::new(), |pid| format!(" (pid {pid})"))
         ),
         StorageError::DiskFull { file } => format!(
-            "the disk is full ({file}): the write is not acknowledged, and the server takes no more; free some space, then open the store again"
+            "the disk is full ({file}): the write is not acknowledged, and the server is read-only; free some space, \
+             then open the store again"
         ),
         StorageError::NoRoom { path } => {
-            format!("the disk is full, {path} cannot be made; free some space, or choose another directory")
+            format!("cannot create {path}, the disk is full; free some space, or choose another directory")
         }
         StorageError::FlushFailed { file, why } => format!(
-            "writing {file} failed ({why}): the write is not acknowledged, and the server takes no more; check the disk, then open the store again"
+            "writing {file} failed ({why}): the write is not acknowledged, and the server has stopped; check the \
+             disk, then open the store again"
         ),
         StorageError::Permission { path, why } => format!(
-            "no permission for {path} ({why}); allow this user to read and write there, or choose another directory"
+            "cannot access {path} ({why}); give this user read and write permission, or choose another directory"
         ),
         StorageError::NotMade { path, why } => {
-            format!("{path} cannot be made ({why}); check the path, or choose another directory")
+            format!("cannot create {path} ({why}); check the path, or choose another directory")
         }
         StorageError::Contradiction { flag, given, kept, directory } => {
             let setting = if *flag == "--replicas" { "copies" } else { "tokens" };
             format!(
-                "{directory} was made with {setting}({kept}), not {given}; leave the setting out, or choose another directory"
+                "{directory} was created with {setting}({kept}), not {given}; omit the setting, or choose another \
+                 directory"
             )
         }
         StorageError::Newer { .. }

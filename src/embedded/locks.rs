@@ -137,7 +137,7 @@ pub fn without_writes<T>(closure: impl FnOnce() -> T) -> T {
 fn check_may_wait() {
     assert!(
         !IS_UPDATING.with(Cell::get),
-        "the closure of KeyValueStore::update writes to a store or changes its servers: do it after the update"
+        "the closure of KeyValueStore::update must not write to a store or change its servers"
     );
 }
 

@@ -162,9 +162,10 @@ impl StoreInner {
             restored.extend(settled.label(node).map(|label| &**label));
         }
         let what = if possible_loss {
-            "the last writes may be lost, as after a power loss. All copies were merged; what none of them still had is gone."
+            "the last writes may be lost, as after a power loss. All replicas were merged; writes that none of them \
+             kept are gone."
         } else {
-            "merged what was lost from the other copies."
+            "restored the lost writes from the other replicas."
         };
         Ok((!restored.is_empty()).then(|| format!("note: {}: {what}", restored.join(", "))))
     }
@@ -174,8 +175,7 @@ impl StoreInner {
         for replica in self.driver.nodes().iter() {
             replica.store().stop(file, &std::io::ErrorKind::StorageFull.into());
         }
-        "note: the disk is full: keys can be read, and nothing is written. Free some space, then open the store again."
-            .to_owned()
+        "note: the disk is full: the store is read-only. Free some space, then open the store again.".to_owned()
     }
 }
 
@@ -302,7 +302,7 @@ impl StoreRecovery {
                     self.orphans.retain(|orphan| **orphan != **label);
                 }
             }
-            inner.notes.push(format!("note: {label}: its log is gone. The node recovers from the others."));
+            inner.notes.push(format!("note: {label}: its log is missing. The node recovers from the others."));
         }
         Ok(())
     }

@@ -433,7 +433,7 @@ impl StoreInner {
 
 fn check_joiner(label: &str, weight: f64) -> Result<(), ClusterError> {
     check_label(label)?;
-    let (setting, most) = ("the tokens of a weight", MAX_VNODES.into());
+    let (setting, most) = ("weight times tokens", MAX_VNODES.into());
     if weight > 0.0 { Ok(()) } else { Err(ClusterError::Setting { setting, given: 0, least: 1, most }) }
 }
 

@@ -90,7 +90,7 @@ pub(crate) fn rejected(rejection: Rejection, name: &impl Fn(NodeId) -> String) -
         }
         Rejection::NoVoterStays(staying) => {
             let staying: Vec<String> = staying.into_iter().map(name).collect();
-            let why = format!("of those that stay ({}) none votes any more", staying.join(", "));
+            let why = format!("none of the remaining nodes ({}) can vote", staying.join(", "));
             Error::NoLeader { why, remedy: "add a node first (addnode)".to_owned() }
         }
         Rejection::Suspect(node) => Error::LeavingNodeSuspect { label: name(node) },

@@ -45,7 +45,7 @@ fn every_text_is_pinned() {
             missing: missing(),
         },
         Error::LeavingNodeSuspect { label: "node2".into() },
-        Error::NotServing { why: "it is stopping" },
+        Error::NotServing { why: "it is shutting down" },
         Error::Busy { in_flight: 4_096 },
         Error::ClientsRunning { clients: 50 },
         Error::ChangeInProgress { percent: 40 },

@@ -2,7 +2,7 @@
 //!
 //! Tests: `tests/readme.rs` replays the transcripts, and checks the lists and the names of files.
 
-/// Lists the pages in reading order. Each is a Markdown file in this folder.
+/// Lists the pages in reading order. Each is a Markdown file in this directory.
 macro_rules! pages {
     ($($name:ident: $about:literal,)*) => {
         $(
@@ -19,22 +19,22 @@ macro_rules! pages {
 pages! {
     start: "ways to start kvsim, its flags, scripts, JSON",
     commands: "every command of the prompt",
-    glossary: "the words of the subject, each with a command to try",
+    glossary: "terms, each with a command to try",
     ring: "consistent hashing, virtual nodes, joining and leaving",
     replication: "quorums, stale reads, hints, repair, conflicts, deletes",
     membership: "gossip, failure detection, the leader, events",
     demo: "the tour, and how to write your own chapters",
-    lessons: "lessons with exercises; writing and marking your own",
+    lessons: "lessons with exercises; writing and grading your own",
     page: "the cluster in the browser; saving a session as a page",
     faults: "breaking things, healing them, going back in time",
-    answers: "choosing N, R, W and virtual nodes; moves, losses, causes",
+    answers: "choosing N, R, W and virtual nodes; data movement and data loss",
     nodes: "real processes, HTTP, the prompt on live nodes",
     redis: "a cluster behind the Redis protocol",
-    testing: "campaigns, invariants, planted bugs, what is promised",
+    testing: "campaigns, invariants, planted bugs, guarantees",
     storage: "logs, what survives a crash, the data directory",
     errors: "every error, and what to do",
     library: "the embedded key-value store",
-    speed: "benchmarks, also beside Redis",
+    speed: "benchmarks, and a comparison with Redis",
     contributing: "a map of the code, and how to change and test it",
 }
 

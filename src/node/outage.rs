@@ -15,7 +15,9 @@ pub enum NodeOutage {
     Joining,
     /// It has lost synced records, and no leader has restored it yet.
     #[error(
-        "KV-E203 the node has lost part of its log, and waits for the other nodes to restore it; start those that are down, remove those that are gone for good with removenode --force, or use --recover alone if it is the only member; if all are up, POST /repair to another node says what is missing"
+        "KV-E203 the node has lost part of its log, and is waiting for the other nodes to restore it; start the nodes \
+         that are down, remove permanently lost ones with removenode --force, or use --recover alone if this is the \
+         only member (if all are up, POST /repair on another node shows what is missing)"
     )]
     RolledBack,
     /// It was removed, or its join was aborted.

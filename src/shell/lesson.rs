@@ -86,9 +86,9 @@ pub fn find(name: &str, is_trusted: bool) -> Result<(Vec<Chapter>, Option<usize>
 pub fn read_chapters(path: &Path, is_trusted: bool) -> Result<Vec<Chapter>, CommandError> {
     let name = file_name(path);
     let text = files::read_text(path).map_err(|error| unreadable(&name, &error, 0))?;
-    let remedy = "kvsim guide demo and kvsim guide lessons say how a chapter is written";
+    let remedy = "kvsim guide demo and kvsim guide lessons describe the format";
     let access = FileAccess::of_script(Some(path), is_trusted);
-    demo::read(&text, &name, &access).map_err(|problem| file_error(&name, &problem, "nothing is shown", remedy))
+    demo::read(&text, &name, &access).map_err(|problem| file_error(&name, &problem, "nothing was shown", remedy))
 }
 
 /// Checks that a number is between 1 and `most`.
@@ -98,7 +98,9 @@ pub fn check_range(setting: &'static str, given: usize, most: usize) -> Result<(
 
 /// Returns the list of the built-in lessons.
 pub fn list() -> Response {
-    Response::Demonstrated(demo::titles(&demo::lessons()).chain(["lesson 1 plays the first".to_owned()]).collect())
+    Response::Demonstrated(
+        demo::titles(&demo::lessons()).chain(["type lesson 1 to start the first".to_owned()]).collect(),
+    )
 }
 
 impl Session {
@@ -203,7 +205,7 @@ impl Session {
                     self.say("[kvsim lesson FILE waits for your answer here]")?;
                 }
                 Step::Exercise(_) if self.unmet_goals().is_empty() => {
-                    self.show(&Step::Conclude("Solved: its goals hold already.".to_owned()))?;
+                    self.show(&Step::Conclude("Solved: its goals were already met.".to_owned()))?;
                 }
                 Step::Question(_) | Step::Exercise(_) => break,
                 _ => {}
@@ -275,7 +277,7 @@ impl Session {
                 self.say("The cluster is as it was when the exercise began.")
             }
             (Solution, Some(Step::Exercise(exercise))) if exercise.solution.is_empty() => {
-                self.say("This exercise comes without a solution.")
+                self.say("This exercise has no solution text.")
             }
             (Solution, Some(Step::Exercise(exercise))) => {
                 self.return_to_checkpoint()?;
@@ -307,7 +309,7 @@ impl Session {
     fn reveal(&mut self, question: &QuizQuestion, choice: Option<usize>) -> Result<(), CommandError> {
         // The following steps were written for the cluster as it was.
         if self.return_to_checkpoint()? {
-            self.say("Your commands are undone, so that the lesson can go on.")?;
+            self.say("Your commands are undone, so that the lesson can continue.")?;
         }
         self.show(&demo::verdict(question, choice))?;
         self.play(1)
@@ -339,7 +341,7 @@ impl Session {
         if allowed.is_empty() || allowed.contains(&name) || always.contains(&name) || is_inspection(command) {
             return Ok(());
         }
-        let instead = format!("it allows {}, and again starts it over", allowed.join(", "));
+        let instead = format!("use only {}, or type again to start over", allowed.join(", "));
         Err(UsageError::NotHere { command: name, place: "this exercise", instead })
     }
 

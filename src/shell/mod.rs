@@ -122,23 +122,23 @@ pub enum ShellError {
     Cluster(#[from] Error),
     /// E140: `--nodes` differs from the number of nodes in the data directory. The text names both.
     #[error(
-        "KV-E140 {0}; leave the flag out and use addnode or removenode, or start a new cluster with --ephemeral or another --data-dir"
+        "KV-E140 {0}; omit the flag and use addnode or removenode, or start a new cluster with --ephemeral or another --data-dir"
     )]
     Members(String),
     /// E144: `kvsim ui` cannot listen on the port.
-    #[error("KV-E144 cannot listen on port {0}: {1}; choose another --port, or leave the flag out")]
+    #[error("KV-E144 cannot listen on port {0}: {1}; choose another --port, or omit the flag")]
     Port(u16, io::Error),
     /// The script cannot be read, or the session cannot be saved.
     #[error(transparent)]
     Script(#[from] CommandError),
     /// Answers cannot be written.
-    #[error("standard output cannot be written")]
+    #[error("cannot write to standard output")]
     Output(#[from] io::Error),
     /// The demo cannot be written.
     #[error(transparent)]
     Demo(io::Error),
     /// The line editor failed.
-    #[error("the terminal cannot be read")]
+    #[error("cannot read from the terminal")]
     Terminal(#[from] rustyline::error::ReadlineError),
 }
 

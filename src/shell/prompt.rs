@@ -31,7 +31,7 @@ use crate::types::Time;
 
 const PROMPT: &str = "kvsim> ";
 /// The hint on every further line of a quote.
-const OPEN_QUOTE: &str = "  (a quote is open: close it, or give up with Ctrl-C)";
+const OPEN_QUOTE: &str = "  (a quote is open: close it, or press Ctrl-C to cancel)";
 /// The note on a line that the editor cannot decode.
 const NOT_UTF8: &str = r#"the line is not UTF-8 and was not run; write other bytes as in "caf\xe9""#;
 /// The question between two chapters of the demo.

@@ -67,9 +67,9 @@ pub fn lesson(
     let chapters = Rc::from(select(chapters, index));
     session.open_lesson(Rc::clone(&chapters), 0, LESSON_SEED)?;
     if !session.skip_to_exercise()? {
-        let problem = "there is no exercise in it whose goals do not hold from the start";
-        let remedy = "kvsim guide lessons says how an exercise is written";
-        return Err(file_error(&file_name(Path::new(name)), problem, "nothing is marked", remedy).into());
+        let problem = "it has no exercise with an unmet goal";
+        let remedy = "kvsim guide lessons describes the format";
+        return Err(file_error(&file_name(Path::new(name)), problem, "nothing was graded", remedy).into());
     }
     let script = Script::open(answer, options.trusts_scripts)?;
     session.set_interrupt(CtrlC::listen(None));
@@ -85,9 +85,9 @@ pub fn lesson(
 pub fn save_seed(config: &CampaignConfig, path: &Path) -> Result<(), ShellError> {
     let target = SaveTarget::of_flag(path, None)?;
     let cluster = campaign::record(config)
-        .ok_or_else(|| not_written(path, "the seed's cluster does not start", "play it without --save"))?;
+        .ok_or_else(|| not_written(path, "the seed's cluster does not start", "run it without --save"))?;
     let recordings = vec![cluster.recording(&format!("Seed {} of a campaign", cluster.config().seed))];
-    let script = Err("a seed's clients ask at the same time, which a script cannot do");
+    let script = Err("a script cannot express the concurrent clients of a seed");
     let saved = target.write(SessionExport { recordings, script, svg: svg::ring(&cluster, None) })?;
     Printer::standard(OutputFormat::Text, false).answer_as_note(&saved);
     Ok(())
@@ -164,7 +164,7 @@ pub fn benchmark(
         BenchError::Store(error) => error.into(),
         BenchError::Output(error) => error.into(),
         BenchError::Scratch { directory, source } => {
-            file_error(&directory, &source.to_string(), "nothing was measured", "set TMPDIR to another place")
+            file_error(&directory, &source.to_string(), "nothing was measured", "set TMPDIR to another directory")
         }
     })
 }

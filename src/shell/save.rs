@@ -32,12 +32,13 @@ impl SaveTarget {
     /// Checks a name. If the file exists, `confirm` is asked a question, and `remedy` is the hint after a no.
     pub fn new(path: &Path, remedy: &'static str, confirm: impl FnOnce(&str) -> bool) -> Result<Self, CommandError> {
         if !["html", "kvsim", "jsonl", "svg"].contains(&&*extension(path)) {
-            let endings = "end it with .html (a page), .kvsim (the commands), .jsonl (the events) or .svg (a picture)";
-            return Err(not_written(path, "the name has no known ending", endings));
+            let endings =
+                "use the extension .html (a page), .kvsim (the commands), .jsonl (the events) or .svg (a picture)";
+            return Err(not_written(path, "unknown file extension", endings));
         }
         if let Err(error) = tempfile::tempfile_in(parent(path)) {
             let problem = format!("its directory cannot be written ({})", error.kind());
-            return Err(not_written(path, &problem, "choose another place"));
+            return Err(not_written(path, &problem, "choose another directory"));
         }
         let exists = path.symlink_metadata().is_ok();
         if exists && !confirm(&format!("Overwrite {}? [y/N] ", escape::path(path))) {
@@ -61,8 +62,8 @@ impl SaveTarget {
     ) -> Result<Option<SaveTarget>, CommandError> {
         let Some(path) = query.text("--save").map(Path::new) else { return Ok(None) };
         if !["html", "svg"].contains(&&*extension(path)) {
-            let endings = "end it with .html (a page) or .svg (a picture)";
-            return Err(not_written(path, "an answer cannot be saved with this ending", endings));
+            let endings = "use the extension .html (a page) or .svg (a picture)";
+            return Err(not_written(path, "a result cannot be saved in this format", endings));
         }
         check_outside(path, data_dir)?;
         let mut words = vec![prompt.to_owned(), query.spec.name.to_owned()];
@@ -82,7 +83,7 @@ impl SaveTarget {
             "kvsim" => {
                 let (text, caveats) = script.map_err(|why| not_written(&self.path, why, "save it as .html"))?;
                 let name = escape::word(self.path.as_os_str().as_encoded_bytes());
-                self.write_text(&text, &format!("kvsim run {name} plays it again"), caveats)
+                self.write_text(&text, &format!("kvsim run {name} replays it"), caveats)
             }
             _ => {
                 let mut events = recordings.iter().flat_map(|recording| &recording.events).map(|timed| &timed.event);
@@ -119,7 +120,7 @@ impl SaveTarget {
         let mut file = temporary_beside(&path)?;
         match path.metadata() {
             Ok(old) if old.is_file() => file.as_file().set_permissions(old.permissions())?,
-            Ok(_) => return Err(io::Error::other("it is not a plain file")),
+            Ok(_) => return Err(io::Error::other("it is not a regular file")),
             Err(_) => {}
         }
         file.as_file_mut().write_all(bytes)?;
@@ -134,7 +135,7 @@ pub fn check_outside(path: &Path, data_dir: Option<&Path>) -> Result<(), Command
     let own = data_dir.and_then(|own| own.canonicalize().ok());
     let is_taken = |dir: &Path| Some(dir) == own.as_deref() || is_data_dir(dir);
     if parent(&resolved(path)).canonicalize().is_ok_and(|parent| parent.ancestors().any(is_taken)) {
-        return Err(not_written(path, "this is inside the data directory", "choose a place outside it"));
+        return Err(not_written(path, "this is inside the data directory", "choose a path outside it"));
     }
     Ok(())
 }

@@ -74,7 +74,7 @@ impl Script {
             }
             chapters += u64::from(text.starts_with(b"# chapter:"));
             if chapters == 2 && text.starts_with(b"# chapter:") {
-                session.output.note("a script plays all chapters on one cluster; kvsim run --demo gives each its own");
+                session.output.note("a script runs all chapters on one cluster; kvsim run --demo gives each its own");
             }
             let flow =
                 session.run(text, LineContext { number: Some(number), access: Some(&self.access), ..context })?;
@@ -110,7 +110,7 @@ pub fn file_error(name: &str, problem: &str, changed: &str, remedy: &'static str
 
 /// Returns E402 for a script that cannot be read after `done` lines.
 pub fn unreadable(name: &str, error: &io::Error, done: u64) -> CommandError {
-    let changed = if done == 0 { "nothing is run" } else { &format!("{} run", lines_are(done)) };
+    let changed = if done == 0 { "nothing was run" } else { &format!("{} run", lines_are(done)) };
     file_error(name, &error.to_string(), changed, "check the name and the permissions")
 }
 
@@ -122,7 +122,7 @@ fn lines(mut reader: impl BufRead) -> impl Iterator<Item = io::Result<Vec<u8>>> 
         if line.pop_if(|last| *last == b'\n').is_none() && count > MAX_LINE {
             // A device such as /dev/zero never ends its line.
             if reader.by_ref().take(MAX_SKIPPED as u64).skip_until(b'\n')? == MAX_SKIPPED {
-                return Err(io::Error::other("a line does not end"));
+                return Err(io::Error::other("a line is too long"));
             }
         }
         Ok((count > 0).then_some(line))

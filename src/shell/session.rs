@@ -134,7 +134,7 @@ impl Session {
     /// Reports that Ctrl-C has stopped a script or a line between two commands.
     pub fn stop_at(&mut self, line: Option<u64>) -> Flow {
         let place = line.map_or("the rest of the line".to_owned(), |line| format!("line {line}"));
-        self.output.notice(&format!("stopped before {place}: what was answered is done"));
+        self.output.notice(&format!("stopped before {place}: all earlier commands have run"));
         Flow::Interrupted
     }
 
@@ -392,11 +392,12 @@ impl Session {
         let (script, path) = (Script::open(path, self.trusts_scripts)?, save::resolved(path));
         let name = &script.name;
         if self.sourcing.contains(&path) || self.sourcing.len() >= MAX_SOURCE_DEPTH {
-            let problem = format!("scripts run each other in a circle, or more than {MAX_SOURCE_DEPTH} deep");
-            return Err(file_error(name, &problem, "it is not run", "remove this source command"));
+            let problem =
+                format!("scripts source each other in a cycle, or are nested more than {MAX_SOURCE_DEPTH} deep");
+            return Err(file_error(name, &problem, "it was not run", "remove this source command"));
         }
         if ScriptHeader::from_file(&path, &script.access).is_ok_and(|header| header != ScriptHeader::default()) {
-            self.output.note(&format!("source runs on this cluster; kvsim run {name} obeys the line `# with:`"));
+            self.output.note(&format!("source runs on this cluster; kvsim run {name} applies the `# with:` line"));
         }
         self.sourcing.push(path);
         let flow = script.run(self, context);

@@ -134,7 +134,7 @@ impl UndoLog {
     pub fn go_to(&mut self, cluster: &mut Cluster, time: Time, progress: ProgressFn<'_>) -> Undone {
         let count = self.entries.partition_point(|entry| entry.began < time);
         if self.checkpoint > 0 && count <= self.checkpoint {
-            return Err(cannot_undo("the lesson has played up to a later time", "type again to start over"));
+            return Err(cannot_undo("the lesson's own commands cannot be undone", "type again to start over"));
         }
         self.rewind(cluster, count, Some(time), progress)
     }
@@ -183,7 +183,7 @@ impl UndoLog {
         let Some((locked, snapshot)) = &mut self.directory else { return Ok(Backing::Memory) };
         let snapshot = snapshot.as_mut().map_err(|error| {
             let why = format!("the data directory could not be copied at the start ({error})");
-            cannot_undo(&why, "next time, set TMPDIR to a place with room for it")
+            cannot_undo(&why, "next time, set TMPDIR to a directory with enough space")
         })?;
         let restored = rewrite::begin(&*locked.disk).and_then(|()| snapshot.restore(&*locked.disk));
         restored.map_err(|error| cannot_undo(&error.to_string(), NEEDS_ROOM))?;
@@ -223,7 +223,10 @@ impl UndoLog {
                 Some((time, failed)) => cluster.now() >= time && failed_disks(&cluster) <= failed,
             };
             if !is_exact {
-                let why = format!("'{}' ends differently this time", escape::abbreviated(entry.text.as_bytes()));
+                let why = format!(
+                    "'{}' has a different result when it is replayed",
+                    escape::abbreviated(entry.text.as_bytes())
+                );
                 return Err(cannot_undo(
                     &why,
                     "free some space if the disk is full, or go back to before that command",

@@ -122,7 +122,7 @@ impl fmt::Display for Latency {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Latency::Tailed { least, tail_us } => {
-                write!(f, "{} ms and an exponential rest of {} ms on average", least.0 as f64 / US, tail_us / US)
+                write!(f, "{} ms plus an exponential tail of {} ms on average", least.0 as f64 / US, tail_us / US)
             }
             Latency::Constant { ms } => write!(f, "const:{ms}"),
             Latency::Uniform { from, to } => write!(f, "uniform:{from},{to}"),

@@ -9,7 +9,8 @@ use std::io::{self, ErrorKind};
 pub enum StorageError {
     /// Durable bytes are not what was written. Nothing was changed. `file` is relative to the data directory.
     #[error(
-        "KV-E101 {file} is damaged at byte {offset} ({why}); keep what precedes the damage, and get the rest from the other replicas, with --recover prefix"
+        "KV-E101 {file} is damaged at byte {offset} ({why}); use --recover prefix to keep the intact part and restore \
+         the rest from the other replicas"
     )]
     Damaged { file: String, offset: u64, why: String },
     /// The data directory's FORMAT file is damaged.
@@ -17,12 +18,14 @@ pub enum StorageError {
     DamagedFormat { file: String },
     /// A segment file is missing or has lost its end.
     #[error(
-        "KV-E102 the log of {directory} lacks a segment after sequence number {after}: nothing was changed; put the file back, or get its data from the other replicas with --recover prefix"
+        "KV-E102 the log of {directory} is missing a segment after sequence number {after}: nothing was changed; put \
+         the file back, or get its data from the other replicas with --recover prefix"
     )]
     MissingSegment { directory: String, after: u64 },
     /// FORMAT says that there are nodes, but none of their logs is left.
     #[error(
-        "KV-E102 {directory} had nodes and the logs of all of them are gone: nothing was changed; put the node directories back, or choose another --data-dir"
+        "KV-E102 all node logs in {directory} are missing: nothing was changed; put the node directories back, or \
+         choose another --data-dir"
     )]
     AllLogsGone { directory: String },
     /// A merge has moved the record. Users never see this error: look the key up again to get its new location.
@@ -30,12 +33,13 @@ pub enum StorageError {
     SegmentReplaced { directory: String, segment: u32 },
     /// A file that kvsim did not create is in the data directory. Nothing was changed.
     #[error(
-        "KV-E103 '{}' is not a file of a kvsim log; move it elsewhere, or choose another --data-dir", .file.escape_debug()
+        "KV-E103 '{}' is not a kvsim log file; move it elsewhere, or choose another --data-dir", .file.escape_debug()
     )]
     Foreign { file: String },
     /// A link, a FIFO or a device is in the data directory. Writing to it could change a file elsewhere. Nothing was changed.
     #[error(
-        "KV-E103 '{}' is a link or a special file, and may lead out of the data directory; replace it with a copy of its content, or choose another --data-dir", .file.escape_debug()
+        "KV-E103 '{}' is a link or a special file, and may point outside the data directory; replace it with a copy \
+         of its content, or choose another --data-dir", .file.escape_debug()
     )]
     NotPlain { file: String },
     /// Logs were found without the FORMAT file that says which cluster they belong to. Nothing was changed.
@@ -44,34 +48,37 @@ pub enum StorageError {
     )]
     NoFormat { directory: String },
     /// A newer kvsim wrote the file. Nothing was changed.
-    #[error("KV-E104 {file} has format {found}, this kvsim knows up to {known}; use a newer kvsim")]
+    #[error("KV-E104 {file} has format version {found}, but this kvsim supports only up to {known}; use a newer kvsim")]
     Newer { file: String, found: u32, known: u32 },
     /// The file belongs to another node, or to a node of another cluster. Nothing was changed.
     #[error(
-        "KV-E105 {file} is the log of another node or of another cluster (uid {found:016x}, here {expected:016x}); move it out of the data directory, and put back the file that belongs there"
+        "KV-E105 {file} is the log of another node or of another cluster (uid {found:016x}, expected \
+         {expected:016x}); move it out of the data directory, and put back the file that belongs there"
     )]
     OtherNode { file: String, found: u64, expected: u64 },
     /// A node's log holds more than it did when the data directory was closed. Nothing was changed.
     #[error(
-        "KV-E105 the log of {label} has records that it lacked when the data directory was closed, so it comes from a copy or from another cluster: nothing was changed; move {label} out of the data directory, then put back the one that belongs there, or rebuild it with --recover prefix"
+        "KV-E105 the log of {label} has more records than when the data directory was closed, so it comes from a copy \
+         or from another cluster: nothing was changed; move {label} out of the data directory, then put back the \
+         original, or rebuild the node with --recover prefix"
     )]
     FromCopy { label: String },
     /// The directory was created with the other kind of clock. Nothing was changed.
-    #[error("KV-E106 {directory} holds data in {found} time, not in {asked} time; choose another --data-dir")]
+    #[error("KV-E106 {directory} was created for {found} time, not {asked} time; choose another --data-dir")]
     OtherClock { directory: String, found: &'static str, asked: &'static str },
     /// The directory is that of one process in a cluster, and was to be opened as a whole store. Nothing was changed.
-    #[error(
-        "KV-E106 {directory} belongs to one live node of a cluster; start it with kvsim node, or choose another directory"
-    )]
+    #[error("KV-E106 {directory} belongs to a single live node; start it with kvsim node, or choose another directory")]
     OfLiveNode { directory: String },
     /// A merged segment is damaged, or does not hold what its header says.
     #[error(
-        "KV-E107 the merged segment {file} is bad at byte {offset} ({why}): nothing was changed; keep what precedes the damage, and get the rest from the other replicas, with --recover prefix"
+        "KV-E107 the merged segment {file} is damaged at byte {offset} ({why}): nothing was changed; use --recover \
+         prefix to keep the intact part and restore the rest from the other replicas"
     )]
     BadMerge { file: String, offset: u64, why: String },
     /// Another process has locked the data directory. Nothing was changed, and a later retry may succeed.
     #[error(
-        "KV-E110 {directory} is in use by another kvsim{}; end that one, or choose another --data-dir", .pid.map_or(String::new(), |pid| format!(" (pid {pid})"))
+        "KV-E110 {directory} is in use by another kvsim{}; stop that process, or choose another \
+         --data-dir", .pid.map_or(String::new(), |pid| format!(" (pid {pid})"))
     )]
     InUse { directory: String, pid: Option<u32> },
     /// An append found the disk full. The log accepts no more writes in this process, but can still be read.
@@ -81,33 +88,36 @@ pub enum StorageError {
     DiskFull { file: String },
     /// The disk is too full to create a directory or one of its files.
     #[error(
-        "KV-E120 the disk is full, {path} cannot be made: nothing was changed; free some space, or choose another --data-dir"
+        "KV-E120 cannot create {path}, the disk is full: nothing was changed; free some space, or choose another \
+         --data-dir"
     )]
     NoRoom { path: String },
     /// A write or sync failed. The log accepts no more writes in this process and does not retry: after a failed
     /// sync the system may have dropped the bytes, so a later success would prove nothing.
     #[error(
-        "KV-E121 writing {file} failed ({why}): what was being written is not acknowledged and the node has stopped, without a retry; check the disk, then restart the node"
+        "KV-E121 writing {file} failed ({why}): the write is not acknowledged and the node has stopped; check the \
+         disk, then restart the node"
     )]
     FlushFailed { file: String, why: String },
     /// The operating system denied access. Nothing was changed.
     #[error(
-        "KV-E122 no permission for {path} ({why}); allow this user to read and write there, or choose another --data-dir"
+        "KV-E122 cannot access {path} ({why}); give this user read and write permission, or choose another --data-dir"
     )]
     Permission { path: String, why: String },
     /// A directory or file cannot be created, for a reason other than permission or space. Nothing was changed.
-    #[error("KV-E122 {path} cannot be made ({why}); remove that cause, or choose another --data-dir")]
+    #[error("KV-E122 cannot create {path} ({why}); check the path, or choose another --data-dir")]
     NotMade { path: String, why: String },
     /// The operating system failed to open or read a file, which may be intact. Nothing was changed, and a retry may
     /// succeed.
-    #[error("KV-E123 the system cannot read {path} ({why}): nothing was changed; remove that cause, then try again")]
+    #[error("KV-E123 cannot read {path} ({why}): nothing was changed; fix the cause, then try again")]
     Unreadable { path: String, why: String },
     /// A record exceeds the limit of the format. Values are checked much earlier; this is the log's own guard.
-    #[error("KV-E131 a record has at most {max} bytes, this one {len}; write less at once")]
+    #[error("KV-E131 the record is too large ({len} bytes, the limit is {max}); write less at once")]
     RecordTooLarge { len: usize, max: usize },
     /// A flag differs from the setting that the directory was created with. Nothing was changed.
     #[error(
-        "KV-E140 {flag} {given} contradicts {directory}, which was created with {kept}; leave the flag out, or choose another --data-dir"
+        "KV-E140 {flag} {given} conflicts with {directory}, which was created with {kept}; omit the flag, or choose \
+         another --data-dir"
     )]
     Contradiction { flag: &'static str, given: u64, kept: u64, directory: String },
 }

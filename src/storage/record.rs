@@ -76,13 +76,13 @@ pub enum RecordBody {
 /// The reason why bytes are not a valid record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecordError {
-    #[error("the record is cut off")]
+    #[error("the record is truncated")]
     CutOff,
-    #[error("the record has an impossible length")]
+    #[error("the record has an invalid length")]
     Length,
     #[error("the record's checksum does not match")]
     Checksum,
-    #[error("the record's body makes no sense")]
+    #[error("the record's body is malformed")]
     RecordBody,
     #[error("the record is out of sequence")]
     Sequence,

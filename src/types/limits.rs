@@ -15,16 +15,18 @@ pub const MAX_VNODES: u16 = 4_096;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LimitError {
     /// The key is empty or too long. `max` is [`Key::MAX_LEN`](super::Key::MAX_LEN), less the prefix of a database.
-    #[error("KV-E130 a key has 1 to {max} bytes, this one {len}; choose another key")]
+    #[error("KV-E130 a key must be 1 to {max} bytes long, not {len}; choose another key")]
     Key { len: usize, max: usize },
     /// The value is too long.
     #[error(
-        "KV-E131 a value has at most {max} bytes, this one {len}; raise --max-value (to 16MiB at most) or split the value"
+        "KV-E131 the value is too large ({len} bytes, the limit is {max}); raise --max-value (up to 16MiB) or split \
+         the value"
     )]
     Value { len: usize, max: usize },
     /// The name of a node is invalid: see [`check_label`].
     #[error(
-        "KV-E132 '{label}' cannot name a node; use 1 to 63 of A-Z a-z 0-9 . _ -, the first a letter or digit, and not LOCK, FORMAT or PEERS"
+        "KV-E132 '{label}' is not a valid node name; use 1 to 63 characters from A-Z a-z 0-9 . _ -, starting with a \
+         letter or digit (LOCK, FORMAT and PEERS are reserved)"
     )]
     Label { label: String },
 }

@@ -28,19 +28,19 @@ pub enum Frame {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The rest may still arrive.
-    #[error("the bytes end in the middle of a frame, which has {missing} more at least")]
+    #[error("incomplete frame: at least {missing} more bytes are needed")]
     Incomplete { missing: usize },
-    #[error("the bytes are no frame")]
+    #[error("not a valid frame")]
     Foreign,
-    #[error("the frame is of version {found}, and this build reads only version {VERSION}")]
+    #[error("the frame has version {found}, but this build reads only version {VERSION}")]
     Version { found: u8 },
-    #[error("the frame's content is longer than {MAX_CONTENT_BYTES} bytes, or than its kind can be")]
+    #[error("the frame's content exceeds {MAX_CONTENT_BYTES} bytes, or the limit for its kind")]
     TooLong,
-    #[error("the frame was damaged: its checksum differs")]
+    #[error("the frame's checksum does not match")]
     Damaged,
     /// The checksum is right, but the kind is unknown, the encoding is not canonical, or a limit is exceeded. The
     /// sender has a bug or is hostile.
-    #[error("the frame's content is no message")]
+    #[error("the frame's content is not a valid message")]
     Unsound,
 }
 

@@ -199,7 +199,7 @@ fn e105_own_log_replaces_copy() {
     workspace.succeeds("clear --data --yes", &["--data-dir", "copy"]);
     workspace.rename("d/node2", "own");
     workspace.rename("copy/node2", "d/node2");
-    workspace.is_refused(&[], "KV-E105", "move node2 out of the data directory, then put back the one");
+    workspace.is_refused(&[], "KV-E105", "move node2 out of the data directory, then put back the original");
     workspace.rename("d/node2", "aside");
     workspace.rename("own", "d/node2");
     workspace.is_whole(&[]);
@@ -230,7 +230,7 @@ fn e110_directory_opens_after_other_process() {
     let mut other = other.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
     writeln!(other.stdin.as_ref().unwrap(), "count").unwrap();
     BufReader::new(other.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
-    workspace.is_refused(&[], "KV-E110", "end that one");
+    workspace.is_refused(&[], "KV-E110", "stop that process");
     other.kill().unwrap();
     other.wait().unwrap();
     workspace.is_whole(&[]);
@@ -264,7 +264,7 @@ fn e122_permitted_file_can_be_read() {
         return println!("skipped: root cannot give up its capabilities here");
     }
     let count = "\"$0\" -c count --data-dir d";
-    assert_advises(&text(&unprivileged(count).stderr), "KV-E122", "allow this user to read and write there");
+    assert_advises(&text(&unprivileged(count).stderr), "KV-E122", "give this user read and write permission");
     set_mode(0o600);
     assert_eq!(text(&unprivileged(count).stdout), "2 keys\n");
 }
@@ -288,14 +288,14 @@ fn e123_log_opens_with_more_descriptors() {
     };
     let refusals: Vec<String> = (4..16).map(with_limit).collect();
     assert!(refusals.iter().all(|stderr| !stderr.contains("damaged")), "{refusals:#?}");
-    assert_advises(refusals.iter().find(|stderr| stderr.contains("KV-E123")).unwrap(), "KV-E123", "remove that cause");
+    assert_advises(refusals.iter().find(|stderr| stderr.contains("KV-E123")).unwrap(), "KV-E123", "fix the cause");
     workspace.is_whole(&[]);
 }
 
 #[test]
 fn e140_directory_opens_without_flag() {
     let workspace = Workspace::new();
-    workspace.is_refused(&["--replicas", "2"], "KV-E140", "leave the flag out");
+    workspace.is_refused(&["--replicas", "2"], "KV-E140", "omit the flag");
     workspace.is_whole(&[]);
 }
 
@@ -313,7 +313,7 @@ fn e142_session_goes_back_before_load() {
 fn e402_mended_file_loads() {
     let workspace = Workspace::new();
     fs::write(workspace.path("in.tsv"), "a 1\n").unwrap();
-    workspace.rejects_file("load in.tsv", "mend the line and load again");
+    workspace.rejects_file("load in.tsv", "fix the line and load again");
     fs::write(workspace.path("in.tsv"), "a\t1\n").unwrap();
     workspace.succeeds("load in.tsv", &[]);
 }
@@ -350,7 +350,7 @@ fn e402_another_name_takes_dump() {
 fn e402_marked_heading_is_skipped() {
     let workspace = Workspace::new();
     fs::write(workspace.path("ms.txt"), "delay\n5\n").unwrap();
-    workspace.rejects_file("latency file:ms.txt", "# before a heading");
+    workspace.rejects_file("latency file:ms.txt", "start other lines with #");
     fs::write(workspace.path("ms.txt"), "# delay\n5\n").unwrap();
     workspace.succeeds("latency file:ms.txt", &[]);
 }

@@ -74,7 +74,7 @@ fn e102_node_without_identity_is_rebuilt() {
 #[test]
 fn e102_node_without_recover_founds_cluster() {
     let (mut world, node) = (World::new(), Node::new());
-    assert_advises(&world.refused(node.port, &["--recover", "prefix"]), "KV-E102", "leave --recover out");
+    assert_advises(&world.refused(node.port, &["--recover", "prefix"]), "KV-E102", "omit --recover");
     world.restart(node);
 }
 
@@ -118,7 +118,7 @@ fn e140_node_starts_without_id() {
     let mut world = World::new();
     let node = world.cluster(1)[0];
     world.kill(node);
-    assert_advises(&world.refused(node.port, &["--id", "other"]), "KV-E140", "leave the flag out");
+    assert_advises(&world.refused(node.port, &["--id", "other"]), "KV-E140", "omit the flag");
     world.restart(node);
 }
 
@@ -128,7 +128,7 @@ fn e140_member_returns_through_own_cluster() {
     let (nodes, other) = (world.cluster(2), world.cluster(1)[0]);
     world.kill(nodes[1]);
     let refusal = world.refused(nodes[1].port, &["--join", &other.address()]);
-    assert_advises(&refusal, "KV-E140", "name a node of its own cluster");
+    assert_advises(&refusal, "KV-E140", "join a node of the directory's cluster");
     world.start(nodes[1], &["--join", &nodes[0].address()]);
     world.await_ready(nodes[1]);
 }
@@ -137,7 +137,7 @@ fn e140_member_returns_through_own_cluster() {
 fn e144_node_starts_on_freed_port() {
     let (mut world, node) = (World::new(), Node::new());
     let other = TcpListener::bind(node.address()).unwrap();
-    assert_advises(&world.refused(node.port, &[]), "KV-E144", "end what has it");
+    assert_advises(&world.refused(node.port, &[]), "KV-E144", "stop the process that uses it");
     drop(other);
     world.restart(node);
 }
@@ -162,7 +162,7 @@ fn e145_started_contact_admits_node() {
 #[test]
 fn e145_node_without_join_founds_cluster() {
     let (mut world, node) = (World::new(), Node::new());
-    let advice = "name a node that runs already, or leave --join out";
+    let advice = "give the address of a running node, or omit --join";
     assert_advises(&world.refused(node.port, &["--join", &node.address()]), "KV-E145", advice);
     world.restart(node);
 }
@@ -192,9 +192,9 @@ fn e147_client_without_static_lists_members() {
 fn e147_client_needs_no_file() {
     let server = Server::start(&["--nodes", "1", "--timeout", "10s"]);
     for (command, advice, instead, reply) in [
-        ("load in.tsv", "sends the SET commands", "SET a 1", "+OK"),
-        ("dump out.tsv", "--scan lists the keys", "SCAN 0", "\r\na"),
-        ("dump out.tsv", "GET reads them", "GET a", "\r\n1"),
+        ("load in.tsv", "a local file of SET commands", "SET a 1", "+OK"),
+        ("dump out.tsv", "--scan to list the keys", "SCAN 0", "\r\na"),
+        ("dump out.tsv", "GET to read them", "GET a", "\r\n1"),
         ("latency file:ms.txt", "latency uniform:1,3", "KVSIM \"latency uniform:1,3\"", "messages take uniform:1,3"),
     ] {
         let refusal = server.ask(&format!("KVSIM \"{command}\""));

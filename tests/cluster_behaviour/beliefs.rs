@@ -63,7 +63,7 @@ fn without_a_majority_of_voters_it_says_who_is_missing_and_what_to_do() {
     let report = cluster.leader();
     let absence = report.absence.unwrap();
     assert_eq!(report.leader, None);
-    assert!(absence.why.ends_with("node1, node2, node3 cannot vote"), "{}", absence.why);
+    assert!(absence.why.starts_with("node1, node2, node3 cannot vote"), "{}", absence.why);
     assert!(absence.remedy.contains("restart node1"), "{}", absence.remedy);
     assert!(absence.remedy.ends_with("removenode node1 node2 node3 --force"), "{}", absence.remedy);
     cluster.remove_nodes(&["node1", "node2", "node3"], true).unwrap();
@@ -115,7 +115,7 @@ fn one_node_is_asked_alone_and_one_that_is_silent_not_at_all() {
     let all = cluster.member_views(None).unwrap();
     let observers: BTreeSet<&str> = all.members.iter().map(|row| &*row.as_seen_by).collect();
     assert_eq!(observers.into_iter().collect::<Vec<_>>(), ["node1", "node4", "node5"]);
-    assert_eq!(all.notes, ["node2 is down: it is not asked", "node3 is paused: it is not asked"]);
+    assert_eq!(all.notes, ["node2 is down: its view is not shown", "node3 is paused: its view is not shown"]);
     for (node, code) in [("node2", "KV-E136"), ("node3", "KV-E136"), ("node9", "KV-E133")] {
         assert_eq!(cluster.member_views(Some(node)).unwrap_err().code(), code);
         assert_eq!(cluster.status_seen_by(node).unwrap_err().code(), code);
@@ -186,7 +186,7 @@ fn what_the_control_plane_concludes_reads_as_a_sentence() {
     assert!(said("dead").contains(&"node5 was suspected and stayed silent".to_owned()));
     assert!(said("return").iter().any(|detail| detail.starts_with("node5 is up again, incarnation ")));
     assert!(said("raise").iter().all(|detail| detail.starts_with("its own incarnation to ")));
-    assert!(said("elect").contains(&"term 1: it leads".to_owned()), "{:?}", said("elect"));
+    assert!(said("elect").contains(&"term 1: becomes leader".to_owned()), "{:?}", said("elect"));
     let kinds: BTreeSet<&str> = EVENT_KINDS.iter().map(|(kind, _)| *kind).collect();
     assert_eq!(kinds.len(), EVENT_KINDS.len());
     let all = cluster.events(usize::MAX, None, None).unwrap();

@@ -266,7 +266,7 @@ fn a_damaged_log_is_refused_or_refilled() {
     assert_eq!(disk.dump(), before, "a refusal changes nothing");
     let prefix = ClusterConfig { recover_prefix: true, ..config };
     let (mut cluster, opened) = Cluster::open(prefix, on(&disk)).unwrap();
-    assert!(opened.notes.iter().any(|note| note.contains("set the damaged file aside")), "{:?}", opened.notes);
+    assert!(opened.notes.iter().any(|note| note.contains("moved the damaged file")), "{:?}", opened.notes);
     assert!(opened.notes.iter().any(|note| note.contains("restored from the other replicas")), "{:?}", opened.notes);
     assert_filled(&mut cluster, 30);
     assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 30, "it has everything again");
@@ -306,7 +306,7 @@ fn a_log_that_is_gone_is_missed_at_a_restart_too() {
                 cluster.add_node("node4", 1.0).unwrap();
             }
             Ok(report) => {
-                assert!(recover_prefix && report.notes[0].contains("its log is gone"), "{:?}", report.notes);
+                assert!(recover_prefix && report.notes[0].contains("its log is missing"), "{:?}", report.notes);
                 assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 30);
             }
         }
@@ -325,7 +325,7 @@ fn opening_notices_log_from_backup() {
     drop(cluster);
     disk.plant(&name, &backup);
     let (cluster, opened) = reopen(&config, &disk);
-    assert!(opened.notes[0].starts_with("note: node2: its log is older"), "{:?}", opened.notes);
+    assert!(opened.notes[0].starts_with("note: node2: its log was rolled back"), "{:?}", opened.notes);
     assert_eq!(cluster.keys(Some("node2")).unwrap().len(), 30);
     cluster.close().unwrap();
     assert_eq!(reopen(&config, &disk).1.notes, [""; 0]);

@@ -225,7 +225,7 @@ fn a_node_whose_heirs_are_down_keeps_what_nobody_takes() {
     let report = cluster.restart("node1").unwrap();
     assert_eq!(report.notes.len(), 1, "{report:?}");
     assert_sound(&mut cluster);
-    assert_eq!(report.notes[0], "node1 serves, and no leader has heard it yet");
+    assert_eq!(report.notes[0], "node1 is serving, but no leader has heard from it yet");
     cluster.restart("node2").unwrap();
     cluster.restart("node4").unwrap();
     assert_eq!(cluster.restart("node3").unwrap().notes, Vec::<String>::new());
@@ -246,7 +246,7 @@ fn a_forced_removal_of_an_heir_takes_nothing_from_who_waits_for_it() {
     let holds = |cluster: &Cluster| cluster.keys(Some("node1")).unwrap().len();
     assert_eq!(cluster.restart("node1").unwrap().notes.len(), 1);
     let report = cluster.restart("node3").unwrap();
-    let keeps = |note: &String| note.starts_with("node1 holds keys that are no longer its own");
+    let keeps = |note: &String| note.starts_with("node1 holds keys that it no longer owns");
     assert!(report.notes.iter().any(keeps), "one heir of three is no majority: {report:?}");
     assert_eq!(holds(&cluster), 20);
     let error = cluster.remove_node("node2", true).unwrap_err();
@@ -397,7 +397,8 @@ fn a_node_that_returns_behind_a_blocked_change_says_for_whom_it_waits() {
         assert!(error.to_string().contains("(node1: down, node2: down, node3: down)"), "{stage}: {error}");
         let percent = cluster.ring_change().unwrap().1;
         let waits = format!(
-            "node3 serves; the rest waits behind a ring change ({percent} %) that needs node1 and node2: restart node1, \
+            "node3 is serving; its recovery waits for a ring change ({percent} %) that needs node1 and node2: restart \
+             node1, \
              restart node2"
         );
         assert_eq!(cluster.restart("node3").unwrap().notes, [waits], "{stage}");
@@ -454,7 +455,7 @@ fn a_node_that_returns_unheard_hands_over_when_it_is_heard() {
     let others = ["node1", "node2", "node3", "node5"].map(str::to_owned).to_vec();
     cluster.partition(&[vec!["node4".to_owned()], others], false).unwrap();
     let report = cluster.restart("node4").unwrap();
-    assert_eq!(report.notes, ["node4 serves, and no leader has heard it yet"]);
+    assert_eq!(report.notes, ["node4 is serving, but no leader has heard from it yet"]);
     let via = RequestOptions { via: Some("node4".to_owned()), ..PLAIN };
     assert_eq!(cluster.get(b"key1", &via).unwrap_err().code(), "KV-E201");
     assert_eq!(cluster.check().violations, Vec::<String>::new());

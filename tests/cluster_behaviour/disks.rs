@@ -114,7 +114,7 @@ fn files_of_a_node_that_left_may_remain_and_the_operator_is_told() {
     let stubborn = || Backing::Disk(Arc::new(Stubborn(disk.clone())));
     let mut cluster = cluster_on(3, small(1), stubborn());
     fill(&mut cluster, 10);
-    let told = |notes: &[String]| notes.iter().filter(|note| note.contains("the files of node2")).count();
+    let told = |notes: &[String]| notes.iter().filter(|note| note.contains("node2 has left, but its files")).count();
     let report = cluster.remove_node("node2", false).unwrap();
     assert_eq!(told(&report.notes), 1, "{:?}", report.notes);
     cluster.close().unwrap();
@@ -200,7 +200,7 @@ fn a_full_disk_opens_for_reading() {
         let image = filled.after_kill();
         let (mut cluster, opened) = open_with_room(&image, room);
         assert_filled(&mut cluster, 10);
-        if opened.notes.iter().any(|note| note.starts_with("the disk is full: keys can be read")) {
+        if opened.notes.iter().any(|note| note.starts_with("the disk is full: the cluster is read-only")) {
             only_read += 1;
             let refused = [
                 cluster.put(b"new", b"1", &PLAIN).unwrap_err(),
@@ -210,7 +210,10 @@ fn a_full_disk_opens_for_reading() {
                 cluster.clear_data().unwrap_err(),
             ];
             for error in refused {
-                assert!(error.to_string().starts_with("KV-E120 the disk is full, and node1, node2, node3"), "{error}");
+                assert!(
+                    error.to_string().starts_with("KV-E120 the disk is full (read-only: node1, node2, node3"),
+                    "{error}"
+                );
             }
         }
         cluster.advance(Time(20 * Time::SECOND.0));

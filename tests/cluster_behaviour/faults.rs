@@ -231,7 +231,7 @@ fn clients_of_a_paused_coordinator_time_out() {
     cluster.pause("node1").unwrap();
     let asked = cluster.now();
     let late = text(cluster.put(b"apple", b"2", &via("node1", Level::Quorum)));
-    assert!(late.starts_with("KV-E202 ") && late.contains("(node1: paused while it coordinated this)"), "{late}");
+    assert!(late.starts_with("KV-E202 ") && late.contains("(node1: paused while coordinating this request)"), "{late}");
     assert_eq!(cluster.now().since(asked), Time::SECOND);
     assert_eq!(cluster.take_answer(early).unwrap().unwrap_err().code(), "KV-E202");
     let waiting = cluster.start_put(b"pear", b"3", &via("node1", Level::Quorum)).unwrap();

@@ -151,7 +151,7 @@ impl Scene {
         self.cluster.advance(Time(5_000_000));
         let of_the_struck = |told: &String| {
             let cut = struck.iter().any(|node| told.contains(&format!("partitioned from {node}")));
-            cut || told.contains("while it coordinated this")
+            cut || told.contains("while coordinating this request")
         };
         self.clients.surprises.retain(|told| !of_the_struck(told));
         self.clients.judge();

@@ -258,7 +258,7 @@ fn figures_say_whose_copies_they_leave_out() {
     cluster.kill("node2").unwrap();
     assert_eq!(cluster.stats().notes, ["node2 is down: its copies are not counted"]);
     assert!(cluster.stats().copies < 30);
-    assert_eq!(cluster.check().notes[0], "node2 is down: what only it holds cannot be judged");
+    assert_eq!(cluster.check().notes[0], "node2 is down: data that only it holds is not checked");
     cluster.kill("node4").unwrap();
     assert_eq!(cluster.stats().notes, ["node2, node4 are down: their copies are not counted"]);
 }

@@ -29,7 +29,7 @@ fn state(cluster: &Cluster, label: &str) -> &'static str {
 }
 
 fn is_gone_note(note: &str) -> bool {
-    note.contains("power losses took")
+    note.contains("lost power before it synced")
 }
 
 /// It could get nothing back without the dead one, and the dead one could not go without it.
@@ -152,7 +152,7 @@ fn three_power_losses_at_once_lose_what_the_ledger_says_and_nothing_else() {
         NODES.iter().for_each(|node| drop(cluster.power_loss(node).unwrap()));
         for waiting in ["node1", "node2"] {
             let report = cluster.restart(waiting).unwrap();
-            assert!(report.notes.iter().any(|note| note.contains("takes only writes until")), "{report:?}");
+            assert!(report.notes.iter().any(|note| note.contains("accepts only writes until")), "{report:?}");
             assert_eq!(state(&cluster, waiting), "recovering");
         }
         let error = cluster.get(b"key1", &PLAIN).unwrap_err();
@@ -213,7 +213,7 @@ fn the_node_that_a_recovering_one_waits_for_can_be_removed_by_force() {
     cluster.restart("node1").unwrap();
     assert_eq!(state(&cluster, "node1"), "recovering");
     let notes = cluster.remove_node("node4", true).unwrap().notes;
-    assert_eq!(notes.last().unwrap(), "node1 answers no reads until the leader has restored it");
+    assert_eq!(notes.last().unwrap(), "node1 serves no reads until the leader has restored it");
     cluster.advance(Time::SECOND);
     assert!(cluster.nodes().iter().all(|node| node.state == "up"));
     super::assert_filled(&mut cluster, 20);

@@ -264,7 +264,7 @@ fn oversized_message_is_lost_and_reported() {
     assert!(!cluster.repair().unwrap().left_out.is_empty());
     assert_eq!(cluster.keys(Some("node3")).unwrap().len(), 0);
     let violations = cluster.check().violations;
-    assert!(violations[0].starts_with("AV-2") && violations[0].contains("has room for 2500"), "{violations:?}");
+    assert!(violations[0].starts_with("AV-2") && violations[0].contains("the frame limit is 2500"), "{violations:?}");
 }
 
 /// Writes 20 values of 1,000 bytes that node3 misses. Their hints are lost.
@@ -297,7 +297,7 @@ fn expired_values_free_their_bytes_during_outage() {
     cluster.advance(Time(700 * Time::SECOND.0));
     let stats = cluster.stats();
     assert!(stats.nodes.iter().all(|node| node.log_bytes < 40_000), "{stats:?}");
-    let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead are removed";
+    let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead ones are removed";
     assert!(stats.notes.iter().any(|it| it == note), "{stats:?}");
     assert_eq!(cluster.get(&[7], &PLAIN).unwrap().value, None);
     assert_sound(&mut cluster);

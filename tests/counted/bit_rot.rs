@@ -108,7 +108,7 @@ fn rots_running(disk: &MemoryDisk, name: &str, bit: usize) {
     }
     let found = cluster.check().violations;
     assert!(
-        found.iter().any(|found| found.starts_with("WAL-3 node2: the log cannot be read again")),
+        found.iter().any(|found| found.starts_with("WAL-3 node2: the log cannot be reread")),
         "{context}: {found:?}"
     );
 }

@@ -24,7 +24,7 @@ fn hostile_inputs() {
         }
         KINDS.iter().map(|kind| kind.inputs).sum::<u64>()
     });
-    row.end(judged.iter().sum(), if is_hour() { 150_000_000 } else { 1_000_000 }, "refused, or read as one thing");
+    row.end(judged.iter().sum(), if is_hour() { 150_000_000 } else { 1_000_000 }, "refused, or parsed unambiguously");
 }
 
 /// Inputs that one part makes, and who judges them.

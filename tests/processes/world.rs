@@ -446,7 +446,7 @@ pub(crate) fn done(node: Node, path: &str) -> Option<Json> {
     let (_, body) = ask(node, "POST", path, b"")?;
     let answer: Json = serde_json::from_str(&body).unwrap();
     let message = answer["message"].as_str().unwrap_or_default();
-    let is_deposed = message.contains("the leader has stepped down") || message.contains("the leader has changed");
+    let is_deposed = message.contains("the leader has stepped down") || message.contains("the leader changed");
     let may_retry = is_deposed || answer["code"] == "KV-E301" || answer["left_out"].is_array();
     assert!(answer["code"].is_null() || may_retry, "{answer}");
     Some(answer).filter(|answer| answer["code"].is_null())

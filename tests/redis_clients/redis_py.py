@@ -406,7 +406,7 @@ def a_node_is_lost(r):
             command(*args)
             return True
         except redis.ResponseError as error:
-            assert str(error).startswith("KV-E202") and "node2: died while it coordinated this" in str(error), error
+            assert str(error).startswith("KV-E202") and "node2: died while coordinating this request" in str(error), error
             interrupted.append(command.__name__)
             return False
 

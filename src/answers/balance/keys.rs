@@ -45,7 +45,7 @@ impl KeySource {
             }
         };
         match zipf {
-            Some(_) => Err(query.error("--zipf goes with a number of keys; in a file, repeat the popular keys").into()),
+            Some(_) => Err(query.error("--zipf needs a number of keys; in a file, repeat the popular keys").into()),
             None => Ok(Some(own)),
         }
     }

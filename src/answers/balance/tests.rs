@@ -66,6 +66,19 @@ fn three_replicas_fill_three_nodes_equally() {
 }
 
 #[test]
+fn replicas_never_exceed_nodes() {
+    let findings = ask("balance --nodes 1 --vnodes 4").unwrap();
+    assert!(findings.headline.contains("and 1 replica, the only node has 1.00"), "{}", findings.headline);
+}
+
+#[test]
+fn durability_remark_needs_spare_nodes() {
+    let says_so =
+        |flags: &str| ask(&format!("balance --vnodes 4 {flags}")).unwrap().remarks.concat().contains("durability");
+    assert_eq!(["--nodes 4", "--nodes 5", "--nodes 5 --replicas 1"].map(says_so), [false, true, false]);
+}
+
+#[test]
 fn weight_above_one_copy_of_every_key_is_named() {
     let says_so = |flags: &str| ask(&format!("balance --vnodes 16 {flags}")).unwrap().headline.contains("heaviest");
     assert!(says_so("--nodes 4 --weights 10") && says_so("--nodes 3 --weights 2"));
@@ -154,7 +167,7 @@ fn wrong_flags_are_refused() {
     assert_refused("balance --nodes 2 --weights 1,2,3", "more weights than nodes");
     assert_refused("balance --weights 0", "not a list of weights");
     assert_refused("balance --keys 0", "not a number from 1");
-    assert_refused("balance --keys file:x --zipf 1", "--zipf goes with");
+    assert_refused("balance --keys file:x --zipf 1", "--zipf needs");
     assert_refused("balance --nodes 1 --vnodes 1 --keys file:missing", "KV-E402");
     assert_refused("balance --nodes 1 --vnodes 1 --keys session", "no keys");
     assert_refused("balance --nodes 1k --vnodes 2k,3k,4k", "all rings together");

@@ -24,7 +24,29 @@ fn the_chance_is_the_share_of_failures_that_cover_a_range_of_the_ring() {
 #[test]
 fn the_session_gives_the_defaults() {
     let headline = ask_about(&session(), "durability").headline;
-    assert!(headline.starts_with("If 2 of 5 nodes die") && headline.ends_with("(2 copies, 8 virtual nodes)."));
+    assert!(headline.starts_with("If 2 of 5 nodes die") && headline.contains("assumes 2 replicas, 8 virtual nodes,"));
+}
+
+#[test]
+fn one_replica_has_no_repair() {
+    // So much data would take more than 30 days to copy.
+    for flags in ["--nodes 1", "--nodes 6 --replicas 1 --copysets 2"] {
+        let findings = ask(&format!("durability {flags} --data 1000PB")).unwrap();
+        assert!(findings.headline.ends_with("every failure loses data."), "{}", findings.headline);
+        assert!(numbers(&findings.tables[0], "copying_hours").is_empty());
+        let remarks = findings.remarks.concat();
+        assert!(!remarks.contains("repair") && !remarks.contains("shares keys"), "{remarks}");
+    }
+    assert!(ask("durability --nodes 1").unwrap().headline.starts_with("If the only node dies,"));
+}
+
+#[test]
+fn single_replica_set_has_no_ranking() {
+    let says = |nodes: u64| {
+        let remarks = ask(&format!("durability --nodes {nodes} --vnodes 1,16")).unwrap().remarks.concat();
+        ["ranking", "to a new node"].map(|words| remarks.contains(words))
+    };
+    assert_eq!([3, 6].map(says), [[false, true], [true, false]]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ const WAN: &str = "compare --reads all --preset wan --delays 'w=1 a=1 r=1 s=1' -
 #[test]
 fn each_limit_changes_the_choice() {
     for (limits, choice) in [
-        ("--stale 0%", "Choose N=1 R=1 W=1, if it need not survive"),
+        ("--stale 0%", "Choose N=1 R=1 W=1. It does not survive"),
         ("--survive 1", "Choose N=3 R=1 W=2"),
         ("--survive 1 --stale 1% --within 80ms", "Choose N=3 R=1 W=2"),
         ("--survive 1 --write-p999 5ms", "No choice"),
@@ -38,6 +38,14 @@ fn surviving_includes_the_data() {
     assert!(rows.iter().filter(|row| row["possible"] == true).all(|row| row["n"] == 5 && row["w"] == 3));
     let risky = rows.iter().find(|row| row["n"] == 3 && row["r"] == 1 && row["w"] == 1).unwrap();
     assert_eq!(risky["reason"], "can lose a write with 1 dead node");
+}
+
+#[test]
+fn unsupported_replica_count_is_named() {
+    let says_so = |flags: &str| {
+        ask(&format!("compare --trials 1k {flags}")).unwrap().headline.contains("supports at most 7 replicas")
+    };
+    assert_eq!(["--survive 3", "--survive 4", "--replicas 8"].map(says_so), [false, true, true]);
 }
 
 #[test]

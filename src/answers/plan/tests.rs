@@ -58,14 +58,31 @@ fn with_few_nodes_each_holds_everything() {
 }
 
 #[test]
+fn weight_needs_one_virtual_node() {
+    let reason = "weight 0.01 times 1 is 0 virtual nodes";
+    assert_refused("plan addnode n4 --vnodes 1 --weight 0.01", reason);
+    assert_refused("balance --vnodes 1 --weights 0.01", reason);
+    assert_refused("plan addnode --nodes 3 --weight 0.001", "is 0 virtual nodes");
+    let defaults = ask("plan addnode --nodes 3 --weight 0.002").unwrap();
+    assert_eq!(cells(&defaults.tables[0], "vnodes"), [256]);
+}
+
+#[test]
+fn weight_must_fit_the_session() {
+    let query = parsed("plan addnode --weight 0.01 --data 1GB").unwrap();
+    let error = crate::answers::answer(&query, Some(&session()), Default::default()).unwrap_err().to_string();
+    assert!(error.contains("weight 0.01 times 8 is 0 virtual nodes"), "{error}");
+}
+
+#[test]
 fn impossible_changes_are_refused() {
-    assert_refused("plan addnode NODE2 --nodes 3", "a member already");
-    assert_refused("plan addnode ../x --nodes 3", "cannot name a node");
+    assert_refused("plan addnode NODE2 --nodes 3", "already exists");
+    assert_refused("plan addnode ../x --nodes 3", "is not a valid node name");
     assert_refused("plan addnode a b --nodes 3", "only one node");
-    assert_refused("plan removenode node4 --nodes 3", "not a member");
+    assert_refused("plan removenode node4 --nodes 3", "does not exist");
     assert_refused("plan removenode --nodes 1", "no node would be left");
-    assert_refused("plan removenode --nodes 3 --weight 2", "goes with addnode");
-    assert_refused("plan addnode --vnodes 4096 --weight 2", "at most 4,096 tokens");
+    assert_refused("plan removenode --nodes 3 --weight 2", "applies only to addnode");
+    assert_refused("plan addnode --vnodes 4096 --weight 2", "is 8192 virtual nodes");
     assert_refused("plan addnode --bandwidth 0MB/s", "not a rate");
     assert_refused("plan addnode --bandwidth 1Gb/s", "not a rate");
     assert_refused("plan addnode --data 2000PB", "not a size");

@@ -96,6 +96,44 @@ fn compare_agrees_with_clients() {
     }
 }
 
+/// Returns the write p99 of `compare` and of `clients` in milliseconds, and the headline.
+fn write_p99(spec: &str, level: Level, row: usize) -> (f64, f64, String) {
+    let config = ClusterConfig { nodes: 12, vnodes: 4, table_shards: 1, ..ClusterConfig::default() };
+    let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+    cluster.set_latency(latency::read(spec).unwrap());
+    let findings = ask_about(&cluster, "compare --trials 20k");
+    let options = ClientsOptions { clients: 20, reads: 0.0, level: Some(level), duration: Time::SECOND };
+    cluster.start_clients(options).unwrap();
+    cluster.advance(Time::SECOND);
+    let metrics = cluster.metrics().operations;
+    let measured = metrics.iter().find(|metrics| metrics.name == "put").unwrap().p99.0 as f64 / 1_000.0;
+    (numbers(&findings.tables[0], "write_p99_ms")[row], measured, findings.headline)
+}
+
+/// The pauses end before kvsim resends a write.
+#[test]
+fn write_tail_agrees_with_clients() {
+    for (level, row) in [(Level::One, 0), (Level::Quorum, 4), (Level::All, 8)] {
+        let (predicted, measured, _) = write_p99(PAUSES, level, row);
+        // The model has no disk, and the slowest syncs take half a millisecond.
+        assert!((measured - predicted).abs() < 1.0, "{level:?}: {predicted}, measured {measured}");
+    }
+}
+
+#[test]
+fn headline_names_resent_writes() {
+    let (predicted, measured, headline) = write_p99("mix:98%const:0.5+2%const:200", Level::All, 8);
+    assert!(predicted > 199.0 && (50.0..53.0).contains(&measured), "{predicted}, measured {measured}");
+    assert!(headline.contains("kvsim resends it after 50 ms"), "{headline}");
+    assert!(!ask("compare --trials 1k").unwrap().headline.contains("resends"));
+}
+
+#[test]
+fn headline_admits_no_fault_tolerance() {
+    let headline = ask("compare --replicas 1 --trials 1k").unwrap().headline;
+    assert!(headline.contains("but does not survive a dead node."), "{headline}");
+}
+
 #[test]
 fn figures_depend_on_the_seed_and_not_on_threads() {
     let rows = |flags| ask_json(&format!("compare --replicas 2 --trials 50k --measure {flags}"));
@@ -130,9 +168,9 @@ fn wrong_flags_are_named() {
         ("--preset ssd", "'ssd' is not one of lnkd-ssd"),
         ("--preset wan --latency 1", "give one"),
         ("--delays 'w=1 w=2'", "each once"),
-        ("--delays w=exp", "'exp' is wrong from character 1"),
+        ("--delays w=exp", "'exp' is invalid at character 1"),
         ("--latency file:/no/such", "KV-E402"),
-        ("--replicas 1,003", "with commas between"),
+        ("--replicas 1,003", "separated by commas"),
         ("--reads hedge", "not all, needed or hedge:D"),
         ("--reads needed --measure", "only --reads all"),
         ("--replicas 0", "from 1 to 10"),
@@ -151,7 +189,7 @@ fn round_trips_come_out_as_they_were_measured() {
     let line = format!("compare --replicas 1 --trials 1k --round-trips '{}'", file.path().display());
     assert_near(figure(&ask_json(&line), (1, 1), "read_p50_ms"), 1.0);
     assert_near(figure(&ask_json(&line), (1, 1), "write_p99_ms"), 9.0);
-    assert!(ask(&line).unwrap().remarks.concat().contains("only 3 times"));
+    assert!(ask(&line).unwrap().remarks.concat().contains("only 3 samples"));
 }
 
 #[test]

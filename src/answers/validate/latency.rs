@@ -32,7 +32,8 @@ const FRESH: [(&str, f64, &str); 5] = [
 const FRESH_SOURCE: &str = "PBS, fresh reads (Bailis et al. 2012, section 5.6, N=3 R=1 W=1)";
 /// The w of YMMR in the authors' `Simulator.java`.
 const YMMR_WRITE: &str = "mix:93.9%pareto:3,3.5+6.1%exp:0.0028";
-const MISPRINT: &str = "The paper prints Pareto(3, 3.35) for the writes of YMMR, as the preset has it. The authors' program has 3.5, and so have all YMMR figures here.";
+const MISPRINT: &str = "The paper and the ymmr preset use Pareto(3, 3.35) for writes. The authors' program uses 3.5, \
+                        and so do the YMMR figures here.";
 
 pub fn staleness(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> {
     let (mut claims, mut fresh_claims) = (Vec::new(), Vec::new());

@@ -34,7 +34,8 @@ pub fn jump_hash(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError>
             claims.push(claim(what, published, quantile(&loads, share), error));
         }
     }
-    claims[0].remark = "The paper gives no sample size for this table. Its tolerances assume 10,000 nodes, the largest power of ten that fits all its figures.";
+    claims[0].remark = "The paper gives no sample size for this table. The tolerances assume 10,000 nodes, the \
+                        largest power of ten that is consistent with all its figures.";
     Ok(claims)
 }
 
@@ -44,7 +45,7 @@ pub fn copysets(context: &QueryContext<'_>) -> Result<Vec<Claim>, CommandError> 
     let loss = |width| {
         ReplicaSets::copysets(5_000, 3, width, context.seed).curve(context, 3_000).map(|curve| curve.chances[50])
     };
-    let remark = "The paper cuts 0.157 % off, and does not round it. Ours is cut off too.";
+    let remark = "The paper truncates 0.157 % to 0.15 %. Our figure is truncated too.";
     Ok(vec![
         Claim::new(source, "RAMCloud, scatter width 2", "0.15 %", ((loss(2)? * 1e4).floor() / 1e4, 0.0)).remark(remark),
         Claim::new(source, "Facebook, scatter width 10", "0.78 %", (loss(10)?, 0.0)),

@@ -29,12 +29,13 @@ fn each_floor_is_named() {
         [
             "operations: 1999999 of 2000000",
             "faults: 299999 of 300000",
-            "probes: 26 of 27; never: expired value read, coordinator without a copy, data cleared, crash at a chosen message, \
+            "probes: 26 of 27; never hit: expired value read, coordinator without a copy, data cleared, crash at a \
+             chosen message, \
              chosen message lost, quorum recovered alone, all logs damaged"
         ]
     );
     let lacks = CoverageGate::Hour.lacks(&totals(80_000_000, 13_000_000, &Probe::ALL[1..]));
-    assert_eq!(lacks, ["probes: 32 of 33; never: torn tail recovered"]);
+    assert_eq!(lacks, ["probes: 32 of 33; never hit: torn tail recovered"]);
 }
 
 #[test]

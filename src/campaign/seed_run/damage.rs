@@ -40,7 +40,7 @@ impl SeedRun<'_> {
         let deadline = cluster.now().plus(TIMEOUT);
         while let Some(work) = cluster.unfinished_work(&[]) {
             if cluster.now() > deadline {
-                return Ok(Some(format!("AV-2 {work}, long after the start on damaged logs")));
+                return Ok(Some(format!("AV-2 {work}, long after restarting with damaged logs")));
             }
             cluster.advance_part(cluster.now().plus(POLL_INTERVAL));
         }

@@ -17,7 +17,7 @@ use crate::types::{Level, Time};
 
 impl SeedRun<'_> {
     pub(super) fn heal(&mut self) -> RunResult {
-        let text = "Now the faults end, and the cluster has to become whole.";
+        let text = "Now the faults end, and the cluster must recover.";
         self.cluster.narrate(|| RecordedEvent::Say { text: text.to_owned(), conclusion: false });
         self.cluster.end_campaign_faults();
         self.operate(NemesisOp::Heal(HealScope::All));
@@ -54,7 +54,7 @@ impl SeedRun<'_> {
         self.check_repair_is_idle()?;
         self.say("addnode last".to_owned());
         let joined = self.cluster.add_node("last", 1.0);
-        joined.or_else(|error| violation(format!("MOVE-4 no node can join after the healing: {error}")))?;
+        joined.or_else(|error| violation(format!("MOVE-4 no node can join after healing: {error}")))?;
         self.wait_until(TIMEOUT, |run| run.cluster.is_at_rest() && run.cluster.is_agreed())?;
         self.check()?;
         // One level for each number of replicas that a level can ask for.
@@ -108,7 +108,7 @@ impl SeedRun<'_> {
     /// The quorum has to recover and serve while the `absent` nodes stay out. Then it has to remove them.
     fn go_on_without(&mut self, absent: &[String], outage: Outage) -> RunResult {
         let others: Vec<String> = self.labels().filter(|label| !absent.contains(label)).collect();
-        self.say(format!("from here on the others must do without {}", absent.join(" and ")));
+        self.say(format!("the other nodes must now continue without {}", absent.join(" and ")));
         let one_way = |from, to| NemesisOp::Fault(Fault::Partition { sides: vec![from, to], is_one_way: true });
         match outage {
             Outage::Dead => self.kill_all(absent),
@@ -184,7 +184,7 @@ impl SeedRun<'_> {
         let timeout = TIMEOUT.plus(Time(2 * self.plan.config.agents.repair_every.0));
         self.wait_until(timeout, |run| run.clients.open.is_empty() && run.cluster.unfinished_work(absent).is_none())?;
         let Some(work) = self.cluster.unfinished_work(absent) else { return Ok(()) };
-        violation(format!("AV-2 {work}, {} s after the healing", timeout.0 / Time::SECOND.0))
+        violation(format!("AV-2 {work}, {} s after healing", timeout.0 / Time::SECOND.0))
     }
 
     /// REP-2: checks that a repair of equal replicas finds nothing.
@@ -241,7 +241,7 @@ impl SeedRun<'_> {
         let started: Vec<_> = keys.iter().map(|key| (key, start(&mut self.cluster, key.as_bytes()))).collect();
         let answers = started.into_iter().map(|(key, started)| {
             let answer = started.and_then(|operation| self.cluster.wait(operation));
-            answer.or_else(|error| violation(format!("AV-1 an operation on {key} fails after the healing: {error}")))
+            answer.or_else(|error| violation(format!("AV-1 an operation on {key} fails after healing: {error}")))
         });
         answers.collect()
     }

@@ -59,7 +59,7 @@ impl Cluster {
         report.add("MEM-1 to MEM-4", checker.beliefs, self.sentences(findings));
         let results = self.running().map(|(_, label, process)| {
             let (heard, dropped) = (process.damaged_heard, process.agent().membership().dropped());
-            (heard != dropped).then(|| format!("MEM-5 {label}: heard {heard} damaged messages, dropped {dropped}"))
+            (heard != dropped).then(|| format!("MEM-5 {label}: received {heard} damaged messages, dropped {dropped}"))
         });
         report.add_each("MEM-5", results);
     }

@@ -17,7 +17,7 @@ impl Cluster {
             return Some("there is no leader".to_owned());
         }
         if self.topology.stage().is_some() || absent.is_empty() && !self.has_no_change() {
-            return Some("a ring change does not end".to_owned());
+            return Some("a ring change has not finished".to_owned());
         }
         let work = |node| self.work_of(node, &present, absent).map(|work| format!("{} {work}", self.label(node)));
         let nodes = || present.iter().copied();
@@ -52,15 +52,15 @@ impl Simulation {
         let replica = process.replica();
         let rules = [
             (replica.topology_epoch() != self.topology.epoch(), "does not know the ring"),
-            (present.iter().any(|other| !self.is_believed_alive(node, *other)), "takes a live node for dead"),
-            (replica.is_recovering() && absent.is_empty(), "has not got back what it lost"),
-            (replica.has_foreign_data(), "has not handed over the keys of others"),
-            (process.node.tasks().len() > 0, "does not end an operation"),
+            (present.iter().any(|other| !self.is_believed_alive(node, *other)), "considers a live node dead"),
+            (replica.is_recovering() && absent.is_empty(), "has not been restored"),
+            (replica.has_foreign_data(), "has not handed over keys it does not own"),
+            (process.node.tasks().len() > 0, "has an unfinished operation"),
             (process.node.hints().iter().any(|(target, _)| present.contains(&target)), "still keeps hints"),
-            (self.nodes.get(&node).is_some_and(|host| host.slow_until > self.now), "does not end a commit"),
+            (self.nodes.get(&node).is_some_and(|host| host.slow_until > self.now), "has an unfinished commit"),
         ];
         let broken = rules.into_iter().find_map(|(is_broken, what)| is_broken.then_some(what));
-        broken.or_else(|| self.is_log_too_long(node, replica.store()).then_some("does not merge its log"))
+        broken.or_else(|| self.is_log_too_long(node, replica.store()).then_some("has not merged its log"))
     }
 
     /// Returns true if more than half of a log is garbage, apart from its youngest segments.

@@ -104,7 +104,7 @@ impl CopyCensus<'_> {
                 *pending.entry(id).or_default() += 1;
                 None
             } else {
-                Some(format!("MOVE-6 {} holds {}, which is not its own", sim.label(id), shown(key)))
+                Some(format!("MOVE-6 {} holds {}, which it does not own", sim.label(id), shown(key)))
             }
         });
         report.add_each("MOVE-6 (no orphans)", results);
@@ -168,7 +168,9 @@ impl CopyCensus<'_> {
         // Writes go to both rings during the first three epochs of a change.
         let into_change = epoch.0.checked_sub(self.sim.topology.first_epoch().0);
         if matches!(into_change, Some(0..3)) && !(is_confirmed(level, old) && is_confirmed(level, new)) {
-            return Some(format!("MOVE-1 {name}: version {version} was acknowledged without enough of both rings"));
+            return Some(format!(
+                "MOVE-1 {name}: version {version} was acknowledged by too few replicas of the old or the new ring"
+            ));
         }
         if needed(level, old) < needed(Level::Quorum, old) || !is_confirmed(Level::Quorum, old) {
             return None;
@@ -179,10 +181,10 @@ impl CopyCensus<'_> {
         // Of a write from within the change, the new owners need no more copies than its level asked for.
         let due = if into_change.is_some() { level } else { Level::Quorum };
         if let Some((having, _)) = short(Level::Quorum, new).and(short(due, new)).filter(|_| stage >= Stage::ReadBoth) {
-            return Some(format!("MOVE-2 {name}: {having} of the new owners, who are asked, hold {version}"));
+            return Some(format!("MOVE-2 {name}: the new owners serve reads, but only {having} hold {version}"));
         }
         let (having, _) = short(Level::Quorum, old).filter(|_| stage < Stage::Retiring)?;
-        Some(format!("MOVE-3 {name}: {having} of the old owners, who are still asked, hold {version}"))
+        Some(format!("MOVE-3 {name}: the old owners still serve reads, but only {having} hold {version}"))
     }
 
     /// KV-1: checks that some node holds each acknowledged version, or a newer one.
@@ -206,7 +208,7 @@ impl CopyCensus<'_> {
             } else {
                 let holders = sim.labels_of(write.confirmed.as_slice()).join(" ");
                 return Some(format!(
-                    "KV-1 {}: acknowledged version {version} is gone, which {holders} had",
+                    "KV-1 {}: acknowledged version {version} is lost (it was on {holders})",
                     shown(key)
                 ));
             }
@@ -218,7 +220,7 @@ impl CopyCensus<'_> {
         }
         if destroyed > 0 {
             let writes = if destroyed == 1 { "write is" } else { "writes are" };
-            let why = "power losses took the unsynced part of the log from every node that had confirmed it";
+            let why = "every confirming replica lost power before it synced its log";
             report.notes.push(format!("{destroyed} acknowledged {writes} gone: {why}"));
         }
     }

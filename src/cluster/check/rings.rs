@@ -26,12 +26,14 @@ impl Cluster {
             let topology = process.replica().topology();
             let own = topology.epoch().0;
             if own < newest && self.ring_change().is_none() {
-                report.notes.push(format!("{label} is at epoch {own}, the cluster at {newest}: it has yet to hear"));
+                report
+                    .notes
+                    .push(format!("{label} is at epoch {own}, the cluster at {newest}: it has not caught up yet"));
             }
             results.push(if own == newest && topology.ring().fingerprint() != ring {
-                Some(format!("RING-7 {label} has another ring at epoch {own}"))
+                Some(format!("RING-7 {label} has a different ring at epoch {own}"))
             } else {
-                (own > newest).then(|| format!("RING-7 {label} is at epoch {own}, and {newest} is the newest"))
+                (own > newest).then(|| format!("RING-7 {label} is at epoch {own}, but the newest is {newest}"))
             });
         }
         report.add_each("RING-7", results);
@@ -56,7 +58,7 @@ impl Simulation {
                 .labels
                 .iter()
                 .filter(move |(id, _)| self.topology.is_replica(**id, token) != owners.contains(**id));
-            wrong.map(move |(_, label)| format!("RING-6 {label} is taken for a replica of {:016x}", token.0))
+            wrong.map(move |(_, label)| format!("RING-6 {label} has the wrong replica status for {:016x}", token.0))
         });
         report.add("RING-6", probe_count, misplaced);
         report
@@ -90,7 +92,7 @@ fn owners(ring: &Ring, naive: &NaiveRing, probes: &[Token], wanted: usize) -> Ve
             violations.push(format!("RING-2 {:016x} has {} owners, not {wanted}", token.0, owners.len()));
         }
         if *owners != naive.owners(token) {
-            violations.push(format!("RING-3 the owners of {:016x} are not those of the definition", token.0));
+            violations.push(format!("RING-3 the owners of {:016x} differ from the reference implementation", token.0));
         }
     }
     violations
@@ -119,7 +121,7 @@ fn shares(ring: &Ring, members: &[Member]) -> Vec<String> {
     let wrong = members.iter().filter(|member| member.vnodes >= MIN_TOKENS).filter_map(|member| {
         let (own, share) = (f64::from(member.vnodes), shares.get(&Some(member.id)).copied().unwrap_or(0.0));
         let (mean, deviation) = (own / total, (own * (total - own) / (total * total * (total + 1.0))).sqrt());
-        let what = || format!("RING-5 {} has {share:.3} of the circle, not about {mean:.3}", member.label);
+        let what = || format!("RING-5 {} has {share:.3} of the ring, expected about {mean:.3}", member.label);
         (f64::abs(share - mean) > 6.0 * deviation + 1e-9).then(what)
     });
     wrong.collect()

@@ -194,8 +194,8 @@ const SEGMENT: &str = "b/00000000000000000001.wal";
 #[test]
 fn files_that_changed_behind_its_back() {
     let cases: [(&str, &[&str], Damage); 12] = [
-        ("a segment removed", &["WAL-3 b:", SEGMENT, "not there"], |at| fs::remove_file(at.join(SEGMENT)).unwrap()),
-        ("a segment renamed", &["WAL-3 b:", SEGMENT, "not there"], |at| {
+        ("a segment removed", &["WAL-3 b:", SEGMENT, "is missing"], |at| fs::remove_file(at.join(SEGMENT)).unwrap()),
+        ("a segment renamed", &["WAL-3 b:", SEGMENT, "is missing"], |at| {
             fs::rename(at.join(SEGMENT), at.join("b/00000000000000000002.wal")).unwrap();
         }),
         ("a segment renamed to nonsense", &["WAL-3 b:", "b/old"], |at| {
@@ -214,7 +214,7 @@ fn files_that_changed_behind_its_back() {
             fs::remove_file(at.join(SEGMENT)).unwrap();
             fs::copy(at.join("a/00000000000000000001.wal"), at.join(SEGMENT)).unwrap();
         }),
-        ("the node's directory removed", &["WAL-3 b:", SEGMENT, "not there"], |at| {
+        ("the node's directory removed", &["WAL-3 b:", SEGMENT, "is missing"], |at| {
             fs::remove_dir_all(at.join("b")).unwrap()
         }),
         ("FORMAT removed", &["FILE-1", "FORMAT"], |at| fs::remove_file(at.join("FORMAT")).unwrap()),

@@ -44,10 +44,7 @@ fn a_cluster_whose_logs_are_all_gone_is_not_taken_for_an_empty_one() {
     for recover_prefix in [false, true] {
         let config = ClusterConfig { recover_prefix, ..config() };
         let error = Cluster::open(config, Backing::Disk(Arc::new(disk.clone()))).unwrap_err();
-        assert!(
-            error.to_string().contains("KV-E102") && error.to_string().contains("of all of them are gone"),
-            "{error}"
-        );
+        assert!(error.to_string().contains("KV-E102") && error.to_string().contains("all node logs in"), "{error}");
         assert_eq!(disk.dump(), before, "nothing was changed");
     }
     // Nor is what is left of a single one.

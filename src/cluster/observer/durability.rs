@@ -98,7 +98,7 @@ impl Checkers {
             if reply.is_ok() {
                 confirmations.confirm(&key, confirmation, sim);
                 if self.lacks(sim, node, &key, confirmation) {
-                    let what = format!("confirms {version} of {}, and does not hold it", shown(&key));
+                    let what = format!("confirms {version} of {}, but does not hold it", shown(&key));
                     self.violations.report(sim, [Finding::new("KV-2", &[node], what)]);
                 }
             } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= observer.floor {
@@ -143,7 +143,7 @@ impl Checkers {
         let may_have_lost = confirmations.has_lost_power && sim.config.sync != SyncPolicy::Always;
         let has_lost_data = sim.has_lost_vote(node) || sim.is_recovering(node) && !may_have_lost;
         if !confirmations.was_damaged && (found_damage || has_lost_data) {
-            let what = "finds its log damaged, and no fault has damaged it";
+            let what = "finds its log damaged, but no fault has damaged it";
             self.violations.report(sim, [Finding::new("WAL-4", &[node], what)]);
         }
         self.violations.report(sim, self.losses_of(sim, node));
@@ -154,7 +154,7 @@ impl Checkers {
         self.on_faults_changed(sim);
         self.hit(Probe::RollbackNoticed, 1);
         if self.confirmations(node).is_some_and(|confirmations| !confirmations.was_damaged) {
-            let what = "is told that its log was rolled back, and no fault has done that";
+            let what = "is told that its log was rolled back, but no fault has done that";
             self.violations.report(sim, [Finding::new("WAL-4", &[node], what)]);
         }
     }
@@ -164,11 +164,11 @@ impl Checkers {
         let (Some(observer), Some(store)) = (&self.observer, sim.store(node)) else { return Vec::new() };
         let has_stopped =
             store.failure().is_some() && observer.impairments.ended(&[Impairment::Disk(node)]) < Time::NEVER;
-        let stopped = || Finding::new("WAL-6", &[node], "has stopped its log, and its disk had no fault");
+        let stopped = || Finding::new("WAL-6", &[node], "has stopped its log, but its disk had no fault");
         let keys = observer.confirmed.get(&node).into_iter().flat_map(|confirmations| &confirmations.keys);
         let lost = keys.filter_map(|(key, known)| {
             let (version, _) = known.due.filter(|due| self.lacks(sim, node, key, *due))?;
-            let what = format!("confirmed {version} of {}, and has lost it though no fault could take it", shown(key));
+            let what = format!("confirmed {version} of {}, but has lost it, and no fault explains that", shown(key));
             Some(Finding::new("KV-2", &[node], what))
         });
         has_stopped.then(stopped).into_iter().chain(lost).collect()
@@ -189,7 +189,7 @@ impl Checkers {
                 && owners.as_slice().iter().all(keeps)
                 && observer.moves.owners_since(epoch, key.token()).all(|then| then == *owners)
         });
-        let what = |key| format!("counts as restored, and lacks the last acknowledged write of {}", shown(key));
+        let what = |key| format!("counts as restored, but lacks the last acknowledged write of {}", shown(key));
         self.violations.report(sim, missing.map(|(key, _)| Finding::new("KV-1", &[node], what(key))));
     }
 
@@ -213,7 +213,7 @@ impl Checkers {
         self.hit(Probe::HintDelivered, 1);
         let (target, key, version) = hint;
         if !self.has_held(target, &key, version) {
-            let what = format!("a hint for {} counts as delivered, and the replica never had it", shown(&key));
+            let what = format!("a hint for {} counts as delivered, but the replica never had it", shown(&key));
             self.violations.report(sim, [Finding::new("HINT-1", &[keeper, target], what)]);
         }
     }

@@ -428,7 +428,7 @@ fn a_read_that_no_quorum_has_held_is_found_also_where_the_replicas_are_down() {
 fn a_log_that_stops_without_a_fault() {
     let mut cluster = cluster();
     cluster.process(A).unwrap().replica().store().stop("a", &std::io::Error::other("for no reason"));
-    assert_eq!(cluster.check().violations, ["WAL-6 a: has stopped its log, and its disk had no fault"]);
+    assert_eq!(cluster.check().violations, ["WAL-6 a: has stopped its log, but its disk had no fault"]);
 }
 
 #[test]

@@ -83,8 +83,10 @@ impl Checkers {
             && is_kept
             && !sim.labels.keys().any(|node| self.acks.may_have_lost(sim, *node, &answer.key, earlier))
         {
-            let what =
-                format!("acknowledges {version} of {}, which {earlier} from the future hides", shown(&answer.key));
+            let what = format!(
+                "acknowledges {version} of {}, which is hidden by the future-dated {earlier}",
+                shown(&answer.key)
+            );
             self.violations.report(sim, [Finding::new("KV-10", &[node], what)]);
         }
     }

@@ -34,13 +34,13 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Fill { keys: args.value(count)?, options: args.request() })),
     command(Data, "exists", "tell whether a key has a value", &[KEY])
         .flags(&[CONSISTENCY, VIA])
-        .summary("Says whether a key has a value.")
+        .summary("Prints true if a key has a value, otherwise false.")
         .example("exists apple")
         .build(|args| Ok(Command::Exists { key: args.bytes()?, options: args.request() })),
     command(Data, "mput", "write several keys", &[KEY, VALUE])
         .repeats(2)
         .flags(&[TTL, CONSISTENCY, VIA])
-        .summary("Writes several keys, one after the other. Each succeeds or fails by itself.")
+        .summary("Writes several keys, one after the other. Each succeeds or fails independently.")
         .example("mput apple 1 banana 2 cherry 3")
         .build(|args| {
             let pairs = std::iter::from_fn(|| args.optional_bytes().zip(args.optional_bytes())).collect();
@@ -49,7 +49,7 @@ pub static SPECS: &[Spec] = &[
     command(Data, "mget", "read several keys", &[KEY])
         .repeats(1)
         .flags(&[CONSISTENCY, VIA])
-        .summary("Reads several keys, one after the other. Each succeeds or fails by itself.")
+        .summary("Reads several keys, one after the other. Each succeeds or fails independently.")
         .example("mget apple banana cherry")
         .build(|args| {
             let keys = std::iter::from_fn(|| args.optional_bytes()).collect();
@@ -57,7 +57,7 @@ pub static SPECS: &[Spec] = &[
         }),
     command(Data, "load", "write the keys in a file", &[FILE])
         .flags(&[CONSISTENCY, VIA])
-        .summary("Puts every line of a file: key, tab, value. Stops at the first line that cannot be put.")
+        .summary("Writes the keys in a file. Each line has a key, a tab and a value. Stops at the first line that fails.")
         .example("put apple 1; dump apples.tsv; load apples.tsv")
         .build(|args| Ok(Command::Load { path: args.text()?.into(), options: args.request() })),
     command(Data, "dump", "save all keys in a file", &[FILE])
@@ -79,22 +79,22 @@ pub static SPECS: &[Spec] = &[
         .build(|args| match (args.has("--data"), args.has("--yes")) {
             (true, confirmed) => Ok(Command::ClearData { confirmed }),
             (false, false) => Ok(Command::ClearScreen),
-            (false, true) => Err(args.bad_flag("--yes", "goes with --data")),
+            (false, true) => Err(args.bad_flag("--yes", "requires --data")),
         }),
     command(Ring, "addnode", "add a node; it takes over its share of the keys", &[required("ID", ArgKind::NewNode)])
         .flags(&[WEIGHT, option("--via", NAMED_NODE, "the node that it joins through, which must be up")])
-        .summary("Adds a node and copies to it the keys that it now owns. Reads and writes go on.")
+        .summary("Adds a node and copies to it the keys that it now owns. Reads and writes continue.")
         .example("addnode node4")
         .build(|args| Ok(Command::AddNode { id: args.text()?, weight: args.weight(), via: args.flag_text("--via") })),
     command(Ring, "removenode", "remove a node; the others take over its keys", &[NODE])
         .repeats(1)
-        .flags(&[switch("--force", "for dead nodes: copies from the survivors; the rest is lost")])
+        .flags(&[switch("--force", "removes dead nodes; a key that only they hold is lost")])
         .summary("Hands a node's keys to their new owners, then removes the node. With --force, removes dead nodes.")
         .example("removenode node3")
         .build(|args| {
             let (ids, force) = (args.texts(), args.has("--force"));
             if ids.len() > 1 && !force {
-                let problem = "is needed to remove several nodes at once, which must all be down";
+                let problem = "is required to remove several nodes at once, which must all be down";
                 return Err(args.bad_flag("--force", problem));
             }
             Ok(Command::RemoveNode { ids, force })
@@ -105,13 +105,13 @@ pub static SPECS: &[Spec] = &[
             WEIGHT,
             setting("--nodes", "N", "nodes before the change (12, or the session's)"),
             setting("--vnodes", "LIST", "virtual nodes to compare (16,64,256, and the session's)"),
-            setting("--replicas", "N", "copies of each key (3, or the session's)"),
+            setting("--replicas", "N", "replicas of each key (3, or the session's)"),
             setting("--data", "SIZE", "all keys and values, each counted once (1TB, or the session's)"),
             BANDWIDTH,
             SAVE,
         ])
         .summary("Shows what adding or removing a node would move. Changes nothing. With --data, --bandwidth or \
-                  --nodes it needs no ID, and compares bytes and hours for several numbers of virtual nodes.")
+                  --nodes, it estimates bytes and time for several numbers of virtual nodes, and ID is optional.")
         .example("plan addnode --nodes 12 --data 2TB --bandwidth 100MB/s")
         .build(build_plan),
     command(Ring, "repair", "make all replicas equal", &[])
@@ -165,22 +165,22 @@ pub static SPECS: &[Spec] = &[
         .example("advance 1s; leader")
         .build(|_| Ok(Command::Leader)),
     command(Look, "metrics", "show latencies, messages, hints and repairs", &[])
-        .summary("Shows how long operations took, and what became of messages, hints and repairs.")
+        .summary("Shows how long operations took, and counts messages, hints and repairs.")
         .build(|_| Ok(Command::Metrics)),
     command(Look, "events", "list the latest events", &[OPTIONAL_COUNT])
         .flags(&[
-            option("--node", NODE, "only of this node"),
+            option("--node", NODE, "shows only the events of this node"),
             option("--kind", required("K", ArgKind::EventKind), EVENT_KINDS_NAMED),
         ])
-        .summary("Shows the latest events, 20 unless you say how many.")
+        .summary("Shows the latest events (20 by default).")
         .example("advance 1s; events --kind elect")
         .build(|args| {
             let (node, kind) = (args.flag_text("--node"), args.flag_text("--kind"));
             Ok(Command::Events { limit: args.optional(count).unwrap_or(20), node, kind })
         }),
     command(Look, "check", "check that no invariant is violated", &[])
-        .flags(&[switch("--all", "lists every invariant, with how many things were checked")])
-        .summary("Checks what is visible now: ring, logs, caches, replicas, and every acknowledged write.")
+        .flags(&[switch("--all", "lists every invariant, with the number of checks")])
+        .summary("Checks the current state: ring, logs, caches, replicas, and every acknowledged write.")
         .build(|args| Ok(Command::Check { lists: args.has("--all") })),
     command(Break, "kill", "crash a node", &[NODE])
         .flags(&[
@@ -188,7 +188,7 @@ pub static SPECS: &[Spec] = &[
             option(
                 "--at",
                 required("STAGE", ArgKind::Stage),
-                "not now, but at this stage of the next ring change: fencing, copying, reading, retiring, settled",
+                "kills it at this stage of the next ring change: fencing, copying, reading, retiring, settled",
             ),
         ])
         .summary("Kills a node's process. Its log stays.")
@@ -201,20 +201,20 @@ pub static SPECS: &[Spec] = &[
             })
         }),
     command(Break, "restart", "start a node again; it recovers from its log", &[NODE])
-        .summary("Starts a killed node again. It recovers from its log.")
+        .summary("Starts a killed node again. It recovers from its log, which has a record for each write, ring change and vote.")
         .example("kill node2; restart node2")
         .build(|args| Ok(Command::Restart { id: args.text()? })),
     command(Break, "pause", "freeze a node", &[NODE])
         .summary("Stops a node's process without killing it. Up to 10000 messages wait for it.")
         .example("pause node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Pause { id: args.text()? }))),
-    command(Break, "resume", "let a frozen node go on", &[NODE])
-        .summary("Lets a paused node go on. It first handles the messages that have waited.")
+    command(Break, "resume", "resume a paused node", &[NODE])
+        .summary("Resumes a paused node. It first handles the messages that arrived during the pause.")
         .example("pause node2; resume node2")
         .build(|args| Ok(Command::Fault(FaultCommand::Resume { id: args.text()? }))),
     command(Break, "partition", "cut the network between nodes", &[required("A,B [| C]", ArgKind::Sides)])
         .repeats(1)
-        .summary("Loses all messages between the sides. With one side, the rest of the cluster is the other. A -> B loses only the messages from A to B. Nodes on no side can talk to both. Partitions add up.")
+        .summary("Drops all messages between the sides. With one side, the rest of the cluster is the other. A -> B drops only the messages from A to B. Nodes on no side can talk to both. Several partitions can be active at once.")
         .example("partition node1,node2 | node3")
         .build(|args| {
             let typed = args.texts().join(" ").into_bytes();
@@ -229,8 +229,8 @@ pub static SPECS: &[Spec] = &[
             let scope = args.optional(|name| HealScope::ALL.into_iter().find(|scope| scope.name() == name));
             Ok(Command::Fault(FaultCommand::Heal { scope: scope.unwrap_or(HealScope::All) }))
         }),
-    command(Break, "drop", "lose some messages", &[PERCENT])
-        .summary("Loses this share of the messages between nodes. 0% ends it.")
+    command(Break, "drop", "drop some messages", &[PERCENT])
+        .summary("Drops this share of the messages between nodes. 0% ends it.")
         .example("drop 5%")
         .build(|args| Ok(Command::Fault(FaultCommand::Drop { percent: args.value(units::percent)? }))),
     command(Break, "duplicate", "deliver some messages twice", &[PERCENT])
@@ -264,8 +264,8 @@ pub static SPECS: &[Spec] = &[
             LATENCY,
             ROUND_TRIPS,
             DELAYS,
-            setting("--reads", "HOW", "the replicas that a read asks: all, needed (only R), or hedge:D (R, and all after D); kvsim's own way is hedge:10ms"),
-            setting("--replicas", "LIST", "replicas of a key, such as 3,5 (3, or the session's; with a limit, 1 to 5 or to 2K + 1)"),
+            setting("--reads", "HOW", "the replicas that a read asks: all, needed (only R), or hedge:D (R, and all after D); the default is hedge:10ms, as in kvsim"),
+            setting("--replicas", "LIST", "replicas of a key, such as 3,5 (3, or the session's; with a limit, 1 to 5, or up to 2K + 1 for --survive K)"),
             setting("--within", "D", "counts fresh and stale reads this long after a write (0ms)"),
             setting("--read-p999", "D", "limit: 999 of 1,000 reads take at most this long"),
             setting("--write-p999", "D", "limit: 999 of 1,000 writes take at most this long"),
@@ -274,22 +274,24 @@ pub static SPECS: &[Spec] = &[
             setting("--stale", "P%", "limit: at most this share of reads is stale; 0% means never"),
             setting("--survive", "K", "limit: with K dead nodes, reads and writes work and no acknowledged write is lost"),
             TRIALS,
-            switch("--measure", "checks --reads all on the simulated cluster, with one trial in 50"),
+            switch("--measure", "checks the model against the simulated cluster; implies --reads all"),
             SEED,
             THREADS,
             SAVE,
         ])
-        .summary("Shows how slow and how stale each N, R and W is. A key has N replicas; a read waits for R of them, a write for W. With limits, it finds the cheapest choice that meets them. Without a flag the delays are those of the simulated network.")
+        .summary("Estimates latency and stale reads for each N, R and W. A key has N replicas. A read waits for R of \
+                  them, a write for W. With limits, it finds the cheapest choice that meets them. By default it uses \
+                  the delays of the simulated network.")
         .example("compare --preset lnkd-disk --trials 100k"),
     command(Choose, "balance", "show how evenly keys spread over the nodes", &[])
         .flags(&[
             setting("--nodes", "LIST", "cluster sizes, such as 10,100 (12, or the session's nodes)"),
             setting("--vnodes", "LIST", "virtual nodes to compare (1,16,64,256, and the session's)"),
-            setting("--replicas", "N", "copies of each key (3, or the session's)"),
+            setting("--replicas", "N", "replicas of each key (3, or the session's)"),
             setting("--weights", "LIST", "weights of the first nodes, such as 2,2,0.5; the others have 1"),
-            setting("--keys", "KEYS", "counts keys: a number (100M), file:PATH with a key a line, or session"),
+            setting("--keys", "KEYS", "counts keys: a number (100M), file:PATH with one key per line, or session"),
             setting("--zipf", "S", "counts requests: key number i gets a share of 1/i^S (try 0.99)"),
-            switch("--time", "also times a lookup by the wall clock, which differs from run to run"),
+            switch("--time", "also measures the wall-clock time of a lookup"),
             SEED,
             THREADS,
             SAVE,
@@ -302,48 +304,48 @@ pub static SPECS: &[Spec] = &[
             setting("--nodes", "N", "nodes in the cluster (100, or the session's)"),
             setting("--dead", "K", "nodes that die at once: 50 or 1% (1%, but at least --replicas)"),
             setting("--vnodes", "LIST", "virtual nodes to compare (1,16,128, and the session's)"),
-            setting("--replicas", "LIST", "copies of each key, such as 2,3 (3, or the session's)"),
-            setting("--copysets", "LIST", "adds copysets; a node shares keys with so many others (scatter width)"),
-            setting("--failures", "P%", "nodes that fail in a year (5%)"),
-            setting("--repair", "D", "the wait from a failure until the copying begins (1h)"),
+            setting("--replicas", "LIST", "replicas of each key, such as 2,3 (3, or the session's)"),
+            setting("--copysets", "LIST", "adds copysets in which a node shares keys with this many others"),
+            setting("--failures", "P%", "the annual failure rate of a node (5%)"),
+            setting("--repair", "D", "the time from a failure until copying starts (1h)"),
             setting("--data", "SIZE", "all keys and values, each counted once (1TB per node)"),
             BANDWIDTH,
-            setting("--trials", "N", "trials for a figure that is not exact (10k)"),
+            setting("--trials", "N", "trials for sampled figures (10k)"),
             SEED,
             THREADS,
             SAVE,
         ])
-        .summary("Shows the chance that some key loses all its copies. Gives it for nodes that die at once, and for \
-                  a year of failures and repairs.")
+        .summary("Estimates the chance of data loss. It covers nodes that die at once, and a \
+                  year of failures and repairs.")
         .example("durability --nodes 60 --dead 4 --vnodes 1,16 --copysets 2"),
     command(Choose, "validate", "check the calculators against published figures", &[optional("SOURCE", ArgKind::Text)])
         .flags(&[SEED, THREADS, SAVE])
-        .summary("Computes published figures again, and compares. SOURCE chooses one publication: pbs, jump or copysets.")
+        .summary("Recomputes published figures and compares them. SOURCE selects one paper: pbs, jump or copysets.")
         .example("validate copysets"),
     command(Time, "advance", "let virtual time pass", &[required("D", ArgKind::Duration)])
         .summary("Lets virtual time pass.")
         .example("advance 5s")
         .build(|args| Ok(Command::Advance { duration: args.value(units::duration)? })),
-    command(Time, "step", "go on to the next event", &[OPTIONAL_COUNT])
-        .summary("Goes on to the next event, or the next N, but at most 10 seconds.")
+    command(Time, "step", "advance to the next event", &[OPTIONAL_COUNT])
+        .summary("Runs the next event, or the next N. Advances virtual time by at most 10 seconds.")
         .example("kill node2; step 3")
         .build(|args| Ok(Command::Step { count: args.optional(whole_number).unwrap_or(1).max(1) })),
     command(Time, "back", "undo the last change", &[OPTIONAL_COUNT])
         .aliases(&["undo"])
-        .summary("Undoes the last command that changed something, or the last N, by replaying the session up to there.")
+        .summary("Undoes the last command that changed something, or the last N, by replaying the session up to that point.")
         .example("removenode node3; back")
         .build(|args| Ok(Command::Back { count: args.optional(count).unwrap_or(1).max(1) })),
-    command(Time, "goto", "go to a moment, forward or back", &[required("TIME", ArgKind::Duration)])
-        .summary("Goes to a moment of virtual time, forward or back.")
+    command(Time, "goto", "go forward or back to a point in time", &[required("TIME", ArgKind::Duration)])
+        .summary("Goes forward or back to a point in virtual time.")
         .example("advance 5s; goto 2s")
         .build(|args| Ok(Command::GoTo { time: args.value(units::duration)? })),
-    command(Time, "clients", "start clients that read and write meanwhile", &[required("N", ArgKind::Count)])
+    command(Time, "clients", "start clients that read and write in the background", &[required("N", ArgKind::Count)])
         .flags(&[
             option("--mix", required("R/W", ArgKind::Mix), "reads and writes in percent (50/50)"),
             option("--for", required("D", ArgKind::Lifetime), "how long, in virtual time (1s)"),
             CONSISTENCY,
         ])
-        .summary("Starts N simulated clients that read and write while the next commands run. At their end it shows how long requests took and how many reads were stale. p99 is the time within which 99 of 100 requests were answered. Together they send at most 100,000 requests a virtual second.")
+        .summary("Starts N simulated clients that read and write while the next commands run. When they finish, kvsim shows how long requests took and how many reads were stale. p99 is the time within which 99 of 100 requests were answered. Together they send at most 100,000 requests per virtual second.")
         .example("addnode node4; clients 50 --mix 90/10 --for 2s")
         .build(|args| {
             let (clients, level) = (args.value(count)?, args.request().level);
@@ -368,7 +370,7 @@ pub static SPECS: &[Spec] = &[
         .example("timing on")
         .build(|args| Ok(Command::Timing { on: args.text()? == "on" })),
     command(Session, "history", "list the lines that you typed", &[OPTIONAL_COUNT])
-        .summary("Shows the lines that were typed last, 20 unless you say how many.")
+        .summary("Shows the lines that were typed last (20 by default).")
         .example("history 5")
         .build(|args| Ok(Command::History { limit: args.optional(count).unwrap_or(20) })),
     command(Learn, "benchmark", "measure the speed on this machine", &[optional("OPS", ArgKind::Count)])
@@ -376,16 +378,16 @@ pub static SPECS: &[Spec] = &[
         .example("benchmark 2000")
         .build(|args| Ok(Command::Benchmark { ops: args.optional(whole_number) })),
     command(Learn, "demo", "watch a short tour", &[OPTIONAL_COUNT])
-        .summary("Plays a short tour, or one chapter of it, on a cluster of its own.")
+        .summary("Shows a short tour, or one chapter of it, on a separate cluster.")
         .example("demo 1")
         .build(|args| Ok(Command::Demo { chapter: args.optional(whole_number) })),
     command(Learn, "lesson", "learn with questions and exercises", &[optional("N|FILE", ArgKind::Lesson)])
-        .summary("Lists the lessons, or plays one on a cluster of its own. In a lesson you can also type hint, again, solution, next and leave.")
+        .summary("Lists the lessons, or starts one on a separate cluster. In a lesson you can also type hint, again, solution, next and leave.")
         .example("lesson 4")
         .build(|args| Ok(Command::Lesson { name: args.optional_text() })),
     command(Session, "save", "save the session as a page or a script", &[FILE])
         .flags(&[switch("--yes", "overwrites the file without asking")])
-        .summary("Saves the session. The ending decides how: .html is a page that plays it, .kvsim the commands, .jsonl the events, .svg a picture of the last explain, where, ring or plot.")
+        .summary("Saves the session. The file extension selects the format: .html for a replay page, .kvsim for a script, .jsonl for the events, .svg for a picture of the last explain, where, ring or plot.")
         .example("put apple red; save apple.html")
         .build(|args| Ok(Command::Save { path: args.text()?.into(), confirmed: args.has("--yes") })),
     command(Session, "source", "run a script", &[FILE])
@@ -399,7 +401,7 @@ pub static SPECS: &[Spec] = &[
         .build(|args| Ok(Command::Help { about: args.optional(HelpSubject::find).unwrap_or(HelpSubject::Basics) })),
     command(Session, "exit", "leave", &[])
         .aliases(&["quit"])
-        .summary("Syncs the logs and leaves. Ctrl-D does the same.")
+        .summary("Syncs the logs and exits. Ctrl-D does the same.")
         .build(|_| Ok(Command::Exit)),
 ];
 
@@ -413,7 +415,7 @@ fn build_plan(args: &mut Args) -> Result<Command, UsageError> {
         [] => Err(args.missing("ID")),
         [id] if is_addnode => Ok(Command::PlanAddNode { id: id.clone(), weight: args.weight() }),
         [_, extra, ..] if is_addnode => Err(UsageError::ExtraArgument { spec: args.spec, typed: extra.clone() }),
-        _ if args.has(WEIGHT.name) => Err(args.bad_flag(WEIGHT.name, "goes with addnode")),
+        _ if args.has(WEIGHT.name) => Err(args.bad_flag(WEIGHT.name, "applies only to addnode")),
         _ => Ok(Command::PlanRemoveNode { ids }),
     }
 }
@@ -425,7 +427,7 @@ fn build_explain(args: &mut Args) -> Result<Command, UsageError> {
         Some(value) if is_put => Ok(Command::ExplainPut { key, value, options, verbose }),
         None if is_put => Err(args.missing("VALUE")),
         Some(value) => Err(args.extra(&value)),
-        None if options.ttl.is_some() => Err(args.bad_flag(TTL.name, "goes with put")),
+        None if options.ttl.is_some() => Err(args.bad_flag(TTL.name, "applies only to put")),
         None => Ok(Command::ExplainGet { key, options, verbose }),
     }
 }
@@ -492,7 +494,7 @@ const fn setting(name: &'static str, value: &'static str, summary: &'static str)
 }
 
 const SAVE: Flag = option("--save", FILE, "saves the answer as a page (.html) or a picture (.svg)");
-const BANDWIDTH: Flag = setting("--bandwidth", "RATE", "bytes that one node can send or receive (100MB/s)");
+const BANDWIDTH: Flag = setting("--bandwidth", "RATE", "the rate at which one node can send or receive (100MB/s)");
 const SEED: Flag = setting("--seed", "N", "the seed of all random numbers (1, or the session's)");
 const THREADS: Flag = setting("--threads", "N", "threads to use (all cores); the figures do not depend on it");
 
@@ -507,10 +509,11 @@ const NODE: Argument = required("ID", ArgKind::Node);
 
 const WEIGHT: Flag =
     option("--weight", required("W", ArgKind::Weight), "its share of the ring: 2 is twice that of an ordinary node");
-const TTL: Flag = option("--ttl", required("D", ArgKind::Lifetime), "how long the value lives: 10ms, 5s, 2m");
+const TTL: Flag =
+    option("--ttl", required("D", ArgKind::Lifetime), "time to live, after which the key expires: 10ms, 5s, 2m");
 const CONSISTENCY: Flag = option("--consistency", LEVEL, "how many replicas must answer: a number, quorum or all");
 const VERBOSE: Flag = switch("--verbose", "also prints hashes, versions and epochs");
-const AS: Flag = option("--as", NAMED_NODE, "as this node sees it; it must be up");
+const AS: Flag = option("--as", NAMED_NODE, "shows the view of this node, which must be up");
 const VIA: Flag =
     option("--via", NAMED_NODE, "the node that coordinates the request, instead of the first replica that is up");
 
@@ -522,19 +525,19 @@ const PRESET: Flag = setting(
 const LATENCY: Flag = setting(
     "--latency",
     "SPEC",
-    "the one-way delay of a message, in ms: const:1, uniform:1,3, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.., or file:PATH with one measured time a line",
+    "the one-way delay of a message, in ms: const:1, uniform:1,3, exp:RATE, pareto:XM,ALPHA, mix:P%PART+.., or file:PATH with one measured time per line",
 );
 const ROUND_TRIPS: Flag =
-    option("--round-trips", FILE, "measured times from a coordinator to one replica and back, in ms, one a line");
+    option("--round-trips", FILE, "measured times from a coordinator to one replica and back, in ms, one per line");
 const DELAYS: Flag = setting(
     "--delays",
     "SPECS",
-    "single delays, 'w=SPEC a=SPEC r=SPEC s=SPEC': a write to a replica, its acknowledgement, a read, its response",
+    "individual delays, 'w=SPEC a=SPEC r=SPEC s=SPEC': a write to a replica, its acknowledgement, a read, its response",
 );
 const TRIALS: Flag = setting("--trials", "N", "random writes and reads for each N (1M)");
 
 /// Lists the kinds by subject: control plane, ring changes, processes and faults, operations, messages, disks.
-const EVENT_KINDS_NAMED: &str = "only of this kind: meet, suspect, refuted, dead, return, raise, left, removed, elect, \
+const EVENT_KINDS_NAMED: &str = "shows only this kind: meet, suspect, refuted, dead, return, raise, left, removed, elect, \
                                  depose; stage, change, add, remove, stop; open, kill, restart, fault, heal; \
                                  start, answer, replan, hint; send, deliver, local, drop, cut, duplicate; \
                                  commit, upkeep";

@@ -110,7 +110,7 @@ fn several_nodes_are_removed_by_force_only() {
     let several = parsed("removenode a --force b").unwrap().command;
     assert!(matches!(several, Command::RemoveNode { ids, force: true } if ids == ["a", "b"]));
     assert!(parsed("removenode a").is_ok());
-    assert!(parsed("removenode a b").unwrap_err().to_string().contains("--force is needed"));
+    assert!(parsed("removenode a b").unwrap_err().to_string().contains("--force is required"));
 }
 
 #[test]

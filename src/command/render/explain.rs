@@ -136,8 +136,8 @@ fn outcome(out: &mut TextWriter, trace: &Explanation, verbose: bool) {
             }
         }
         Ok(OpReport::Read(read)) => {
-            let (all, were) = (read.replicas.len(), if read.acks.len() == 1 { "was" } else { "were" });
-            out.line(&format!("answered after {took}: {} {were} heard", quorum(&read.acks, all, read.needed)));
+            let all = read.replicas.len();
+            out.line(&format!("answered after {took}: {} replied", quorum(&read.acks, all, read.needed)));
             overlap(out, trace.levels.write.need(all), read.needed, all);
             metrics::read_anomalies(out, read);
             let value = read.value.as_deref().map_or("deleted or expired".to_owned(), escape::abbreviated);

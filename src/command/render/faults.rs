@@ -23,7 +23,7 @@ pub(super) fn healed(out: &mut TextWriter, report: &HealReport) {
 fn effect(fault: &Fault) -> String {
     match fault {
         Fault::Partition { sides, is_one_way } => match &Vec::from_iter(sides.iter().map(|side| side.join(",")))[..] {
-            [from, to] if *is_one_way => format!("messages from {from} to {to} are lost; the way back is open"),
+            [from, to] if *is_one_way => format!("messages from {from} to {to} are lost; the other direction works"),
             sides => format!("the network is cut between {}", sides.join(" and ")),
         },
         Fault::Drop { percent } => format!("{percent} % of the messages between nodes are lost"),

@@ -22,7 +22,7 @@ pub(super) fn node_counters(out: &mut TextWriter, nodes: &[NodeCounters]) {
     let header =
         ["node", "ok", "failed", "indeterminate", "in flight", "cache hits", "misses", "hints", "tombstones", "log"];
     out.table(header, 1, rows);
-    out.dim("operations by the node that was asked; all since it was started");
+    out.dim("operations are counted at their coordinator, since its start");
 }
 
 pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
@@ -36,7 +36,10 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     let twice = if messages.duplicated > 0 { grouped(messages.duplicated) + " duplicated, " } else { String::new() };
     out.line(&format!("{sent} between nodes: {twice}{delivered} delivered, {dropped} dropped, {in_flight} in flight"));
     if report.late_answers > 0 {
-        out.line(&format!("{} dropped: the process that asked is gone", counted(report.late_answers, "late answer")));
+        out.line(&format!(
+            "{} dropped: the requesting process had exited",
+            counted(report.late_answers, "late answer")
+        ));
     }
     let (hits, reads) = (report.cache_hits, report.cache_hits + report.cache_misses);
     out.line(&format!("{} of values at replicas, {} from the cache", counted(reads, "read"), share(hits, reads)));
@@ -44,9 +47,12 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
     if repairs.passes > 0 {
         let (passes, versions) = (counted(repairs.passes, "repair"), counted(repairs.versions_streamed, "version"));
         let (size, tombstones) = (bytes(repairs.bytes_streamed), counted(repairs.tombstones_collectable, "tombstone"));
-        out.line(&format!("{passes}: {versions} ({size}) brought to replicas that lacked them, {tombstones} purged"));
+        out.line(&format!("{passes}: {versions} ({size}) sent to replicas that lacked them, {tombstones} purged"));
         if repairs.values_dropped > 0 {
-            out.line(&format!("{} dropped that had been deleted", counted(repairs.values_dropped, "value")));
+            out.line(&format!(
+                "{} dropped because other replicas had deleted them",
+                counted(repairs.values_dropped, "value")
+            ));
         }
     }
     out.line(&hints(&report.hints));
@@ -154,7 +160,7 @@ fn by_coordinator(out: &mut TextWriter, nodes: &[NodeMetrics]) {
     out.line("by the node that coordinated them:");
     out.table(["node", "op", "ok", "failed", "indeterminate", "mean", "p50", "p99", "max"], 2, rows);
     if nodes.iter().any(|node| node.id.is_none()) {
-        out.dim("-: refused before any node took them");
+        out.dim("-: refused before a coordinator was chosen");
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
     }
     transfers(out, &report.pairs, "version");
     if !report.left_out.is_empty() {
-        out.line(&format!("without {}: did not answer, or cannot write", report.left_out.join(" ")));
+        out.line(&format!("skipped {}: no answer, or unable to write", report.left_out.join(" ")));
     }
     if dropped > 0 {
         out.line(&format!("dropped {} that the other replicas had deleted", counted(dropped, "value")));

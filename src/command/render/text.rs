@@ -259,7 +259,7 @@ fn filled(out: &mut TextWriter, keys: u64, took: Time) {
 fn loaded(out: &mut TextWriter, load: &LoadProgress) {
     out.line(&format!("loaded {}, {}", counted(load.keys, "key"), bytes(load.bytes.0)));
     if load.is_cleaned {
-        out.dim("note: written on Windows: its byte order mark and the carriage returns at line ends were left out");
+        out.dim("note: ignored the file's byte order mark and Windows line endings");
     }
     out.dim(&out.base.timespan(load.took));
 }
@@ -301,7 +301,7 @@ fn events(out: &mut TextWriter, events: &[EventReport]) {
 
 fn checked(out: &mut TextWriter, report: &CheckReport, lists_all: bool) {
     if report.violations.is_empty() {
-        let more = if lists_all { "" } else { " (check --all names the unchecked ones too)" };
+        let more = if lists_all { "" } else { " (check --all also lists the unchecked ones)" };
         out.lead(&format!("every checked invariant holds{more}"));
     }
     report.violations.iter().for_each(|violation| out.error(violation));

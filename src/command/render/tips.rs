@@ -17,9 +17,10 @@ pub struct Tip {
 /// Returns the tip that goes with the response of a simulated cluster, if there is one.
 pub fn tip(response: &Response) -> Option<Tip> {
     let (subject, text) = match response {
-        Response::Put(PutResponse { ttl: Some((ttl, _)), .. }) => {
-            ("ttl", format!("time stands still between commands; advance {} ends the TTL", duration_literal(*ttl)))
-        }
+        Response::Put(PutResponse { ttl: Some((ttl, _)), .. }) => (
+            "ttl",
+            format!("time stands still between commands; advance {} lets the key expire", duration_literal(*ttl)),
+        ),
         Response::NodeAdded(report) if report.copies < FEW_COPIES => {
             ("join", "type fill 1000 before the next addnode, to see how few of many keys move".to_owned())
         }

@@ -521,5 +521,5 @@ fn a_store_whose_logs_are_all_gone_is_refused() {
     come_and_go(Arc::new(disk.clone())).unwrap();
     disk.remove_dir_all("c").unwrap();
     let error = open_directory(Arc::new(disk)).unwrap_err();
-    assert!(error.to_string().contains("of all of them are gone"), "{error}");
+    assert!(error.to_string().contains("are missing"), "{error}");
 }

@@ -91,16 +91,16 @@ pub const ELECTION_BOUND: Time = Time(5_000_000);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotReady {
     /// Ask the leader, or wait for an election.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// Try again when the previous proposal is committed.
-    #[error("the proposal before is not committed yet")]
+    #[error("the previous proposal is not committed yet")]
     Busy,
     /// Build the proposal again from the committed topology.
     #[error("the proposal does not follow from the newest topology")]
     Epoch,
     /// The proposal has no voters, so no topology could ever follow it.
-    #[error("nobody would vote any more")]
+    #[error("the proposal has no voters")]
     Voters,
 }
 

@@ -100,7 +100,7 @@ impl LiveClient {
 
 /// Adds to an error the nodes for which the command was `done` before it.
 fn after(done: &[String], error: Error) -> Error {
-    let text = format!("{error} (before it, {} was done)", done.join(" and "));
+    let text = format!("{error} (already done: {})", done.join(" and "));
     if done.is_empty() { error } else { Error::Relayed { text } }
 }
 

@@ -81,7 +81,7 @@ impl Backend for LiveClient {
     }
 
     fn replica_copies(&mut self, _key: &[u8]) -> Result<Vec<ReplicaCopy>, CommandError> {
-        let instead = "where KEY names its replicas, and show NODE lists the keys of one";
+        let instead = "use where KEY to list a key's replicas, or show NODE to list a node's keys";
         Err(CommandError::NotLive { command: "show KEY", of: "live nodes", instead })
     }
 
@@ -110,7 +110,7 @@ impl Backend for LiveClient {
             return self.status_seen_by(label);
         }
         let (pages, ring) = (self.all_pages("/status")?, self.ring_report());
-        self.notes.extend(self.routing.change.iter().map(|stage| format!("a ring change is under way: {stage}")));
+        self.notes.extend(self.routing.change.iter().map(|stage| format!("a ring change is in progress: {stage}")));
         let any_cluster = pages.iter().find_map(|(_, status)| cluster_of(status.as_ref()?));
         let reports = pages.iter().filter_map(|(node, status)| {
             // Each peer of a static ring is a cluster of its own.
@@ -173,8 +173,8 @@ impl Backend for LiveClient {
         let voters = items(&members, "members").filter(|member| member["voter"] == true);
         let voters = voters.map(|voter| VoterReport { id: label(voter), state: member_state(voter) }).collect();
         let absence = leader.is_none().then(|| NoLeaderReason {
-            why: "no node that answers knows of one".to_owned(),
-            remedy: "start nodes again until a majority of the voters is up".to_owned(),
+            why: "no reachable node knows a leader".to_owned(),
+            remedy: "restart nodes until a majority of the voters is up".to_owned(),
         });
         let (epoch, known_to) = (self.routing.epoch, agreeing.into_iter().map(|view| view.node).collect());
         Ok(LeaderReport { leader, is_ready: true, term, epoch, voters, lost_votes: vec![], known_to, others, absence })

@@ -7,15 +7,15 @@ use super::NodeAddr;
 /// The flags of `kvsim client` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ClientFlags {
-    /// Nodes to ask first; they name the others
+    /// Nodes to contact first; the others are discovered from them
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',', value_parser = peer, default_value = DEFAULT_PEERS)]
     pub peers: Vec<NodeAddr>,
 
-    /// The peers are the whole ring, with one copy of each key; they need not know each other
+    /// Treat the peers as the whole ring, with one replica per key; they need not form a cluster
     #[arg(long = "static")]
     pub is_static: bool,
 
-    /// Run these commands and end
+    /// Run these commands and exit
     #[arg(short = 'c', value_name = "COMMANDS", allow_hyphen_values = true)]
     pub commands: Option<String>,
 }
@@ -30,7 +30,7 @@ impl ClientFlags {
 /// Parses a host and a port. A node on this machine is named after its port, as it names itself by default.
 fn peer(text: &str) -> Result<NodeAddr, &'static str> {
     let parts = text.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(host, port)| (host, port.parse::<u16>()));
-    let Some((host, Ok(port @ 1..))) = parts else { return Err("it is HOST:PORT, as 127.0.0.1:8081") };
+    let Some((host, Ok(port @ 1..))) = parts else { return Err("expected HOST:PORT, such as 127.0.0.1:8081") };
     let host = if host.eq_ignore_ascii_case("localhost") { "127.0.0.1" } else { host };
     let address = format!("{}:{port}", host.to_ascii_lowercase());
     let is_here = host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());

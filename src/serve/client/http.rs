@@ -98,7 +98,7 @@ pub enum NoResponse {
     /// The node may have received the request.
     #[error("{0}")]
     Unsure(String),
-    #[error("another node listens there")]
+    #[error("a different node is listening at that address")]
     OtherNode,
     #[error("the command was stopped")]
     Stopped,
@@ -188,7 +188,7 @@ pub fn agent_config() -> ConfigBuilder<AgentScope> {
     Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None)
 }
 
-const TOO_LATE: &str = "no answer in time";
+const TOO_LATE: &str = "timed out";
 /// The interval at which a waiting client checks for Ctrl-C.
 const INTERRUPT_CHECK: Time = Time(20_000);
 /// The limit of any request: more than a ring change may take.

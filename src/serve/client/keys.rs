@@ -82,8 +82,7 @@ impl LiveClient {
                     return Ok((node, response, self.http.now().since(started)));
                 }
                 Err(failure) => {
-                    let why =
-                        if let NoResponse::OtherNode = failure { format!(", for {failure}") } else { String::new() };
+                    let why = if let NoResponse::OtherNode = failure { format!(" ({failure})") } else { String::new() };
                     newly_silent
                         .extend(self.observe(&node, Some(&failure)).then(|| format!("{node} does not answer{why}")));
                     is_unsure |= matches!(failure, NoResponse::Unsure(_) | NoResponse::Stopped);
@@ -91,11 +90,11 @@ impl LiveClient {
                 }
             }
         }
-        let asked = if failures.is_empty() { "nobody can be asked".to_owned() } else { failures.join("; ") };
+        let asked = if failures.is_empty() { "there is no node to ask".to_owned() } else { failures.join("; ") };
         let remedy = match self.flags.is_static {
             _ if is_write && is_unsure => return Err(Error::WriteUnanswered { asked }),
-            true => "start it again: the keys of the others are served",
-            false => "start nodes again (kvsim node PORT), until a quorum of the key's replicas is up",
+            true => "start it again (keys on the other nodes are still available)",
+            false => "restart nodes (kvsim node PORT) until a quorum of the key's replicas is up",
         };
         Err(unanswered(asked + unchanged(is_write), remedy))
     }

@@ -122,7 +122,7 @@ impl LiveClient {
             return Err(CommandError::NotLive { command: name, of: "live nodes", instead });
         }
         if self.flags.is_static && ["members", "leader", "removenode", "repair"].contains(&name) {
-            let instead = "start them with --join, and the client without --static";
+            let instead = "start the nodes with --join, and the client without --static";
             return Err(CommandError::NotLive { command: name, of: "peers that do not know each other", instead });
         }
         self.refresh();
@@ -140,7 +140,7 @@ impl LiveClient {
         let pages = self.pages(&peers, "/ring");
         if pages.iter().all(|(_, page)| page.is_none()) {
             let asked = format!("{} {} not answer", addresses(&peers), if peers.len() == 1 { "does" } else { "do" });
-            return Err(unanswered(asked, "start them (kvsim node PORT), or name others with --peers"));
+            return Err(unanswered(asked, "start them (kvsim node PORT), or list other nodes with --peers"));
         }
         let rings: Vec<_> = pages.iter().map(|(_, page)| RoutingTable::read(page.as_ref()?)).collect();
         // Among several clusters, the first peer's counts.
@@ -152,8 +152,8 @@ impl LiveClient {
             self.notes.extend(sizes.filter(|(_, size)| *size > 1).map(|(peer, size)| not_static(peer, size)));
         } else {
             let newest = rings.into_iter().flatten().filter(|ring| ring.cluster == cluster).max_by_key(|it| it.epoch);
-            let asked = format!("nobody knows a ring of those that answer ({})", addresses(&peers));
-            let remedy = "wait until they have joined, or name others with --peers";
+            let asked = format!("no reachable node has joined a ring (tried {})", addresses(&peers));
+            let remedy = "wait until they have joined, or list other nodes with --peers";
             self.routing = newest.ok_or_else(|| unanswered(asked, remedy))?;
         }
         self.refresh_at = self.http.now().plus(REFRESH_INTERVAL);
@@ -189,7 +189,7 @@ impl LiveClient {
         let (nodes, copies) = (counted(all as u64, "node"), counted(self.routing.copies.into(), "replica"));
         let newest = pages.iter().filter_map(|(_, page)| page.as_ref()).max_by_key(|status| status["term"].as_u64());
         let ring = match newest.and_then(|status| status["leader"].as_str()) {
-            _ if self.flags.is_static => "a ring of the client's own".to_owned(),
+            _ if self.flags.is_static => "client-side ring".to_owned(),
             Some(leader) => format!("leader {leader}"),
             None => "no leader".to_owned(),
         };
@@ -236,7 +236,7 @@ impl LiveClient {
         if pages.iter().any(|(_, page)| page.is_some()) && !self.http.is_interrupted() {
             return Ok(pages);
         }
-        Err(unanswered(format!("no node answers ({})", addresses(&nodes)), "start nodes again: kvsim node PORT"))
+        Err(unanswered(format!("no node answers ({})", addresses(&nodes)), "restart the nodes: kvsim node PORT"))
     }
 
     /// Returns the node called `label`, or all nodes without a label.
@@ -276,7 +276,7 @@ fn stopped(command: &'static str, error: CommandError) -> CommandError {
     let changes_data = ["put", "mput", "del", "load", "clear", "removenode", "repair"].contains(&command);
     let holds = match error {
         CommandError::Load { line, .. } => format!(": {} acknowledged", lines_are(line.saturating_sub(1))),
-        CommandError::Cluster(Error::WriteUnanswered { .. }) => ": what was asked may or may not be done".to_owned(),
+        CommandError::Cluster(Error::WriteUnanswered { .. }) => ": the command may or may not take effect".to_owned(),
         CommandError::Cluster(_) => unchanged(changes_data).to_owned(),
         error => return error,
     };
@@ -290,7 +290,7 @@ fn unanswered(asked: String, remedy: &str) -> Error {
 
 /// Returns the note on a peer of `--static` that is part of a cluster.
 fn not_static(node: &NodeAddr, members: usize) -> String {
-    format!("{node} is in a ring of {members} nodes: leave --static out to ask by that")
+    format!("{node} is in a ring of {members} nodes: omit --static to use that ring")
 }
 
 fn addresses(nodes: &[NodeAddr]) -> String {

@@ -172,7 +172,8 @@ fn another_node_at_the_address_is_not_the_one_that_was_asked() {
         let (mut client, a, b) = pair(move |_| Some((200, who.to_owned(), "from a stranger".to_owned())));
         let key = key_of(&client, "b");
         assert_eq!(get(&mut client, &key).unwrap(), "from a");
-        let note = format!("node b ({}) does not answer, for another node listens there: asked a", b.address);
+        let note =
+            format!("node b ({}) does not answer (a different node is listening at that address): asked a", b.address);
         assert_eq!(client.take_notes(), [note]);
         let written = client.write(&key, Some(b"v"), &RequestOptions::default());
         assert!(written.is_ok() && a.asked("PUT").len() == 1);
@@ -253,7 +254,7 @@ fn who_has_yet_to_join_knows_no_ring() {
     let page = ring(0, &[]);
     let fake = Fake::serve(listener, Box::new(move |_, _| Some((200, String::new(), page.clone()))));
     let error = connect(&[&fake.address], false).unwrap_err();
-    assert!(error.code() == "KV-E145" && error.to_string().contains("nobody knows a ring"), "{error}");
+    assert!(error.code() == "KV-E145" && error.to_string().contains("no reachable node has joined a ring"), "{error}");
     assert_eq!(connect(&[&fake.address], true).unwrap().nodes().len(), 1);
 }
 
@@ -315,7 +316,7 @@ fn ctrl_c_ends_the_waiting() {
     });
     let command = || Command::Put { key: b"k".to_vec(), value: b"v".to_vec(), options: RequestOptions::default() };
     let error = client.execute("put", command(), &mut |_| Ok(())).unwrap_err();
-    assert_eq!(error.to_string(), "put stopped: what was asked may or may not be done");
+    assert_eq!(error.to_string(), "put stopped: the command may or may not take effect");
     // What begins after that is not sent.
     client.execute("put", command(), &mut |_| Ok(())).unwrap_err();
     assert_eq!(fake.asked("PUT").len(), 1);

@@ -65,7 +65,7 @@ pub async fn serve(
         let framing = BodyFraming { remaining: AtomicU64::new(head_length as u64), ..BodyFraming::default() };
         let result = exchange(&server, &mut stream, &framing).await;
         match result {
-            _ if !framing.is_parsed.load(Relaxed) => break HttpError::malformed("the request is no HTTP/1.1"),
+            _ if !framing.is_parsed.load(Relaxed) => break HttpError::malformed("the request is not valid HTTP/1.1"),
             Ok(()) if framing.keeps_alive.load(Relaxed) => {}
             // A body that ends early is an error of hyper's too, but only after the response.
             Err(error) if !error.is_incomplete_message() => return,
@@ -78,7 +78,7 @@ pub async fn serve(
 
 /// Tells a client that there are too many connections.
 pub async fn turn_away(stream: TcpStream, HttpLimits { connections, answer, .. }: HttpLimits) {
-    let why = format!("{connections} connections are open, the most there may be; try again when some have ended");
+    let why = format!("the limit of {connections} connections is reached; try again when some have closed");
     BufferedStream { stream, unread: BytesMut::new() }.reject(&HttpError::busy(&why), answer).await;
 }
 
@@ -143,8 +143,7 @@ async fn call_within_memory(
         (&server.client_memory, server.limits.max_value)
     };
     let reserve = |bytes: usize| memory.reserve(if bytes > SMALL_BODY { bytes } else { 0 });
-    let refusal =
-        || HttpError::busy("the bodies of other requests fill the server's memory; try again").into_response();
+    let refusal = || HttpError::busy("other request bodies are using all available memory; try again").into_response();
     // A chunked body may become as long as the handler allows.
     let announced = request.body().size_hint().exact().and_then(|length| usize::try_from(length).ok());
     let Some(_body) = reserve(announced.map_or(max_body, |length| length.min(max_body))) else { return Ok(refusal()) };
@@ -191,7 +190,7 @@ impl BufferedStream {
                 }
             }
         };
-        let late = |_| HttpError::hostile(HostileKind::SlowHead, "the head of the request was not complete in time");
+        let late = |_| HttpError::hostile(HostileKind::SlowHead, "timed out reading the request headers");
         timeout(limits.head, rest).await.map_err(late)?
     }
 

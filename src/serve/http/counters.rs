@@ -70,6 +70,10 @@ impl HttpCounters {
         let hostile = HostileKind::ALL.map(sample);
         family("http_requests_total", "Requests answered, by route and status.", answered)
             + &family("http_hostile_requests_total", "Requests refused or cut off, by kind.", hostile)
-            + &figure("http_connections_refused_total", "Connections turned away, for there were too many.", *refused)
+            + &figure(
+                "http_connections_refused_total",
+                "Connections refused because of the connection limit.",
+                *refused,
+            )
     }
 }

@@ -43,13 +43,13 @@ impl HttpError {
     pub fn hostile(kind: HostileKind, what: &str) -> HttpError {
         let (status, remedy) = match kind {
             HostileKind::Malformed => (StatusCode::BAD_REQUEST, "send one well-formed HTTP/1.1 request at a time"),
-            HostileKind::Truncated => (StatusCode::BAD_REQUEST, "send all of it"),
-            HostileKind::TooLarge => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "leave some header fields out"),
-            HostileKind::TooManyHeaders => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "leave some out"),
-            HostileKind::ForeignHost => (StatusCode::MISDIRECTED_REQUEST, "ask 127.0.0.1, [::1] or localhost"),
+            HostileKind::Truncated => (StatusCode::BAD_REQUEST, "send the complete request"),
+            HostileKind::TooLarge => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer or shorter headers"),
+            HostileKind::TooManyHeaders => (StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "send fewer headers"),
+            HostileKind::ForeignHost => (StatusCode::MISDIRECTED_REQUEST, "use 127.0.0.1, [::1] or localhost"),
             HostileKind::ForeignOrigin => (StatusCode::FORBIDDEN, ORIGIN_REMEDY),
             HostileKind::SlowHead | HostileKind::SlowBody | HostileKind::SlowReader => {
-                (StatusCode::REQUEST_TIMEOUT, "send it at once")
+                (StatusCode::REQUEST_TIMEOUT, "send the request without pausing")
             }
         };
         HttpError::usage(status, what, remedy).with_kind(kind)
@@ -60,11 +60,11 @@ impl HttpError {
     }
 
     pub fn truncated() -> HttpError {
-        HttpError::hostile(HostileKind::Truncated, "the request was cut short")
+        HttpError::hostile(HostileKind::Truncated, "the request is incomplete")
     }
 
     pub fn foreign_origin() -> HttpError {
-        HttpError::hostile(HostileKind::ForeignOrigin, "a page of another origin may not read or change anything here")
+        HttpError::hostile(HostileKind::ForeignOrigin, "cross-origin requests are not allowed")
     }
 
     pub fn with_kind(self, kind: HostileKind) -> HttpError {
@@ -107,4 +107,4 @@ impl IntoResponse for HttpError {
     }
 }
 
-const ORIGIN_REMEDY: &str = "send the request from a program, or type its address into the browser";
+const ORIGIN_REMEDY: &str = "send the request from a program, or type its URL into the browser";

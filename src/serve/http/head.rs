@@ -15,13 +15,11 @@ pub fn length(bytes: &[u8]) -> Result<Option<usize>, HttpError> {
     // The line feed behind a last carriage return may be yet to come.
     let text = String::from_utf8_lossy(head.strip_suffix(b"\r").unwrap_or(head));
     if text.split("\r\n").any(|line| line.bytes().any(|byte| byte.is_ascii_control() && byte != b'\t')) {
-        return Err(HttpError::malformed(
-            "there are control characters in the head, or lines that do not end in CR LF",
-        ));
+        return Err(HttpError::malformed("the headers contain control characters, or lines that do not end in CR LF"));
     }
     // An incomplete head will have at least one more byte.
     if head.len() + usize::from(end.is_none()) > MAX_HEAD_BYTES {
-        let what = format!("the head of a request has at most {MAX_HEAD_BYTES} bytes");
+        let what = format!("the request headers exceed {MAX_HEAD_BYTES} bytes");
         return Err(HttpError::hostile(HostileKind::TooLarge, &what));
     }
     end.map(|end| check_fields(&text).map(|()| end)).transpose()
@@ -31,11 +29,11 @@ fn check_fields(head: &str) -> Result<(), HttpError> {
     let lines = head.lines().skip(1).filter(|line| !line.is_empty());
     let fields: Vec<_> = lines.map(|line| line.split_once(':').unwrap_or_default()).collect();
     if fields.len() > MAX_HEADERS {
-        let what = format!("a request has at most {MAX_HEADERS} header fields");
+        let what = format!("the request has more than {MAX_HEADERS} headers");
         return Err(HttpError::hostile(HostileKind::TooManyHeaders, &what));
     }
     if fields.iter().any(|(name, _)| name.is_empty() || name.contains([' ', '\t'])) {
-        return Err(HttpError::malformed("a header field has no name"));
+        return Err(HttpError::malformed("a header name is missing or invalid"));
     }
     let named = |wanted: &'static str| fields.iter().filter(move |(name, _)| name.eq_ignore_ascii_case(wanted));
     if named("content-length").chain(named("transfer-encoding")).count() > 1 {
@@ -43,7 +41,7 @@ fn check_fields(head: &str) -> Result<(), HttpError> {
     }
     match named("host").collect::<Vec<_>>()[..] {
         [(_, host)] => check_host(host.trim_ascii()),
-        _ => Err(HttpError::malformed("a request has one Host, neither none nor several")),
+        _ => Err(HttpError::malformed("the request must have exactly one Host header")),
     }
 }
 

@@ -50,12 +50,12 @@ impl fmt::Display for Identity {
 pub(super) fn check(own: Identity, headers: &HeaderMap) -> Result<(), HttpError> {
     match Identity::from_headers(headers) {
         None if headers.contains_key(CLUSTER) || headers.contains_key(NODE) => {
-            let remedy = "give the cluster's number as 16 hexadecimal digits, and the node's";
-            Err(HttpError::bad_request("kvsim-cluster and kvsim-node name no node", remedy))
+            let remedy = "give the cluster ID as 16 hexadecimal digits, and the node ID as a number";
+            Err(HttpError::bad_request("invalid kvsim-cluster or kvsim-node header", remedy))
         }
         Some(wanted) if !own.matches(wanted) => {
-            let what = format!("this is {own}, and the request is for {wanted}");
-            let remedy = "ask another node where that one is (GET /members)";
+            let what = format!("this is {own}, but the request is for {wanted}");
+            let remedy = "look up the node's address on another node (GET /members)";
             Err(HttpError::usage(StatusCode::MISDIRECTED_REQUEST, &what, remedy))
         }
         _ => Ok(()),

@@ -21,7 +21,7 @@ use crate::types::{Key, Time};
 /// Rejects a request for a proxy or for another host, and any that a page of another origin makes.
 pub fn guard(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), HttpError> {
     if *method == Method::CONNECT {
-        return Err(HttpError::malformed("this is no proxy"));
+        return Err(HttpError::malformed("this server is not a proxy"));
     }
     uri.authority().map_or(Ok(()), |authority| head::check_host(authority.as_str()))?;
     // A link may lead to the page itself. It changes nothing, and the page that links to it cannot look into it.
@@ -45,7 +45,7 @@ fn is_own_origin(headers: &HeaderMap) -> bool {
 pub fn decoded(text: &str) -> Result<Vec<u8>, HttpError> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(HttpError::bad_request("a % begins no escape", "write %25 for a % itself"));
+        return Err(HttpError::bad_request("invalid percent-encoding", "write %25 for a literal %"));
     }
     Ok(percent_encoding::percent_decode_str(text).collect())
 }
@@ -59,7 +59,7 @@ pub fn key(uri: &Uri) -> Result<Key, HttpError> {
 /// Decodes the name of a node in a path.
 pub fn label(part: &str) -> Result<String, HttpError> {
     String::from_utf8(decoded(part)?)
-        .map_err(|_| HttpError::bad_request("the node's name is not UTF-8", "look at /members"))
+        .map_err(|_| HttpError::bad_request("the node's name is not UTF-8", "see /members"))
 }
 
 /// The parameters of a query.
@@ -80,11 +80,11 @@ impl Parameters {
         for part in uri.query().unwrap_or_default().split('&').filter(|part| !part.is_empty()) {
             let (name, value) = part.split_once('=').unwrap_or((part, ""));
             if !known.contains(&name) {
-                let what = format!("there is no parameter '{}' here", escape::abbreviated(name.as_bytes()));
+                let what = format!("unknown parameter '{}'", escape::abbreviated(name.as_bytes()));
                 return Err(HttpError::bad_request(&what, &allowed(known)));
             }
             if seen.contains(&name) {
-                return Err(HttpError::bad_request(&format!("the parameter '{name}' is there twice"), "give it once"));
+                return Err(HttpError::bad_request(&format!("the parameter '{name}' is given twice"), "give it once"));
             }
             seen.push(name);
             parameters.set(name, &decoded(value)?)?;
@@ -120,7 +120,7 @@ const MAX_TIMEOUT: Time = Time(3_600_000_000);
 const MAX_KEYS: usize = 10_000;
 
 fn allowed(known: &[&str]) -> String {
-    if known.is_empty() { "leave it out".to_owned() } else { format!("there can be: {}", known.join(", ")) }
+    if known.is_empty() { "omit it".to_owned() } else { format!("valid parameters: {}", known.join(", ")) }
 }
 
 /// Returns true if `If-None-Match` says that the client has this entity tag already.
@@ -133,7 +133,7 @@ pub fn has_version(headers: &HeaderMap, etag: &str) -> bool {
 /// Reads a body of at most `max` bytes that is not a value.
 pub async fn body(body: Body, max: usize, within: Duration) -> Result<Vec<u8>, HttpError> {
     limited_body(body, max, within, |_| {
-        let what = format!("the body of such a request has at most {max} bytes");
+        let what = format!("the request body exceeds {max} bytes");
         HttpError::usage(StatusCode::PAYLOAD_TOO_LARGE, &what, "send less at once")
     })
     .await
@@ -164,7 +164,7 @@ pub async fn limited_body(
         }
         Ok(bytes)
     };
-    let late = |_| HttpError::hostile(HostileKind::SlowBody, "the body of the request was not complete in time");
+    let late = |_| HttpError::hostile(HostileKind::SlowBody, "timed out reading the request body");
     tokio::time::timeout(within, reading).await.map_err(late)?
 }
 
@@ -173,5 +173,9 @@ fn broken(error: axum::Error) -> HttpError {
     let causes = std::iter::successors(error.source(), |cause| (*cause).source());
     let mut kinds = causes.filter_map(|cause| cause.downcast_ref::<io::Error>().map(io::Error::kind));
     let is_truncated = kinds.any(|kind| kind == io::ErrorKind::UnexpectedEof);
-    if is_truncated { HttpError::truncated() } else { HttpError::malformed("the body is not as its head says") }
+    if is_truncated {
+        HttpError::truncated()
+    } else {
+        HttpError::malformed("the request body does not match its headers")
+    }
 }

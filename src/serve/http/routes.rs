@@ -77,7 +77,7 @@ async fn read<S: Service>(app: App<S>, uri: Uri, headers: HeaderMap) -> Result<R
     let (read, quorum) = app.service.get(key.clone(), query.options).await?;
     let quorum = quorum_headers(&quorum);
     let Some(read) = read else {
-        let what = format!("there is no value under the key {}", escape::abbreviated(key.bytes()));
+        let what = format!("key not found: {}", escape::abbreviated(key.bytes()));
         return Ok((quorum, HttpError::new(StatusCode::NOT_FOUND, None, what)).into_response());
     };
     let etag = etag(read.version);
@@ -133,7 +133,7 @@ async fn repair<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpError
         return Ok(json(report));
     }
     let message = format!(
-        "repaired without {}: did not answer, or cannot write; bring all nodes back, then repair again",
+        "the repair skipped {} (not answering, or unable to write); bring all nodes back, then repair again",
         left_out.join(" ")
     );
     let error = json!({ "ok": false, "code": "KV-E136", "message": message });
@@ -182,16 +182,13 @@ async fn metrics<S: Service>(app: App<S>, uri: Uri) -> Result<Response, HttpErro
 async fn frames<N: PeerService>(app: App<N>, uri: Uri, headers: HeaderMap, body: Body) -> Result<Response, HttpError> {
     Parameters::parse(&uri, &[])?;
     if Identity::from_headers(&headers).is_none() {
-        return Err(HttpError::bad_request("kvsim-cluster is missing", "say which cluster the frames are for"));
+        return Err(HttpError::bad_request("the kvsim-cluster header is missing", "set it to the cluster ID"));
     }
     let frames = request::body(body, MAX_PEER_BODY, app.limits.body).await?;
     if app.service.receive_frames(frames).await {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    Err(HttpError::bad_request(
-        "this node does not understand these frames",
-        "run the same version of kvsim on all nodes",
-    ))
+    Err(HttpError::bad_request("this node cannot decode these frames", "run the same version of kvsim on all nodes"))
 }
 
 async fn admit<N: PeerService>(app: App<N>, uri: Uri, body: Body) -> Result<Response, HttpError> {
@@ -202,12 +199,12 @@ async fn admit<N: PeerService>(app: App<N>, uri: Uri, body: Body) -> Result<Resp
 }
 
 async fn wrong_method() -> HttpError {
-    HttpError::usage(StatusCode::METHOD_NOT_ALLOWED, "there is no such method here", "see the field Allow")
+    HttpError::usage(StatusCode::METHOD_NOT_ALLOWED, "method not allowed", "see the Allow header")
 }
 
 async fn not_found() -> impl IntoResponse {
     let remedy = "try /kv/KEY, /keys, /status, /ring, /members, /healthz or /metrics";
-    (Extension(Unrouted), HttpError::usage(StatusCode::NOT_FOUND, "there is nothing at this path", remedy))
+    (Extension(Unrouted), HttpError::usage(StatusCode::NOT_FOUND, "unknown path", remedy))
 }
 
 /// Returns the pattern of the route that has answered, for the counters. Asking the router would cost a layer for each request.

@@ -21,7 +21,7 @@ fn a_value_is_stored_read_and_deleted() {
     let server = server();
     let reply = server.ask("GET", "/kv/apple", "");
     assert_eq!((reply.status, reply.code()), (404, None));
-    assert_eq!(reply.json()["message"], "there is no value under the key apple");
+    assert_eq!(reply.json()["message"], "key not found: apple");
     let put = server.ask("PUT", "/kv/apple", b"\x00red\xff");
     assert_eq!((put.status, put.json()), (200, serde_json::json!({ "version": "2.7.0" })));
     assert_eq!(put.field("etag"), "\"2.7.0\"");

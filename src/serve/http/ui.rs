@@ -163,7 +163,7 @@ impl UiState {
     }
 
     fn send(&self, input: PageInput) -> Result<StatusCode, HttpError> {
-        let why = "too many commands wait; wait for the one that runs, or stop it";
+        let why = "too many commands are queued; wait for the running command, or stop it";
         self.inputs.try_send(input).map_err(|_| HttpError::busy(why))?;
         Ok(StatusCode::NO_CONTENT)
     }
@@ -179,7 +179,7 @@ async fn authorize(ui: State<Arc<UiState>>, request: Request, next: Next) -> Res
     let query = request.uri().query().unwrap_or_default();
     let difference = query.bytes().zip(ui.query.bytes()).fold(0, |all, (given, own)| all | (given ^ own));
     if query.len() != ui.query.len() || difference != 0 {
-        let remedy = "open the whole address that kvsim ui has printed";
+        let remedy = "open the full URL that kvsim ui printed";
         return Err(HttpError::usage(StatusCode::FORBIDDEN, "the token is missing or wrong", remedy));
     }
     Ok(next.run(request).await)

@@ -152,7 +152,7 @@ impl NodeLoop {
         let remedy = match (missing.first(), down.is_empty(), may_remove) {
             (Some(_), false, false) => start,
             (Some(_), false, true) => {
-                format!("{start}, or remove nodes that are gone for good: removenode {all_down} --force")
+                format!("{start}, or remove nodes that are permanently lost: removenode {all_down} --force")
             }
             // These voters are up, but have lost their votes. Any forced removal appoints others.
             (Some(voter), true, true) => {
@@ -160,7 +160,7 @@ impl NodeLoop {
             }
             _ => return no_leader("this node knows no leader", "try again in a few seconds"),
         };
-        no_leader(&format!("{} cannot vote, and the other voters are no majority", missing.join(", ")), &remedy)
+        no_leader(&format!("{} cannot vote, and the other voters are not a majority", missing.join(", ")), &remedy)
     }
 
     fn rejected(&self, rejection: Rejection) -> Error {
@@ -260,7 +260,7 @@ const FORCED_REMOVAL_NOTES: [&str; 2] = [
     "never start a removed node again: until it reaches a member, it may acknowledge writes that are then lost",
 ];
 const STEPPED_DOWN: &str =
-    "KV-E204 the leader has stepped down: the next one resumes the change, or rolls it back; look at /ring";
+    "KV-E204 the leader has stepped down: the next one resumes the change, or rolls it back; check /ring";
 /// The longest wait of an RPC for an election, or for the leader's own task to end.
 const QUEUE_TIMEOUT: Time = Time(10_000_000);
 const MAX_QUEUED: usize = 16;

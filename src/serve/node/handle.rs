@@ -69,11 +69,11 @@ impl NodeHandle {
         let leader = match self.run(|node, reply| node.on_rpc(request, reply)).await?? {
             RpcReply::Done(json) => return Ok(sorted(json)),
             RpcReply::Redirect(leader) if rpc.forwards == 0 => leader,
-            RpcReply::Redirect(_) => return Err(failed("the leader has changed while it was looked for")),
+            RpcReply::Redirect(_) => return Err(failed("the leader changed during the request")),
         };
         let (identity, address) = (Identity { node: Some(leader.node), ..self.identity }, leader.address.clone());
         let forwarded = tokio::task::spawn_blocking(move || Rpc { forwards: 1, ..rpc }.send(&address, Some(identity)));
-        forwarded.await.map_err(|_| failed("the conversation broke off"))?.map_err(|error| match error {
+        forwarded.await.map_err(|_| failed("forwarding to the leader was interrupted"))?.map_err(|error| match error {
             RpcError::Refused(text) => Error::Relayed { text },
             error => failed(&format!("{} does not answer: {error}", leader.address)),
         })
@@ -137,10 +137,10 @@ impl PeerService for NodeHandle {
 
     async fn admit(&self, body: Vec<u8>) -> Result<Vec<u8>, Error> {
         let rpc =
-            serde_json::from_slice(&body).map_err(|why| no_leader(&format!("not understood: {why}"), TRY_AGAIN))?;
+            serde_json::from_slice(&body).map_err(|why| no_leader(&format!("invalid request: {why}"), TRY_AGAIN))?;
         Ok(self.call(rpc).await?.to_string().into_bytes())
     }
 }
 
-const OVERLOADED: Error = Error::NotServing { why: "it has as much waiting as it takes, or is stopping" };
+const OVERLOADED: Error = Error::NotServing { why: "it is overloaded or shutting down" };
 const TRY_AGAIN: &str = "try again in a few seconds";

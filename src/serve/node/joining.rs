@@ -48,7 +48,7 @@ pub fn find_identity(
             return Ok((dir, Some(number)));
         }
         if !exists || !dir.has_log && contacts.is_empty() {
-            (settings.print)(&format!("a new cluster begins here; others join it: kvsim node PORT --join {address}"));
+            (settings.print)(&format!("starting a new cluster; to add a node: kvsim node PORT --join {address}"));
             return Ok((dir, None));
         }
         let joined = join(settings, &contacts, Some(&dir), address)?;
@@ -161,7 +161,7 @@ fn join(
         for address in contacts.iter().cloned() {
             last_error = match rpc.send(&address, cluster) {
                 Ok(response) => {
-                    let why = |error| format!("what it says is no admission ({error})");
+                    let why = |error| format!("invalid reply to the join request ({error})");
                     return serde_json::from_value(response)
                         .map_err(|it| NodeError::NoContact { address, why: why(it) });
                 }
@@ -176,7 +176,7 @@ fn join(
                     if !TRANSIENT_CODES.iter().any(|code| text.starts_with(code)) || clock.now() >= JOIN_TIMEOUT {
                         return Err(NodeError::Refused(text));
                     }
-                    (settings.print)(&format!("{address} says: {text}; asking again"));
+                    (settings.print)(&format!("{address} replied: {text}; retrying"));
                     None
                 }
                 Err(RpcError::OtherNode) => Some(NodeError::OtherCluster { address, directory: settings.place() }),

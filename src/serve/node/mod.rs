@@ -46,11 +46,11 @@ use crate::types::check_label;
 /// The flags of `kvsim node` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct NodeFlags {
-    /// Its port, on 127.0.0.1
+    /// The port to listen on, at 127.0.0.1
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub port: u16,
 
-    /// Its name [default: the port]
+    /// The node's name [default: the port]
     #[arg(long, value_name = "NAME", value_parser = label)]
     pub id: Option<String>,
 
@@ -67,8 +67,8 @@ fn label(text: &str) -> Result<String, String> {
 fn address(text: &str) -> Result<String, &'static str> {
     match text.rsplit_once(':').map(|(host, port)| (host, port.parse::<u16>())) {
         Some(("127.0.0.1" | "localhost" | "[::1]", Ok(1..))) => Ok(text.to_owned()),
-        Some((_, Ok(_))) => Err("nodes listen on this machine only: 127.0.0.1:PORT"),
-        _ => Err("it is HOST:PORT, as 127.0.0.1:8081"),
+        Some((_, Ok(_))) => Err("nodes listen on localhost only: use 127.0.0.1:PORT"),
+        _ => Err("expected HOST:PORT, such as 127.0.0.1:8081"),
     }
 }
 
@@ -131,11 +131,13 @@ pub fn run(settings: &NodeSettings) -> Result<(), NodeError> {
     let mut exit = serve(settings, &runtime, &state, false)?;
     while exit == NodeExit::JoinAborted {
         state.is_serving.store(false, Ordering::SeqCst);
-        print("the join was called off: somebody did not answer in time; asking again");
+        print("the join was aborted: a node did not answer in time; retrying");
         exit = serve(settings, &runtime, &state, true)?;
     }
     print(&match exit {
-        NodeExit::Left => format!("the node has left its cluster and ends; remove {place} to use it for a new one"),
+        NodeExit::Left => {
+            format!("the node has left its cluster and is exiting; remove {place} to use it for a new node")
+        }
         _ => format!("the log is synced in {place}"),
     });
     Ok(())

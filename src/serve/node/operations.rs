@@ -40,7 +40,7 @@ pub struct PendingOperations {
 impl NodeLoop {
     pub fn on_request(&mut self, KeyRequest { key, mut op, options, reply }: KeyRequest) {
         let refusal = match self.operations.waiting.len() {
-            _ if self.is_stopping => Some(Error::NotServing { why: "it is stopping" }),
+            _ if self.is_stopping => Some(Error::NotServing { why: "it is shutting down" }),
             _ if !self.is_member => Some(self.node.outage().unwrap_or(NodeOutage::Joining).into()),
             in_flight => (in_flight >= MAX_IN_FLIGHT).then_some(Error::Busy { in_flight }),
         };

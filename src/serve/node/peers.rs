@@ -91,8 +91,8 @@ fn deliver(queue: &Receiver<QueuedFrames>, mut connection: PeerConnection, peer:
         };
         let why = match status {
             _ if std::mem::replace(&mut last_status, status) == status => continue,
-            400 => "what listens there does not understand this node; run the same version of kvsim on all nodes",
-            421 => "another node listens there",
+            400 => "it cannot decode this node's messages; run the same version of kvsim on all nodes",
+            421 => "a different node is listening at that address",
             _ => continue,
         };
         print(&format!("node {} ({}) does not answer: {why}", peer.label, peer.address));

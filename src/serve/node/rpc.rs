@@ -56,7 +56,7 @@ pub struct JoinResponse {
 pub enum RpcError {
     #[error(transparent)]
     Transport(#[from] ureq::Error),
-    #[error("another node listens there")]
+    #[error("a different node is listening at that address")]
     OtherNode,
     /// The node answered with this error.
     #[error("{0}")]

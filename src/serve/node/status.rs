@@ -98,18 +98,18 @@ impl NodeLoop {
         let late = self.node.late_answers();
         let up = agent.view(self.now().monotonic).iter().filter(|member| member.state <= MemberState::Suspect).count();
         [
-            family("operations_total", "Operations that this node coordinated, by how they ended.", ended),
-            figure("operations_in_flight", "Operations under way.", self.node.tasks().len() as u64),
+            family("operations_total", "Operations that this node coordinated, by outcome.", ended),
+            figure("operations_in_flight", "Operations in flight.", self.node.tasks().len() as u64),
             figure("keys", "Keys with a value in this node's table.", stats.keys),
             figure("tombstones", "Keys with a tombstone in this node's table.", stats.tombstones),
-            figure("log_bytes", "Bytes of this node's log.", stats.log_bytes),
-            family("replica_reads_total", "Values read from this replica, by where they were.", reads),
-            figure("late_answers_total", "Answers to an earlier process of this node, which were dropped.", late),
-            figure("hints_pending", "Writes kept for replicas out of reach.", hints.pending),
-            figure("hints_created_total", "Writes that were kept for replicas out of reach.", hints.created),
-            figure("epoch", "The epoch of the ring in force here.", self.topology().epoch().0),
-            figure("members_up", "Nodes believed alive, this one among them.", up as u64),
-            figure("is_leader", "1 where this node leads.", u64::from(agent.election().is_leader())),
+            figure("log_bytes", "Size of this node's log in bytes.", stats.log_bytes),
+            family("replica_reads_total", "Values read from this replica, by source.", reads),
+            figure("late_answers_total", "Dropped replies to an earlier process of this node.", late),
+            figure("hints_pending", "Hints waiting for unreachable replicas.", hints.pending),
+            figure("hints_created_total", "Hints created for unreachable replicas.", hints.created),
+            figure("epoch", "The current ring epoch on this node.", self.topology().epoch().0),
+            figure("members_up", "Nodes believed alive, including this one.", up as u64),
+            figure("is_leader", "1 if this node is the leader, else 0.", u64::from(agent.election().is_leader())),
         ]
         .concat()
     }

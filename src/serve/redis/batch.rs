@@ -115,7 +115,7 @@ impl JobBatch {
                 let QueuedWrite { command, key, .. } = &self.keys.writes[*nth];
                 let readers = self.later_readers(*command, key);
                 let error = if readers.iter().any(|(_, is_write)| *is_write) {
-                    partial(error, "a write of this key did not succeed, and another that followed from it may have")
+                    partial(error, "a write of this key did not succeed, but a later write based on it may have")
                 } else if unchanged < writes.len() {
                     partial(error, &format!("{unchanged} of {} keys did not change", writes.len()))
                 } else {

@@ -391,5 +391,5 @@ const FIRST_LENGTH: usize = 1 << 20;
 /// An output buffer that has held more bytes than this is freed when it is empty.
 const MAX_RETAINED: usize = 64 << 10;
 const EVICTED: &[u8] =
-    b"-OOM clients hold more than 256 MiB and this one held the most, so it is disconnected; send less at once\r\n";
-const REPLY_TOO_LARGE: &str = "ERR the command has run, but its reply has more than 64 MiB; ask for less at once";
+    b"-OOM client buffers exceed 256 MiB, so the largest client is disconnected; send less at once\r\n";
+const REPLY_TOO_LARGE: &str = "ERR the command has run, but its reply exceeds 64 MiB; ask for less at once";

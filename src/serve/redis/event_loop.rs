@@ -319,7 +319,7 @@ impl RespLoop {
 }
 
 /// The error for a request that comes after the loop has ended. It had no effect.
-pub const ENDED: Error = Error::NotServing { why: "the server ends" };
+pub const ENDED: Error = Error::NotServing { why: "the server is shutting down" };
 
 /// A connection's token is its slot, so the others are at the far end.
 const LISTENER: Token = Token(usize::MAX);

@@ -78,18 +78,22 @@ impl Service for LoopHandle {
         let Some(ServerInfo { clients, counters, engine, .. }) = self.server_info().await else { return String::new() };
         let keys = engine.databases.iter().map(|(_, count)| count.keys).sum();
         [
-            figure("nodes", "Nodes of the cluster.", engine.nodes as u64),
+            figure("nodes", "Nodes in the cluster.", engine.nodes as u64),
             figure("nodes_up", "Nodes that are up.", engine.nodes_up as u64),
-            figure("keys", "Keys with a value, about: copies held by the copies of each.", keys),
-            figure("log_bytes", "Bytes of all logs.", engine.log_bytes),
+            figure("keys", "Estimated number of keys: stored copies divided by replicas per key.", keys),
+            figure("log_bytes", "Size of all logs in bytes.", engine.log_bytes),
             figure("redis_clients", "Redis clients that are connected.", clients as u64),
             figure("redis_connections_total", "Redis clients that have connected.", counters.connections),
-            figure("redis_connections_refused_total", "Those that were one too many.", counters.rejected),
-            figure("redis_commands_total", "Requests of Redis clients.", counters.commands),
-            figure("redis_errors_total", "Those answered with an error.", counters.errors),
-            figure("redis_malformed_total", "Redis clients closed for what is no request.", counters.malformed),
-            figure("redis_received_bytes_total", "Bytes from Redis clients.", counters.received_bytes),
-            figure("redis_sent_bytes_total", "Bytes to Redis clients.", counters.sent_bytes),
+            figure(
+                "redis_connections_refused_total",
+                "Connections refused because of the client limit.",
+                counters.rejected,
+            ),
+            figure("redis_commands_total", "Commands received from Redis clients.", counters.commands),
+            figure("redis_errors_total", "Commands answered with an error.", counters.errors),
+            figure("redis_malformed_total", "Connections closed because of a protocol error.", counters.malformed),
+            figure("redis_received_bytes_total", "Bytes received from Redis clients.", counters.received_bytes),
+            figure("redis_sent_bytes_total", "Bytes sent to Redis clients.", counters.sent_bytes),
         ]
         .concat()
     }
@@ -125,11 +129,12 @@ fn relayed(error: CommandError) -> Error {
 }
 
 fn reject_options(options: CallOptions) -> Result<(), Error> {
-    let text = "KV-E401 the level and the time of an operation are the server's; leave consistency and timeout out, or start it with --consistency";
+    let text =
+        "KV-E401 consistency and timeout cannot be set per request; omit them, or start the server with --consistency";
     if options == CallOptions::default() { Ok(()) } else { Err(Error::Relayed { text: text.to_owned() }) }
 }
 
 /// Returns the error for a change that was running when the loop ended.
 fn unknown_outcome() -> Error {
-    Error::WriteUnanswered { asked: "the server has ended before it could tell".to_owned() }
+    Error::WriteUnanswered { asked: "the server shut down before the result was known".to_owned() }
 }

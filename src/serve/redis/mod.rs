@@ -62,34 +62,34 @@ use crate::storage::directory::LockedDir;
 /// The flags of `kvsim serve` itself.
 #[derive(clap::Args, Clone, Debug)]
 pub struct ServeFlags {
-    /// Address for Redis clients, on this machine; port 0 takes any that is free
+    /// Local address for Redis clients; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6379", value_parser = loopback_address)]
     pub redis: SocketAddr,
 
-    /// Address for HTTP as well, on this machine
+    /// Also serve HTTP on this local address
     #[arg(long, value_name = "HOST:PORT", value_parser = loopback_address)]
     pub http: Option<SocketAddr>,
 
-    /// The simulated cluster, in step with the wall clock: latencies delay answers (default)
+    /// Run the simulated cluster in real time, with its latencies (default)
     #[arg(long, conflicts_with = "fast")]
     pub realtime: bool,
 
-    /// The embedded store, without delays
+    /// Run the embedded store, without simulated latency
     #[arg(long)]
     pub fast: bool,
 
-    /// Most clients at once
+    /// Maximum number of connected clients
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..=MAX_CLIENTS))]
     pub max_clients: u32,
 }
 
 /// Parses an address, which must be on the loopback.
 fn loopback_address(text: &str) -> Result<SocketAddr, String> {
-    let malformed = || "it is HOST:PORT, as 127.0.0.1:6379".to_owned();
+    let malformed = || "expected HOST:PORT, such as 127.0.0.1:6379".to_owned();
     let (host, port) = text.rsplit_once(':').ok_or_else(malformed)?;
     let port: u16 = port.parse().map_err(|_| malformed())?;
     if !["127.0.0.1", "localhost", "[::1]"].contains(&host) {
-        return Err("it listens on this machine only: 127.0.0.1:PORT".to_owned());
+        return Err("the server listens on localhost only: use 127.0.0.1:PORT".to_owned());
     }
     let mut found = (host.trim_matches(['[', ']']), port).to_socket_addrs().map_err(|error| error.to_string())?;
     found.next().ok_or_else(malformed)
@@ -117,7 +117,7 @@ pub enum ServeError {
     #[error(transparent)]
     Store(#[from] Error),
     /// An address cannot be bound. Nothing was changed.
-    #[error("KV-E144 {address} cannot be listened on: {why}; end what has it, or choose another")]
+    #[error("KV-E144 cannot listen on {address}: {why}; stop the process that uses it, or choose another address")]
     Address {
         /// The address.
         address: SocketAddr,
@@ -125,7 +125,7 @@ pub enum ServeError {
         why: io::Error,
     },
     /// Waiting for events has failed. Acknowledged writes are as safe as the sync policy says.
-    #[error("KV-E121 the event loop of the system fails: {0}: what was acknowledged stays; start it again")]
+    #[error("KV-E121 the event loop failed: {0}: acknowledged writes are kept; restart the server")]
     Events(#[from] io::Error),
 }
 
@@ -166,7 +166,7 @@ pub fn run(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<(), 
     let size = describe_size(nodes, engine.stats().copies);
     print(&format!("{size}, in {place}; redis://{}{}", listener.address, http_url.unwrap_or_default()));
     if max_clients < flags.max_clients as usize {
-        print(&format!("note: the system has file descriptors for {max_clients} clients (see ulimit -n)"));
+        print(&format!("note: the open-file limit allows only {max_clients} clients (see ulimit -n)"));
     }
     print(&last_line(listener.serve(engine, max_clients, config.max_value)?));
     Ok(())
@@ -189,7 +189,8 @@ fn describe_size(nodes: usize, wanted: u8) -> String {
 }
 
 fn last_line(synced_logs: Option<usize>) -> String {
-    synced_logs.map_or("ended; what was in memory is gone".to_owned(), |logs| counted(logs as u64, "log") + " synced")
+    synced_logs
+        .map_or("stopped; the in-memory data is discarded".to_owned(), |logs| counted(logs as u64, "log") + " synced")
 }
 
 fn open_cluster(settings: &ServeSettings, print: &mut dyn FnMut(&str)) -> Result<Cluster, Error> {

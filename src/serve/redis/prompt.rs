@@ -18,10 +18,10 @@ pub fn statements(line: &[u8]) -> impl Iterator<Item = Result<ParsedCommand, Com
 fn reject_file_access(parsed: ParsedCommand) -> Result<ParsedCommand, CommandError> {
     let instead = match parsed.spec.name {
         _ if !parsed.opens_file() => return Ok(parsed),
-        "load" => "redis-cli --pipe sends the SET commands of a file on your side",
-        "dump" => "redis-cli --scan lists the keys, and GET reads them",
-        "latency" => "describe it instead: latency uniform:1,3",
-        _ => "type it at a prompt of your own: kvsim",
+        "load" => "use redis-cli --pipe to send a local file of SET commands",
+        "dump" => "use redis-cli --scan to list the keys, and GET to read them",
+        "latency" => "give a distribution instead: latency uniform:1,3",
+        _ => "run it at a local kvsim prompt",
     };
     Err(CommandError::OpensFile { command: parsed.spec.name, instead })
 }

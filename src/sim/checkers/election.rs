@@ -36,7 +36,7 @@ pub struct VoterState {
 
 impl fmt::Display for VoterPromises {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let vote = self.vote.map_or_else(|| "no vote".to_owned(), |node| format!("a vote for number {}", node.0));
+        let vote = self.vote.map_or_else(|| "no vote".to_owned(), |node| format!("a vote for node {}", node.0));
         write!(f, "term {} with {vote}", self.term)?;
         self.accepted.map_or(Ok(()), |(term, epoch)| write!(f, " and epoch {} of term {term}", epoch.0))
     }
@@ -44,7 +44,7 @@ impl fmt::Display for VoterPromises {
 
 impl fmt::Display for VoterState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let leader = self.leader.0.map_or_else(|| "nobody".to_owned(), |node| format!("number {}", node.0));
+        let leader = self.leader.0.map_or_else(|| "nobody".to_owned(), |node| format!("node {}", node.0));
         write!(f, "{} (led by {leader}, epoch {} committed)", self.promised, self.committed.0)
     }
 }
@@ -75,7 +75,7 @@ impl ElectionChecker {
         self.promises += 1;
         let mut findings = Vec::new();
         if (on_disk.term, on_disk.vote) != (term, Some(candidate)) {
-            let what = format!("tells its vote in term {term}, and its disk holds {on_disk}");
+            let what = format!("sends its vote in term {term}, but its disk holds {on_disk}");
             findings.push(Finding::new("ELECT-1", &[voter, candidate], what));
         }
         let first = *self.votes.entry((term, voter)).or_insert(candidate);
@@ -92,7 +92,7 @@ impl ElectionChecker {
     pub fn on_acceptance(&mut self, voter: NodeId, accepted: (u64, Epoch), on_disk: VoterPromises) -> Option<Finding> {
         self.promises += 1;
         let (term, Epoch(epoch)) = accepted;
-        let what = || format!("tells that it accepted epoch {epoch} in term {term}, and its disk holds {on_disk}");
+        let what = || format!("reports that it accepted epoch {epoch} in term {term}, but its disk holds {on_disk}");
         // Term 0 stands for a topology that no leader proposed to this node: it has only learned of the commit.
         (term > 0 && on_disk.accepted < Some(accepted)).then(|| Finding::new("ELECT-1", &[voter], what()))
     }
@@ -117,7 +117,7 @@ impl ElectionChecker {
         // The leader may never have sent its own vote.
         let votes = voters.iter().filter(|voter| **voter == leader || may_have_voted(**voter)).count();
         if term > self.first_term && votes * 2 <= voters.len() && !self.dismissed.contains(&leader) {
-            let what = format!("leads term {term} by {votes} votes of {} voters", voters.len());
+            let what = format!("leads term {term} with only {votes} of {} votes", voters.len());
             findings.push(Finding::new("ELECT-1", &[leader], what));
         }
         findings
@@ -155,7 +155,7 @@ pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId,
         };
         let against = disks.iter().filter(|(_, disk)| is_against(disk)).count();
         if voters > 0 && against * 2 >= voters && disks.iter().any(|(node, _)| *node == leader) {
-            let what = format!("leads term {term}, which {against} disks of {voters} voters know nothing of");
+            let what = format!("leads term {term}, but {against} of {voters} voters have no record of that on disk");
             findings.push(Finding::new("ELECT-1", &[leader], what));
         }
     }
@@ -164,13 +164,13 @@ pub fn check_leaders(leaders: &[(NodeId, u64)], voters: usize, disks: &[(NodeId,
 
 /// ELECT-2: checks that the memory of a node is not behind its disk. It would break its promises.
 pub fn check_memory(node: NodeId, memory: VoterPromises, disk: VoterPromises) -> Option<Finding> {
-    let what = || format!("goes on from {memory}, and its disk holds {disk}");
+    let what = || format!("has {memory} in memory, but its disk holds {disk}");
     (memory.term < disk.term || memory.accepted < disk.accepted).then(|| Finding::new("ELECT-2", &[node], what()))
 }
 
 /// ELECT-3: checks that there is a leader. `voters` is empty unless they have had the time and the majority to elect one.
 pub fn check_elected(voters: &[NodeId], leaders: usize) -> Option<Finding> {
-    let what = "are in reach of each other, and have had no leader for longer than an election takes";
+    let what = "can reach each other, but have had no leader for longer than an election takes";
     (leaders == 0 && !voters.is_empty()).then(|| Finding::new("ELECT-3", voters, what))
 }
 

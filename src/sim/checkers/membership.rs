@@ -66,7 +66,7 @@ impl MembershipChecker {
     pub fn on_announced(&mut self, node: NodeId, started: Time, incarnation: u64) -> Option<Finding> {
         let (last_start, last) = self.announced.insert(node, (started, incarnation))?;
         let is_wrong = incarnation < last || incarnation == last && started != last_start;
-        let what = || format!("tells incarnation {incarnation}, and told {last} before");
+        let what = || format!("announces incarnation {incarnation}, but has already announced {last}");
         is_wrong.then(|| Finding::new("MEM-3", &[node], what()))
     }
 
@@ -83,7 +83,9 @@ impl MembershipChecker {
             let mut report = |invariant, what: &str| findings.push(Finding::new(invariant, &[observer, node], what));
             let durable = self.durable(node);
             if incarnation > durable {
-                let what = format!("believes in incarnation {incarnation}, whose disk never held more than {durable}");
+                let what = format!(
+                    "sees the node at incarnation {incarnation}, but that node never stored more than {durable}"
+                );
                 report("MEM-3", &what);
             }
             // A node that leaves stays in its own view until it is gone.
@@ -91,10 +93,10 @@ impl MembershipChecker {
                 report("MEM-4", "has the removed node in its view");
             }
             if is_up && (truth.is_gone)(node) {
-                report("MEM-1", "takes it for alive, and it has been down for longer than that takes to be seen");
+                report("MEM-1", "considers the node alive, but it has been down for longer than detection takes");
             }
             if is_dead && (truth.is_well)(node) {
-                report("MEM-2", "takes it for dead, and nothing is wrong with it");
+                report("MEM-2", "considers the node dead, but it is healthy");
             }
         }
         findings
@@ -112,7 +114,7 @@ impl MembershipChecker {
     /// dropped messages.
     pub fn on_damaged<T: PartialEq>(&mut self, node: NodeId, before: &(T, u64), after: &(T, u64)) -> Vec<Finding> {
         self.damaged += 1;
-        let believed = (before.0 != after.0).then_some("believes damaged gossip");
+        let believed = (before.0 != after.0).then_some("accepts damaged gossip");
         let uncounted = (before.1 + 1 != after.1).then_some("does not count damaged gossip as dropped");
         believed.into_iter().chain(uncounted).map(|what| Finding::new("MEM-5", &[node], what)).collect()
     }

@@ -69,7 +69,7 @@ impl RebalanceChecker {
     pub fn on_agreed(&mut self, node: NodeId, record: &TopologyRecord) -> Option<Finding> {
         self.agreed += 1;
         if let Some(known) = self.record(record.epoch) {
-            let what = || format!("two topologies of epoch {} are agreed on", record.epoch.0);
+            let what = || format!("two different topologies are committed at epoch {}", record.epoch.0);
             return (known != record).then(|| Finding::new("ELECT-1", &[node], what()));
         }
         if self.precedes_chain(record.epoch) {
@@ -105,7 +105,7 @@ impl RebalanceChecker {
     pub fn on_taken(&self, node: NodeId, epoch: Epoch, token: Token) -> Option<Finding> {
         self.record(epoch)?;
         let is_owner = self.write_sets(epoch, token).any(|owners| owners.contains(node));
-        let what = || format!("takes a key that it does not own at epoch {}", epoch.0);
+        let what = || format!("accepts a key that it does not own at epoch {}", epoch.0);
         (!is_owner).then(|| Finding::new("RING-6", &[node], what()))
     }
 
@@ -134,7 +134,7 @@ impl RebalanceChecker {
         let owners = self.chain.get(&epoch)?.2.as_ref()?.owners(token);
         self.copied += 1;
         let (having, _) = shortfall(Level::Quorum, &owners, holds)?;
-        let what = format!("are asked from epoch {} on, and {having} of them hold {version}", epoch.0);
+        let what = format!("serve reads from epoch {} on, but only {having} of them hold {version}", epoch.0);
         Some(Finding::new("MOVE-2", owners.as_slice(), what))
     }
 
@@ -143,8 +143,8 @@ impl RebalanceChecker {
         self.dropped += 1;
         let (mut sets, epoch) = (self.write_sets(copy.epoch, copy.key.token()), copy.epoch.0);
         let what = match (sets.next(), sets.next()) {
-            (None, _) => format!("drops copies at epoch {epoch}, which is not agreed on"),
-            (_, Some(_)) => format!("drops copies at epoch {epoch}, where the old owners are still asked"),
+            (None, _) => format!("drops copies at epoch {epoch}, which is not committed"),
+            (_, Some(_)) => format!("drops copies at epoch {epoch}, while the old owners still serve reads"),
             (Some(owners), None) => {
                 let (having, _) = shortfall(copy.level, &owners, holds)?;
                 format!("drops {} at epoch {epoch}: {having} of {} owners hold it", copy.version, owners.len())
@@ -159,12 +159,12 @@ pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<(&'sta
     let wrong = |name, why: &str| Some((name, format!("epoch {} after {}: {why}", next.epoch.0, last.epoch.0)));
     let same_ring = next.members == last.members;
     match (&last.change, &next.change) {
-        _ if next.epoch.0 != last.epoch.0 + 1 => wrong("ELECT-1", "it is not the next one"),
+        _ if next.epoch.0 != last.epoch.0 + 1 => wrong("ELECT-1", "the epochs are not consecutive"),
         _ if next.next_node < last.next_node || next.cleared_before < last.cleared_before => {
-            wrong("ELECT-1", "it takes back what was agreed on")
+            wrong("ELECT-1", "it reverts committed state")
         }
         (None, None) if same_ring || last.members.is_empty() => None,
-        (None, None) => wrong("MOVE-4", "the ring is another one, without stages"),
+        (None, None) => wrong("MOVE-4", "the ring changes without going through the stages"),
         (None, Some((Stage::Fencing, _))) if same_ring => None,
         (None, Some((stage, _))) => wrong("MOVE-4", &format!("a change begins with {}", stage.name())),
         (Some((_, coming)), Some((_, other))) if coming != other || !same_ring => {
@@ -177,7 +177,7 @@ pub fn wrong_step(last: &TopologyRecord, next: &TopologyRecord) -> Option<(&'sta
         (Some((stage, coming)), None) if same_ring && (*stage < Stage::ReadBoth || coming.is_empty()) => None,
         (Some((stage, _)), None) => {
             let stage = stage.name();
-            let why = format!("a change that had come to {stage} left neither the new ring nor, in time, the old");
+            let why = format!("a change at stage {stage} was neither completed nor rolled back in time");
             wrong("MOVE-4", &why)
         }
     }

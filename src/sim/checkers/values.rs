@@ -56,7 +56,7 @@ impl ValueChecker {
     /// has `held` of the key, and above all that its log had when it started.
     pub fn on_new_version(&self, coordinator: NodeId, version: Version, held: Option<Version>) -> Option<Finding> {
         let held = held.max(self.logged.get(&coordinator).copied()).filter(|held| *held >= version)?;
-        Some(Finding::new("KV-10", &[coordinator], format!("gives the stamp {version}, and holds version {held}")))
+        Some(Finding::new("KV-10", &[coordinator], format!("assigns version {version}, but already holds {held}")))
     }
 
     /// KV-2: checks that enough `owners` hold an acknowledged write durably. Without owners the write is only noted:
@@ -110,7 +110,7 @@ impl ValueChecker {
     /// KV-6: checks that the version of a failed put has no `holders`.
     pub fn on_failed(&mut self, coordinator: NodeId, version: Version, holders: &[NodeId]) -> Option<Finding> {
         self.failed.insert(version);
-        let what = || format!("calls a put of {version} failed, which is held");
+        let what = || format!("reports a put of {version} as failed, but a replica holds it");
         (!holders.is_empty()).then(|| Finding::new("KV-6", &[&[coordinator], holders].concat(), what()))
     }
 
@@ -121,14 +121,14 @@ impl ValueChecker {
             return Some(Finding::new("KV-9", &[node], "has an older version after a merge than before"));
         }
         let failed = after.filter(|after| self.failed.contains(after))?;
-        Some(Finding::new("KV-6", &[node], format!("takes {failed}, whose put had failed")))
+        Some(Finding::new("KV-6", &[node], format!("stores {failed}, whose put had failed")))
     }
 
     /// KV-11: checks that a client has its answer within the timeout.
     pub fn on_answered(&mut self, operation: u64, coordinator: NodeId, took: Time, timeout: Time) -> Option<Finding> {
         self.answers += 1;
         self.bounds.remove(&operation);
-        let what = || format!("answers after {} us, though {} us were given", took.0, timeout.0);
+        let what = || format!("answers after {} us, but the timeout is {} us", took.0, timeout.0);
         (took > timeout).then(|| Finding::new("KV-11", &[coordinator], what()))
     }
 }

@@ -62,7 +62,7 @@ pub fn recover(disk: &dyn Disk) -> io::Result<()> {
     if disk.contains(BEGUN)? {
         if !has_old_format(disk)? {
             // The present files may be the only ones.
-            return Err(io::Error::other(format!("{BEGUN} is there, but the old files in {OLD} are not")));
+            return Err(io::Error::other(format!("{BEGUN} exists, but the old files in {OLD} are missing")));
         }
         files(disk)?.iter().try_for_each(|name| disk.remove(name))?;
         sync_dirs(disk)?;

@@ -83,7 +83,7 @@ fn a_directory_in_use_names_who_has_it() {
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
     assert_eq!(error.code(), "KV-E110");
     #[cfg(unix)]
-    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E110 DIR is in use by another kvsim (pid PID); end that one, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E110 DIR is in use by another kvsim (pid PID); stop that process, or choose another --data-dir");
     drop(directory);
     Directory::open(root.path(), &FRESH).unwrap();
 }
@@ -103,7 +103,7 @@ fn the_other_kind_of_clock_is_refused() {
     drop(founded(root.path()));
     let error = Directory::open(root.path(), &Manifest { clock: ClockKind::Wall, ..FRESH }).unwrap_err();
     assert_eq!(error.code(), "KV-E106");
-    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E106 DIR holds data in virtual time, not in wall-clock time; choose another --data-dir");
+    insta::assert_snapshot!(shown(&error, root.path()), @"KV-E106 DIR was created for virtual time, not wall-clock time; choose another --data-dir");
     Directory::open(root.path(), &FRESH).unwrap();
 }
 
@@ -117,8 +117,8 @@ fn flags_that_contradict_it_are_refused() {
     let copies = directory.check_flags(Some(2), Some(128)).unwrap_err();
     let vnodes = directory.check_flags(None, Some(64)).unwrap_err();
     assert_eq!([copies.code(), vnodes.code()], ["KV-E140"; 2]);
-    insta::assert_snapshot!(shown(&copies, root.path()), @"KV-E140 --replicas 2 contradicts DIR, which was created with 3; leave the flag out, or choose another --data-dir");
-    insta::assert_snapshot!(shown(&vnodes, root.path()), @"KV-E140 --vnodes 64 contradicts DIR, which was created with 128; leave the flag out, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&copies, root.path()), @"KV-E140 --replicas 2 conflicts with DIR, which was created with 3; omit the flag, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&vnodes, root.path()), @"KV-E140 --vnodes 64 conflicts with DIR, which was created with 128; omit the flag, or choose another --data-dir");
 }
 
 /// A name may hold anything; the text stays one line.
@@ -128,7 +128,7 @@ fn a_strange_name_is_shown_escaped() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("a\nb"), "mine").unwrap();
     let error = Directory::open(root.path(), &FRESH).unwrap_err();
-    insta::assert_snapshot!(shown(&error, root.path()), @r"KV-E103 'DIR/a\nb' is not a file of a kvsim log; move it elsewhere, or choose another --data-dir");
+    insta::assert_snapshot!(shown(&error, root.path()), @r"KV-E103 'DIR/a\nb' is not a kvsim log file; move it elsewhere, or choose another --data-dir");
 }
 
 /// FILE-1, and nothing is touched.

@@ -77,7 +77,7 @@ fn check_name(name: &str) -> io::Result<()> {
     // On Windows a backslash separates parts too, and a colon names a drive.
     let is_rooted = cfg!(windows) && name.contains(['\\', ':']);
     if is_rooted || name.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the name leads out of the data directory"));
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "the path points outside the data directory"));
     }
     Ok(())
 }

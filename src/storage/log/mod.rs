@@ -143,7 +143,7 @@ impl LogRecovery {
         let kept = format!("{} records kept", self.records);
         let rest = "the node recovers the rest from the others";
         if let Some(file) = &self.set_aside {
-            return Some(format!("note: {label}: set the damaged file aside as {file}. {kept}; {rest}."));
+            return Some(format!("note: {label}: moved the damaged file to {file}. {kept}; {rest}."));
         }
         if self.lacks_end {
             return Some(format!("note: {label}: its newest segment is missing. {kept}; {rest}."));

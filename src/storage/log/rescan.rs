@@ -22,7 +22,7 @@ impl Log {
         let LogFiles { segments: mut unread, unexpected, .. } = LogFiles::list(&*self.disk, directory)?;
         match unexpected.into_iter().next() {
             Some(file) if file == files::removal_name(directory) => {
-                return Err(StorageError::damaged(&file, 0, "it says that the log was removed"));
+                return Err(StorageError::damaged(&file, 0, "it marks the log as removed"));
             }
             Some(file) => return Err(StorageError::Foreign { file }),
             None => {}
@@ -30,13 +30,13 @@ impl Log {
         for info in self.segments() {
             let Segment { name, header, .. } = self.segment(info.segment)?;
             let damaged = |offset, why: &str| StorageError::damaged(&name, offset, why);
-            unread.remove(unread.binary_search(&header.first_sequence).map_err(|_| damaged(0, "it is not there"))?);
+            unread.remove(unread.binary_search(&header.first_sequence).map_err(|_| damaged(0, "the file is missing"))?);
             let found = Segment::load(&*self.disk, &self.identity, info.segment, header.first_sequence)??;
             if found.header != header {
-                return Err(damaged(0, "the header is not what was written"));
+                return Err(damaged(0, "the header is corrupt"));
             }
             if found.bytes != info.bytes {
-                let why = format!("it has {} bytes, of {} that were written", found.bytes, info.bytes);
+                let why = format!("it has {} bytes, expected {}", found.bytes, info.bytes);
                 return Err(damaged(found.bytes.min(info.bytes), &why));
             }
             let mut reader = SegmentReader::open(&*self.disk, found)?;

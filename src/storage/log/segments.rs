@@ -53,8 +53,8 @@ impl Segment {
             (Ok(SegmentHeader { uid: found, .. }), _) if found != identity.uid => {
                 return Err(StorageError::OtherNode { file, found, expected: identity.uid });
             }
-            (Err(HeaderError::Damaged), _) => "the header is not what was written",
-            (Ok(header), _) if header.first_sequence != first => "the header is that of another segment",
+            (Err(HeaderError::Damaged), _) => "the header is corrupt",
+            (Ok(header), _) if header.first_sequence != first => "the header belongs to another segment",
             (Ok(_), Err(_)) => "the file is too long",
             (Ok(header), Ok(bytes)) => {
                 return Ok(Ok(Segment { bytes, ..Segment::new(&identity.directory, ordinal, header) }));

@@ -70,7 +70,7 @@ impl LogScan {
         } else if next > after {
             Err(StorageError::MissingSegment { directory: directory.to_owned(), after })
         } else {
-            let why = format!("it begins at sequence number {next}, but the segment before ends at {after}");
+            let why = format!("it begins at sequence number {next}, but the previous segment ends at {after}");
             Err(StorageError::damaged(&segment.name, 0, why))
         }
     }
@@ -122,7 +122,7 @@ impl LogScan {
     fn judge_hole(&mut self, rest: &[u8], seed: u64, error: RecordError) -> Option<String> {
         let after = self.report.last_sequence;
         if let Some(distance) = find_witness(rest, seed, after + 1) {
-            return Some(format!("{error}; a record {distance} bytes behind says that it was synced"));
+            return Some(format!("{error}; a record {distance} bytes later shows that it was synced"));
         }
         // Fewer bytes than a header are the beginning of one record.
         let length = RecordHeader::read(rest).map_or(Ok(FRAME_BYTES), |header| header.checked_length());

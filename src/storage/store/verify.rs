@@ -135,8 +135,8 @@ impl StoreCheck<'_> {
                 Some(&slot) if (Slot { cached: CacheIndex::NONE, ..slot }) == *logged => {}
                 Some(slot) => {
                     let how =
-                        if slot.version == logged.version { "another place or expiry" } else { "another version" };
-                    report(format!("WAL-3 the table has {name} at {}, the log {how}", slot.version));
+                        if slot.version == logged.version { "another location or expiry" } else { "another version" };
+                    report(format!("WAL-3 the table has {name} at {}, but the log has {how}", slot.version));
                 }
             }
         }
@@ -151,7 +151,7 @@ impl StoreCheck<'_> {
             let bound = floor.max(highest(&self.log.promises, token));
             for (what, held, logged) in [("floor", shard.floor(token), floor), ("promise", shard.bound(token), bound)] {
                 if held != logged {
-                    report(format!("WAL-3 the {what} at token {} is {held}, by the log {logged}", token.0));
+                    report(format!("WAL-3 the {what} at token {} is {held}, but the log says {logged}", token.0));
                 }
             }
         }
@@ -178,7 +178,7 @@ impl StoreCheck<'_> {
             let shard = &self.shards[index];
             let held = (shard.databases, shard.tombstones, shard.digest(Time(0)), shard.usage.0.clone());
             if held != (databases, tombstones, digest, Vec::from_iter(usage)) {
-                report(format!("WAL-3 shard {index} counts other keys, tombstones or bytes than the log has"));
+                report(format!("WAL-3 the key, tombstone or byte counts of shard {index} do not match the log"));
             }
         }
     }
@@ -186,7 +186,7 @@ impl StoreCheck<'_> {
     fn control(&self, control: &ControlRecords, report: &mut dyn FnMut(String)) {
         if (self.store.epoch(), &control.latest) != (self.log.epoch, &self.log.latest) {
             let what = "epoch, topology, clock, recovering, boot, ballot and incarnation";
-            report(format!("WAL-3 {what} are not all as the log says"));
+            report(format!("WAL-3 {what} do not all match the log"));
         }
         let mut recounted = ControlRecords::default();
         self.log.range_records.iter().for_each(|(at, body)| recounted.add(*at, body));
@@ -195,14 +195,14 @@ impl StoreCheck<'_> {
             usage.entry(at.segment).or_default().kept += u64::from(at.length);
         }
         if control.usage() != usage {
-            report("WAL-3 the control records take other bytes than the log says".to_owned());
+            report("WAL-3 the size of the control records does not match the log".to_owned());
         }
         // If a merge got the hidden bytes wrong, it could drop a tombstone before the value that it deletes.
         let entries = total_usage(self.shards.iter().map(|shard| &**shard));
         for info @ SegmentInfo { segment, .. } in self.store.log.segments() {
             let (held, logged) = (control.hidden_bytes(&info, &entries), of_segment(&self.log.hidden, &info));
             if held != logged {
-                report(format!("WAL-3 segment {segment} hides {held} bytes of versions, by the log {logged}"));
+                report(format!("WAL-3 segment {segment} hides {held} bytes of versions, but the log says {logged}"));
             }
         }
     }
@@ -224,7 +224,7 @@ impl StoreCheck<'_> {
     fn cache(&self, report: &mut dyn FnMut(String)) -> Result<(), StorageError> {
         let (CacheStats { hits, misses, entries }, capacity) = (self.store.cache.stats(), self.store.cache.capacity());
         if entries > capacity {
-            report(format!("CACHE-1 the cache holds {entries} values, {capacity} at most"));
+            report(format!("CACHE-1 the cache holds {entries} values, but its capacity is {capacity}"));
         }
         let reads: u64 = self.shards.iter().map(|shard| shard.reads).sum();
         if reads != hits + misses {
@@ -236,12 +236,12 @@ impl StoreCheck<'_> {
             reached += 1;
             let logged = self.log.entries.get(key).filter(|logged| !logged.tombstone);
             if logged.map(|logged| self.store.read_value(key, logged.at)).transpose()? != Some(cached) {
-                report(format!("CACHE-1 the cache has another value of {} than the log", key.bytes().escape_ascii()));
+                report(format!("CACHE-1 the cached value of {} differs from the log", key.bytes().escape_ascii()));
             }
         }
         if reached != entries {
             report(format!(
-                "CACHE-1 the cache has {} values that the table does not lead to",
+                "CACHE-1 the cache has {} values that the table does not refer to",
                 entries.abs_diff(reached)
             ));
         }

@@ -27,7 +27,7 @@ pub enum RespError {
     #[error("Protocol error: expected '$', got '{}'", char::from(*.0).escape_default())]
     NoBulk(u8),
     /// An element does not end where its length says.
-    #[error("Protocol error: expected CRLF behind a bulk")]
+    #[error("Protocol error: expected CRLF after bulk data")]
     BulkEnd,
     /// The line with the number of elements is too long.
     #[error("Protocol error: too big mbulk count string")]

@@ -75,7 +75,7 @@ fn what_is_wrong_is_said_in_rediss_words() {
         (format!("*2\r\n$1\r\nx\r\n${MAX_REQUEST_BYTES}\r\n"), "Protocol error: invalid bulk length"),
         ("*1\r\n*1\r\n$1\r\nx\r\n".to_owned(), "Protocol error: expected '$', got '*'"),
         ("*1\r\n\u{7}".to_owned(), "Protocol error: expected '$', got '\\u{7}'"),
-        ("*1\r\n$1\r\nxyz".to_owned(), "Protocol error: expected CRLF behind a bulk"),
+        ("*1\r\n$1\r\nxyz".to_owned(), "Protocol error: expected CRLF after bulk data"),
         (format!("*{long}1"), "Protocol error: too big mbulk count string"),
         (format!("*1\r\n${long}1"), "Protocol error: too big bulk count string"),
         (format!("{long}1"), "Protocol error: too big inline request"),

@@ -280,16 +280,15 @@ fn trace_options(options: &RequestOptions) -> TraceOptions<'_> {
 
 /// Rejects a command that the embedded store does not have, with a hint at what to do instead.
 fn check_available(name: &'static str, command: &Command) -> Result<(), CommandError> {
-    let needs_terminal =
-        |instead| Err(CommandError::NotLive { command: name, of: "a cluster without delays", instead });
+    let needs_terminal = |instead| Err(CommandError::NotLive { command: name, of: "kvsim serve --fast", instead });
     let instead = match command {
-        Command::History { .. } => return needs_terminal("the terminal has the lines that were typed"),
-        Command::Timing { .. } => return needs_terminal("redis-cli measures it: --latency"),
+        Command::History { .. } => return needs_terminal("use your client's history"),
+        Command::Timing { .. } => return needs_terminal("use redis-cli --latency"),
         Command::Kill { .. } | Command::Restart { .. } | Command::Fault(_) => {
-            "faults need plain kvsim serve: start it without --fast"
+            "start kvsim serve without --fast to inject faults"
         }
         Command::Status { seen_by: Some(_) } | Command::Members { .. } | Command::Leader => {
-            "nodes do not gossip or vote here: status and nodes say how they are, kvsim serve --realtime has it"
+            "use status or nodes, or kvsim serve --realtime for gossip and elections"
         }
         Command::Advance { .. }
         | Command::Step { .. }
@@ -297,16 +296,16 @@ fn check_available(name: &'static str, command: &Command) -> Result<(), CommandE
         | Command::GoTo { .. }
         | Command::Back { .. } => "these nodes run in real time: just wait",
         Command::ExplainPut { .. } | Command::ExplainGet { .. } | Command::Events { .. } => {
-            "kvsim serve --realtime shows messages, here none are sent"
+            "use kvsim serve --realtime to see messages"
         }
-        Command::Metrics => "stats has some figures, kvsim serve --realtime has all",
-        Command::Check { .. } => "repair compares the replicas, kvsim serve --realtime has check",
-        Command::Clients(_) => "connect as many as you like: redis-benchmark",
-        Command::Benchmark { .. } => "it measures clusters of its own: kvsim benchmark",
+        Command::Metrics => "use stats, or kvsim serve --realtime for all metrics",
+        Command::Check { .. } => "use repair to compare the replicas, or kvsim serve --realtime",
+        Command::Clients(_) => "use redis-benchmark to run many clients",
+        Command::Benchmark { .. } => "run kvsim benchmark, which starts its own clusters",
         Command::Query(_) => crate::command::availability::INSTEAD_OF_QUERY,
-        Command::Demo { .. } => "simulated clusters have it: kvsim --demo",
-        Command::Lesson { .. } => "kvsim lesson lists them",
-        Command::Exit => "QUIT closes the connection, Ctrl-C ends the server",
+        Command::Demo { .. } => "run kvsim --demo",
+        Command::Lesson { .. } => "run kvsim lesson to list the lessons",
+        Command::Exit => "QUIT closes the connection, Ctrl-C stops the server",
         _ => return Ok(()),
     };
     Err(CommandError::NeedsTime { command: name, instead })

@@ -230,15 +230,15 @@ fn is_only_database(cluster: &Cluster, database: u8) -> bool {
 fn alternative(command: &Command) -> Option<&'static str> {
     Some(match command {
         Command::Advance { .. } | Command::Step { .. } => "these nodes run in real time: just wait",
-        Command::GoTo { .. } | Command::Back { .. } => "its time is that of this machine: the prompt (kvsim) goes back",
-        Command::Fill { .. } => "mput writes several keys, and redis-benchmark -t set -r 1000 many",
-        Command::Benchmark { .. } => "redis-benchmark measures it; kvsim benchmark measures this machine",
+        Command::GoTo { .. } | Command::Back { .. } => "use the kvsim prompt to go back in time",
+        Command::Fill { .. } => "use mput, or redis-benchmark -t set -r 1000 for many keys",
+        Command::Benchmark { .. } => "use redis-benchmark for this server, or kvsim benchmark for this machine",
         Command::Query(_) => crate::command::availability::INSTEAD_OF_QUERY,
-        Command::Demo { .. } => "kvsim --demo shows it",
-        Command::Lesson { .. } => "kvsim lesson lists them",
-        Command::History { .. } => "the terminal has the lines that were typed",
-        Command::Timing { .. } => "redis-cli measures it: --latency",
-        Command::Exit => "QUIT ends the connection, SIGTERM the server",
+        Command::Demo { .. } => "run kvsim --demo",
+        Command::Lesson { .. } => "run kvsim lesson to list the lessons",
+        Command::History { .. } => "use your client's history",
+        Command::Timing { .. } => "use redis-cli --latency",
+        Command::Exit => "QUIT closes the connection, SIGTERM stops the server",
         _ => return None,
     })
 }

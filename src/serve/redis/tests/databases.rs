@@ -70,7 +70,7 @@ fn no_name_reaches_into_another_database() {
         client.run("KVSIM \"put @db0:x 1\"");
         ask(&mut client, "SELECT 0|GET @db0:x|SET @db0:x 2|KEYS *x|SELECT 1", "+OK|$1|1|+OK|*1|$6|@db0:x|+OK");
         let long = "k".repeat(1_020);
-        let refused = "-ERR KV-E130 a key has 1 to 1019 bytes, this one 1020; choose another key";
+        let refused = "-ERR KV-E130 a key must be 1 to 1019 bytes long, not 1020; choose another key";
         ask(&mut client, &format!("GET {long}|MSET a 2 {long} 2|GET a"), &format!("{refused}|{refused}|$1|1"));
         ask(&mut client, &format!("SELECT 0|GET {long}"), "+OK|$-1");
     }

@@ -41,9 +41,9 @@ fn malformed() -> Vec<(Vec<u8>, &'static str)> {
         (b"*1\r\n$18446744073709551616\r\n".to_vec(), bulk),
         (b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$67108864\r\n".to_vec(), bulk),
         (with(b"*1\r\n$", &long_line), "-ERR Protocol error: too big bulk count string\r\n"),
-        (b"*1\r\n$4\r\nPINGxx".to_vec(), "-ERR Protocol error: expected CRLF behind a bulk\r\n"),
-        (b"*1\r\n$4\r\nPING\n\n".to_vec(), "-ERR Protocol error: expected CRLF behind a bulk\r\n"),
-        (b"*1\r\n$3\r\nPING\r\n".to_vec(), "-ERR Protocol error: expected CRLF behind a bulk\r\n"),
+        (b"*1\r\n$4\r\nPINGxx".to_vec(), "-ERR Protocol error: expected CRLF after bulk data\r\n"),
+        (b"*1\r\n$4\r\nPING\n\n".to_vec(), "-ERR Protocol error: expected CRLF after bulk data\r\n"),
+        (b"*1\r\n$3\r\nPING\r\n".to_vec(), "-ERR Protocol error: expected CRLF after bulk data\r\n"),
         // Something else where a bulk string should be: nested arrays, and the types of RESP3.
         (b"*1\r\n*1\r\n$4\r\nPING\r\n".to_vec(), no_bulk),
         (with(&b"*1\r\n".repeat(10_000), b""), no_bulk),

@@ -75,7 +75,7 @@ fn finished_requests_hold_nothing() {
 fn a_reply_has_a_limit() {
     let (_served, mut client) = with_big_value();
     let reply = client.run(&format!("MGET{}", " big".repeat(10_000)));
-    assert!(reply.starts_with("-ERR the command has run, but its reply has more than 64 MiB"), "{}", reply.len());
+    assert!(reply.starts_with("-ERR the command has run, but its reply exceeds 64 MiB"), "{}", reply.len());
 }
 
 #[test]

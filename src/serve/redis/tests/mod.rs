@@ -421,7 +421,7 @@ fn the_first_and_the_last_line_say_what_holds() {
     );
     let folder = tempfile::tempdir().unwrap();
     for engine in engines(None) {
-        assert_eq!(last_line(engine.shut_down().unwrap()), "ended; what was in memory is gone");
+        assert_eq!(last_line(engine.shut_down().unwrap()), "stopped; the in-memory data is discarded");
     }
     for engine in engines(Some(folder.path())) {
         assert_eq!(last_line(engine.shut_down().unwrap()), "1 log synced");

@@ -37,7 +37,7 @@ fn damage_in_the_middle_names_file_and_offset() {
     bytes[ends[4].0 as usize + 30] ^= 1;
     is_refused("flipped", &with_file(&disk, &name, &bytes), "KV-E101");
     let shown = error(&with_file(&disk, &name, &bytes), one_segment());
-    insta::assert_snapshot!(shown, @"KV-E101 node1/00000000000000000001.wal is damaged at byte 385 (the record's checksum does not match; a record 206 bytes behind says that it was synced); keep what precedes the damage, and get the rest from the other replicas, with --recover prefix");
+    insta::assert_snapshot!(shown, @"KV-E101 node1/00000000000000000001.wal is damaged at byte 385 (the record's checksum does not match; a record 206 bytes later shows that it was synced); use --recover prefix to keep the intact part and restore the rest from the other replicas");
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_missing_segment_is_named_by_what_it_held() {
     for number in 0..3 {
         is_refused("removed", &without_file(&disk, &segment(&disk, number)), "KV-E102");
     }
-    insta::assert_snapshot!(error(&without_file(&disk, &segment(&disk, 1)), one_segment()), @"KV-E102 the log of node1 lacks a segment after sequence number 5: nothing was changed; put the file back, or get its data from the other replicas with --recover prefix");
+    insta::assert_snapshot!(error(&without_file(&disk, &segment(&disk, 1)), one_segment()), @"KV-E102 the log of node1 is missing a segment after sequence number 5: nothing was changed; put the file back, or get its data from the other replicas with --recover prefix");
     let empty = without_file(&written(5, 1 << 20, &[]), "node1/00000000000000000001.wal");
     assert_eq!(open(&empty, one_segment()).unwrap().1.records, 0, "a log without a file is a new log");
 }
@@ -94,7 +94,7 @@ fn a_newer_format_is_refused() {
     let disk = planted(&[(FIRST, newer)]);
     is_refused("newer", &disk, "KV-E104");
     assert_eq!(error(&disk, recover_prefix()).code(), "KV-E104");
-    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format 3, this kvsim knows up to 2; use a newer kvsim");
+    insta::assert_snapshot!(error(&disk, one_segment()), @"KV-E104 node1/00000000000000000001.wal has format version 3, but this kvsim supports only up to 2; use a newer kvsim");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn another_nodes_file_is_refused() {
     let opened = Log::open(Arc::new(disk.clone()), identity, recover_prefix(), &mut |_, _| {});
     let error = opened.map(|_| ()).unwrap_err();
     assert_eq!(disk.dump(), before);
-    insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is the log of another node or of another cluster (uid 0123456789abcdef, here 0000000000000007); move it out of the data directory, and put back the file that belongs there");
+    insta::assert_snapshot!(error, @"KV-E105 node1/00000000000000000001.wal is the log of another node or of another cluster (uid 0123456789abcdef, expected 0000000000000007); move it out of the data directory, and put back the file that belongs there");
 }
 
 /// A record of another segment of the same node: the seed tells.
@@ -173,7 +173,7 @@ fn a_bad_merged_segment_is_refused_before_its_inputs_are_removed() {
     }
     let alone = planted(&[(FIRST, flipped)]);
     is_refused("nothing is torn off a merged segment", &alone, "KV-E107");
-    insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is bad at byte 126 (the record's checksum does not match): nothing was changed; keep what precedes the damage, and get the rest from the other replicas, with --recover prefix");
+    insta::assert_snapshot!(error(&alone, one_segment()), @"KV-E107 the merged segment node1/00000000000000000001.wal is damaged at byte 126 (the record's checksum does not match): nothing was changed; use --recover prefix to keep the intact part and restore the rest from the other replicas");
 }
 
 #[test]

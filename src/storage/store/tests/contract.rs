@@ -389,19 +389,19 @@ fn verify_names_what_is_wrong() {
             shard.insert(&key(1), Slot { expires: Some(Time(1)), ..slot });
         }),
         ("the floor at token", |store| store.table.lock(Token(0)).raise_floor(TokenRange::ALL, version(50))),
-        ("the cache has another value", |store| {
+        ("the cached value of", |store| {
             let slot = store.table.lock(key(1).token()).get(&key(1)).unwrap();
             store.cache.replace(&key(1), slot.version, slot.cached, slot.version, value(2, 2));
         }),
-        ("that the table does not lead to", |store| {
+        ("that the table does not refer to", |store| {
             store.cache.put(&key(2), version(10), value(2, 2));
         }),
-        ("that the table does not lead to", |store| {
+        ("that the table does not refer to", |store| {
             store.table.lock(key(1).token()).set_cached(&key(1), CacheIndex::NONE);
         }),
         ("reads, but", |store| store.cache.count_miss(&key(1))),
         ("epoch, topology", |store| store.epoch.store(9, Ordering::Release)),
-        ("the control records take", |store| {
+        ("the size of the control records", |store| {
             let at = store.table.lock(key(1).token()).get(&key(1)).unwrap().at;
             store.control().add(at, &RecordBody::Floor { range: TokenRange::ALL, version: Version::ZERO });
         }),

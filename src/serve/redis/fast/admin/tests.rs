@@ -59,7 +59,7 @@ fn keys_are_answered_for_as_in_a_simulation() {
     assert_eq!(say(&store, "count"), "42 keys");
     assert_says(&store, "keys", &["key39", "42 keys"]);
     assert_says(&store, "keys node9", &["KV-E133"]);
-    assert_says(&store, "put apple 1 --via node9", &["KV-E133 no node is called 'node9'"]);
+    assert_says(&store, "put apple 1 --via node9", &["KV-E133 unknown node 'node9'"]);
     assert_eq!(say(&store, "consistency"), "consistency quorum");
     assert_eq!(say(&store, "consistency all"), "consistency is now all");
     assert_says(&store, "get key1", &["(3 of 3 needed)"]);
@@ -85,9 +85,13 @@ fn faults_need_plain_serve() {
     for line in
         ["kill node2", "kill node2 --power-loss", "kill node2 --at copying", "restart node2", "heal", "pause node1"]
     {
-        assert_says(&store, line, &["KV-E143 ", "faults need plain kvsim serve"]);
+        assert_says(&store, line, &["KV-E143 ", "without --fast to inject faults"]);
     }
-    assert_says(&store, "partition node1 | node2", &["KV-E143 partition is not for", "faults need plain kvsim serve"]);
+    assert_says(
+        &store,
+        "partition node1 | node2",
+        &["KV-E143 partition is not available", "without --fast to inject faults"],
+    );
     assert_says(&store, "get key1 --consistency all", &["old"]);
 }
 
@@ -131,7 +135,7 @@ fn admin_commands_do_not_overlap() {
 #[test]
 fn what_is_for_terminals_is_refused() {
     for line in ["timing on", "timing off", "history"] {
-        let refusal = format!("KV-E147 {} is not for a cluster without delays; ", line.split(' ').next().unwrap());
+        let refusal = format!("KV-E147 {} is not available on kvsim serve --fast; ", line.split(' ').next().unwrap());
         assert!(say(&store(), line).starts_with(&refusal), "{line}");
     }
 }
@@ -179,7 +183,7 @@ fn every_command_is_performed_or_refused() {
         SPECS.iter().filter(|spec| !["load", "dump", "save", "source", "history", "timing"].contains(&spec.name))
     {
         let said = say(&store(), &spec.example.replace("node4", "node6"));
-        let refusal = format!("KV-E143 {} is not for a cluster without delays (--fast); ", spec.name);
+        let refusal = format!("KV-E143 {} is not available with --fast; ", spec.name);
         match refused.iter().position(|name| *name == spec.name) {
             Some(place) => {
                 assert!(said.contains(&refusal), "{}: {said}", spec.example);
@@ -189,5 +193,5 @@ fn every_command_is_performed_or_refused() {
         }
     }
     assert!(refused.is_empty(), "there is no such command: {refused:?}");
-    assert_says(&store(), "status --as node1", &["KV-E143 status is not for"]);
+    assert_says(&store(), "status --as node1", &["KV-E143 status is not available"]);
 }
