@@ -1,9 +1,9 @@
-//! Disks that are full or fail.
+//! Disks that are full, fail, or are put back from a backup.
 
 use std::io;
 use std::sync::Arc;
 
-use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskFault, OpenReport, RequestOptions};
+use kvsim::cluster::{Backing, Cluster, ClusterConfig, DiskCorruption, DiskFault, OpenReport, RequestOptions};
 use kvsim::error::Error;
 use kvsim::storage::disk::{Disk, DiskFile, FaultyDisk, MemoryDisk, SyncFault};
 use kvsim::types::{Level, Time};
@@ -249,5 +249,35 @@ fn a_disk_that_is_full_in_the_middle_of_a_ring_change_opens() {
         }
         cluster.close().unwrap();
         assert_whole_with_room(&image, 10);
+    }
+}
+
+/// The backup has a floor of its own above the value, and the donors have purged the tombstone. So nothing that they send
+/// replaces the value. Their floors hide it only until they leave the ring.
+#[test]
+fn restore_drops_deleted_values() {
+    for nodes in [2, 3] {
+        let config = ClusterConfig { nodes, recover_prefix: true, ..ClusterConfig::default() };
+        let (mut cluster, _) = Cluster::open(config, Backing::Memory).unwrap();
+        let delete_and_purge = |cluster: &mut Cluster, key: &[u8]| {
+            cluster.delete(key, &PLAIN).unwrap();
+            cluster.advance(Time::SECOND);
+            cluster.repair().unwrap();
+            cluster.advance(Time::SECOND);
+        };
+        for key in ["apple", "pear", "plum"] {
+            cluster.put(key.as_bytes(), b"ripe", &PLAIN).unwrap();
+        }
+        delete_and_purge(&mut cluster, b"pear");
+        cluster.back_up("node2").unwrap();
+        delete_and_purge(&mut cluster, b"apple");
+        cluster.damage_disk("node2", DiskCorruption::Backup).unwrap();
+        cluster.restart("node2").unwrap();
+        cluster.advance(Time::SECOND);
+        for donor in cluster.members().iter().filter(|node| *node != "node2") {
+            cluster.remove_node(donor, false).unwrap();
+        }
+        assert_eq!(cluster.get(b"apple", &PLAIN).unwrap().value, None, "{nodes} nodes");
+        assert_eq!(cluster.get(b"plum", &PLAIN).unwrap().value.as_deref(), Some(&b"ripe"[..]));
     }
 }

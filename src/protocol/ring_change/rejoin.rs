@@ -8,6 +8,11 @@
 //! acknowledged it too, the coordinator would count a quorum with one copy missing (Michael et al., "Recovering Shared
 //! Objects Without Stable Storage", 2017). So a restore raises the epoch before it copies. A donor has either stored such
 //! a write before its fence, or refuses it. After a refusal the coordinator asks all replicas anew.
+//!
+//! # Deletes that a node has lost
+//! An old log may hold a value whose tombstone the donors have purged since. No page can replace that value, and it would
+//! come back once the donors leave the ring. So a restore also shows the node's versions to its donors, and the node
+//! drops those that their floors cover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -113,6 +118,8 @@ impl Rejoin {
             is_short |= donors.len() < needed;
             from_sound.add(StreamKind::Merge, donors.as_slice(), &[node], range);
             from_all.add(StreamKind::Push, owners.as_slice(), &[node], range);
+            from_sound.add(StreamKind::Prune, donors.as_slice(), &[node], range);
+            from_all.add(StreamKind::Prune, donors.as_slice(), &[node], range);
         }
         if self.kind == RejoinKind::OnlineRestore {
             let awaited = run.silent_targets().next();

@@ -24,6 +24,8 @@ pub enum StreamKind {
     Push,
     /// Sends like `Push`, and counts every entry that the receiver lacked, tombstones included.
     Repair,
+    /// Sends nothing. The receiver drops the values that the donor knows to be deleted, and has no tombstone for.
+    Prune,
 }
 
 /// The ranges to stream, by donor, receiver and kind.
@@ -72,7 +74,12 @@ impl Stream {
     pub fn next_page(&self) -> Option<(NodeId, Request)> {
         let values = matches!(self.kind, StreamKind::Copy | StreamKind::Merge);
         let (ranges, after) = (Arc::clone(&self.ranges), self.cursor.clone());
-        self.more.then_some((self.donor, Request::Page { epoch: self.epoch, ranges, after, values }))
+        self.more.then_some((self.roles().0, Request::Page { epoch: self.epoch, ranges, after, values }))
+    }
+
+    /// Returns the node whose pages are read, and the node that gets them.
+    fn roles(&self) -> (NodeId, NodeId) {
+        if self.kind == StreamKind::Prune { (self.receiver, self.donor) } else { (self.donor, self.receiver) }
     }
 
     /// Handles the reply to `request` and counts what arrived in `moved`. Returns the next request, or `None` at the end.
@@ -82,7 +89,7 @@ impl Stream {
         reply: Reply,
         moved: &mut TransferStats,
     ) -> Option<(NodeId, Request)> {
-        let epoch = self.epoch;
+        let (epoch, (lister, confirmer)) = (self.epoch, self.roles());
         let within_page = match (request, reply) {
             (Request::Page { after, .. }, Reply::Page { entries, more, floors }) => {
                 self.turn_page(entries.last().map(|(key, _)| key), more);
@@ -93,13 +100,17 @@ impl Stream {
             }
             (Request::Page { .. }, Reply::Versions { versions, more }) => {
                 self.turn_page(versions.last().map(|(key, _)| key), more);
-                (!versions.is_empty()).then_some((self.receiver, Request::Confirm { epoch, versions }))
+                (!versions.is_empty()).then_some((confirmer, Request::Confirm { epoch, versions }))
             }
             (Request::Confirm { .. }, Reply::Missing { keys, deleted }) => {
-                self.missing = keys;
+                if self.kind != StreamKind::Prune {
+                    self.missing = keys;
+                }
                 match self.kind {
-                    // The donor was away when these keys were deleted.
-                    StreamKind::Repair if !deleted.is_empty() => Some((self.donor, Request::Drop { epoch, deleted })),
+                    // The node that lists these keys has missed their deletes, or has lost them.
+                    StreamKind::Repair | StreamKind::Prune if !deleted.is_empty() => {
+                        Some((lister, Request::Drop { epoch, deleted }))
+                    }
                     _ => self.fetch_missing(),
                 }
             }
@@ -118,7 +129,7 @@ impl Stream {
                 let counted = match self.kind {
                     StreamKind::Copy => PairStats { keys: arrived, bytes },
                     StreamKind::Merge | StreamKind::Push => PairStats { keys: fresh, bytes: fresh_bytes },
-                    StreamKind::Repair => PairStats { keys: applied, bytes },
+                    StreamKind::Repair | StreamKind::Prune => PairStats { keys: applied, bytes },
                 };
                 if counted != PairStats::default() {
                     moved.add((self.donor, self.receiver), counted);
