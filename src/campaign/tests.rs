@@ -100,6 +100,12 @@ fn put_may_fail_if_each_of_its_versions_is_overtaken() {
     assert_eq!(summary(&settings((5_038_213, 5_038_214), Profile::Skew, 1_000, 1)).0, CampaignStatus::Clean);
 }
 
+/// A clear overtakes a put. The clocks step back 49 ms before its deadline, so its new version has no time for a retry.
+#[test]
+fn overtaken_put_may_time_out() {
+    assert_eq!(summary(&settings((6_098_393, 6_098_394), Profile::Skew, 1_000, 1)).0, CampaignStatus::Clean);
+}
+
 /// DET-1 over machines and versions: a change of the engine that changes a run shows here, and changes these figures.
 #[test]
 fn ten_seeds_have_the_hashes_they_ever_had() {

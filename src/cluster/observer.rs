@@ -8,7 +8,7 @@ mod durability;
 mod moves;
 mod values;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use self::{availability::Impairments, durability::Confirmations};
 use super::event::SimEvent;
@@ -35,8 +35,8 @@ pub(super) struct Observer {
     impairments: Impairments,
     /// The highest version up to which a clear or a repair has made replicas refuse writes.
     floor: Option<Version>,
-    /// The versions of each operation that were refused for that reason.
-    overtaken: BTreeMap<OperationId, BTreeSet<Version>>,
+    /// The versions of each operation that were refused for that reason, each with the time of its last refusal.
+    overtaken: BTreeMap<OperationId, BTreeMap<Version, Time>>,
     confirmed: BTreeMap<NodeId, Confirmations>,
     /// The newest term and epoch that each voter was checked to have accepted.
     accepted: BTreeMap<NodeId, (u64, Epoch)>,

@@ -5,9 +5,10 @@
 //! Caveats: a coordinator refuses at once if it believes that too few replicas are alive (KV-6). That is wrong only after
 //! gossip has had time to correct it. A write may stay indeterminate if a clear, or a repair that collects tombstones,
 //! overtakes it: replicas then refuse its version, and it cannot take a new one because a client may have read it.
+//! If the clocks are then set back, the floor is from the future and the write does take a new version, perhaps too late.
 //! A write that no replica has applied does take a new one, and may fail only if each of its versions is overtaken.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::cluster::{Checkers, DiskFault, Fault, Probe, Simulation};
 use crate::node::ClientAnswer;
@@ -28,13 +29,15 @@ impl Checkers {
         let Some(observer) = self.observer.as_ref().filter(|_| sim.config.timeout >= Time::SECOND) else { return };
         let overtaken = observer.overtaken.get(&answer.operation);
         let is_overtaken =
-            || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains(&last.version));
-        let times_overtaken = || overtaken.map_or(0, BTreeSet::len);
+            || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
+        let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
+        let half_time = started.plus(Time(sim.config.timeout.0 / 2));
+        let was_held_up = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
                 return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
             }
-            Ok(Outcome::Indeterminate(_)) if is_overtaken() => return,
+            Ok(Outcome::Indeterminate(_)) if is_overtaken() || was_held_up() => return,
             Ok(Outcome::Indeterminate(_)) => "does not complete",
             Ok(Outcome::Failed(_)) if is_overtaken() && times_overtaken() > usize::from(MAX_NEW_VERSIONS) => return,
             Ok(Outcome::Failed(_)) | Err(_) => "refuses",

@@ -104,7 +104,7 @@ impl Checkers {
             } else if matches!(reply, Err(Refusal::BelowFloor { .. })) && Some(version) <= observer.floor {
                 confirmations.on_held(&key, Some(version));
                 if let RequestId::Task { operation, .. } = envelope.request_id {
-                    observer.overtaken.entry(operation).or_default().insert(version);
+                    observer.overtaken.entry(operation).or_default().insert(version, sim.now);
                 }
             }
         }
