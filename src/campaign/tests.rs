@@ -106,6 +106,12 @@ fn overtaken_put_may_time_out() {
     assert_eq!(summary(&settings((6_098_393, 6_098_394), Profile::Skew, 1_000, 1)).0, CampaignStatus::Clean);
 }
 
+/// A node misses a floor from the future, and keeps values that the others have purged. The replicas are not equal yet.
+#[test]
+fn healing_waits_for_purged_values() {
+    assert_eq!(summary(&settings((7_010_905, 7_010_906), Profile::Default, 1_000, 1)).0, CampaignStatus::Clean);
+}
+
 /// DET-1 over machines and versions: a change of the engine that changes a run shows here, and changes these figures.
 #[test]
 fn ten_seeds_have_the_hashes_they_ever_had() {

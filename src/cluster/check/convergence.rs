@@ -92,8 +92,9 @@ impl Simulation {
                     held.visible(self.latest_clock()).or(entry.visible(self.latest_clock())).is_some()
                 }
                 Some(held) => held != entry,
-                // A replica that has missed a floor from the future gets the next one only when that time has come.
-                None if self.has_future_floor(**other, &key, entry.version) => false,
+                // A replica that has missed a floor from the future keeps its tombstones until that time has come. A repair
+                // drops its values at once.
+                None if entry.value.is_none() && self.has_future_floor(**other, &key, entry.version) => false,
                 // Only a repair with all nodes lets every replica drop what is deleted or has expired.
                 None => entry.visible(self.now).is_some() || present.len() == self.nodes.len(),
             };
