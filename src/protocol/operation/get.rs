@@ -214,7 +214,13 @@ impl Get {
             self.read.ask_rest();
             (self.state, self.retry_at) = (GetState::Comparing, self.retry_at.plus(RETRY_EVERY));
         }
-        let repaired = self.repair.as_ref().map_or(NodeList::NONE, |repair| repair.progress.acks);
+        // A replica that was not read acknowledges the write-back too, whether or not it lacked the winner.
+        let was_stale = |node: &NodeId| {
+            let newest = self.winner.as_ref().map(|winner| winner.version);
+            self.read.versions().any(|(read, version)| read == *node && version < newest)
+        };
+        let written = self.repair.iter().flat_map(|repair| repair.progress.acks.as_slice());
+        let repaired = written.copied().filter(was_stale).collect();
         Step::Answer(Outcome::Found { entry: self.winner.clone(), acks: self.read.progress.acks, repaired })
     }
 
