@@ -123,15 +123,15 @@ pub enum Error {
     /// E201: fewer replicas are reachable than the level needs. No replica has stored the write.
     ///
     /// `missing` lists each unreachable replica with the reason.
-    #[error("KV-E201 no quorum: {needed} {} needed, {reachable} reachable{}{}; lower the level or bring nodes back", answers(*.needed), reasons(.missing), unchanged(*.is_write))]
+    #[error("KV-E201 no quorum: {needed} {} needed, {reachable} reachable{}{}; {}", answers(*.needed), reasons(.missing), unchanged(*.is_write), quorum_hint(*.reachable, .missing.len()))]
     NoQuorum { is_write: bool, needed: usize, reachable: usize, missing: Vec<(String, Cow<'static, str>)> },
     /// E202: too few replicas acknowledged a write in time. **The write may still take effect.**
     ///
     /// `acks` lists the replicas that answered, `missing` the others with the reason.
-    #[error("KV-E202 timeout: got {} of the {needed} {} needed{}: the write may or may not take effect; {}read the key, or write it again", .acks.len(), answers(*.needed), reasons(.missing), make_room(.missing))]
+    #[error("KV-E202 timeout: got {} of the {needed} {} needed{}: the write may or may not take effect; {}read the key, or write it again", .acks.len(), answers(*.needed), reasons(.missing), first_remedy(.missing))]
     WriteTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)> },
     /// E202: too few replicas answered a read in time. The fields are as for [`Error::WriteTimeout`].
-    #[error("KV-E202 timeout: got {} of the {needed} {} needed{}; read again, or lower the consistency level", .acks.len(), answers(*.needed), reasons(.missing))]
+    #[error("KV-E202 timeout: got {} of the {needed} {} needed{}; {}", .acks.len(), answers(*.needed), reasons(.missing), read_timeout_hint(.acks.len()))]
     ReadTimeout { needed: usize, acks: Vec<String>, missing: Vec<(String, Cow<'static, str>)> },
     /// An error that another node has reported. `text` begins with its code.
     #[error("{text}")]
@@ -315,6 +315,16 @@ fn answers(needed: usize) -> &'static str {
     if needed == 1 { "answer" } else { "answers" }
 }
 
+/// Returns the remedies for E201 that can work, given how many replicas are reachable and how many are not.
+fn quorum_hint(reachable: usize, missing: usize) -> String {
+    let lower = format!("lower the consistency level (--consistency {reachable})");
+    match (reachable, missing) {
+        (0, _) => "bring nodes back, then try again".to_owned(),
+        (_, 0) => format!("the key has too few replicas, so {lower}"),
+        _ => format!("bring nodes back, or {lower}"),
+    }
+}
+
 /// Lists the nodes there are, for the error about an unknown one. The library's `noun` for them is "server".
 pub(crate) fn known_nodes(known: &[String], noun: &str) -> String {
     match known {
@@ -332,13 +342,21 @@ pub(crate) fn first_names(names: &[impl Borrow<str>], max: usize) -> String {
     }
 }
 
-/// Returns the advice for full disks, if there are any. It comes first, because nothing else helps before.
-fn make_room(missing: &[(String, Cow<'static, str>)]) -> String {
+/// Returns the advice for full disks or missing nodes. It comes first, because nothing else helps before.
+fn first_remedy(missing: &[(String, Cow<'static, str>)]) -> String {
     let full: Vec<&str> = missing.iter().filter(|(_, why)| *why == DISK_FULL).map(|(node, _)| node.as_str()).collect();
-    if full.is_empty() {
-        String::new()
-    } else {
-        format!("free some space, kill and restart {}, then ", full.join(", "))
+    match (&full[..], missing) {
+        ([], []) => String::new(),
+        ([], _) => "bring nodes back, then ".to_owned(),
+        _ => format!("free some space, kill and restart {}, then ", full.join(", ")),
+    }
+}
+
+/// Returns the remedies for a read that got too few `answers`. Without any, a lower level would not help.
+fn read_timeout_hint(answers: usize) -> String {
+    match answers {
+        0 => "try again, or through another node (at the prompt: --via NODE)".to_owned(),
+        _ => quorum_hint(answers, 1),
     }
 }
 

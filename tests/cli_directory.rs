@@ -256,7 +256,7 @@ fn a_log_from_a_backup_does_not_bring_a_deleted_key_back() {
     assert!(out.starts_with("repaired 1 version\n"), "{out}");
     assert!(out.contains("dropped 1 value that the other replicas had deleted\n"), "{out}");
     assert!(out.contains("nothing to repair: the replicas are equal\n"), "{out}");
-    assert!(out.contains("1 value dropped that had been deleted\n"), "{out}");
+    assert!(out.contains("dropped 1 value that other replicas had deleted\n"), "{out}");
     let (_, out, _) = on_directory(folder.path(), "get a --via node2 --consistency one -q; repair", &[]);
     assert!(out.starts_with("(nil)\nnothing to repair: the replicas are equal\n"), "{out}");
 }
@@ -287,7 +287,7 @@ fn going_back_lasts_and_ends_at_the_start_of_the_session() {
         assert_eq!(code, Some(0), "{said}");
         let (_, out, said) = on_directory(folder.path(), "back; get a -q --consistency three", &[]);
         assert_eq!(out, "old\n", "{said}");
-        assert!(said.contains("this session has made 0 changes"), "{said}");
+        assert!(said.contains("there is nothing to undo"), "{said}");
     }
 }
 

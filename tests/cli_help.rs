@@ -180,3 +180,26 @@ fn man_pages_of_the_program_and_of_each_command() {
         "expected one of run, demo, lesson, ui, benchmark, simulate, node, serve, client, completions, guide, man"
     ));
 }
+
+#[test]
+fn help_fits_80_columns() {
+    for words in ["help all", "help simulate", "help hint"] {
+        assert_eq!(printed(words).lines().find(|line| line.chars().count() > 80), None, "{words}");
+    }
+    assert!(printed("help hint").contains(" events --kind hint\n"), "an example breaks between its commands");
+}
+
+#[test]
+fn demo_flag_with_a_number_names_the_subcommand() {
+    let refused = kvsim(&std::env::temp_dir()).args(["--demo", "3"]).output().expect("the program");
+    assert!(text(&refused.stderr).ends_with("kvsim demo 3\n"), "{}", text(&refused.stderr));
+}
+
+#[test]
+fn interactive_pipe_drops_no_line() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let lines = "kvsim> put c 3\nput a \"x\nput b 2\n";
+    let output = kvsim(directory.path()).args(["--interactive", "--ephemeral"]).write_stdin(lines).output();
+    let said = text(&output.expect("the program").stdout);
+    assert!(said.contains("is not closed") && said.contains("PUT b = 2"), "{said}");
+}

@@ -170,7 +170,8 @@ fn e137_smaller_number_can_grow() {
 #[test]
 fn e201_lower_level_or_more_nodes_answer() {
     let failing = "kill node1; kill node2; advance 10s; put a 1";
-    advised(failing, "KV-E201", "lower the level", "put a 1 --consistency one");
+    advised(failing, "KV-E201", "--consistency 1", "put a 1 --consistency 1");
+    advised("consistency 7; put a 1", "KV-E201", "so lower the consistency level", "put a 1 --consistency 3");
     advised(failing, "KV-E201", "bring nodes back", "restart node1; advance 5s; put a 1");
 }
 
@@ -242,7 +243,7 @@ fn e302_last_node_leaves_after_either_step() {
 #[test]
 fn e401_suggested_command_runs() {
     for (failing, command) in
-        [("pt apple 2", "put apple 2"), ("clear --data", "clear --data --yes"), ("back", "goto 0s")]
+        [("pt apple 2", "put apple 2"), ("clear --data", "clear --data --yes"), ("put b 1; back 99", "back 1")]
     {
         advised(failing, "KV-E401", command, command);
     }

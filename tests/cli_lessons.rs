@@ -77,7 +77,7 @@ fn each_lesson_plays_to_its_end_with_its_own_solution() {
         };
         let letter = lesson.steps.iter().find_map(correct).unwrap();
         let output = played(&format!("lesson {number}; {letter}; {wrong}; hint; solution"));
-        let places = ["=> Right.", "missing:", "=> Solved.", "[end of the"].map(|part| output.find(part));
+        let places = ["=> Right.", "(now:", "=> Solved.", "[end of the"].map(|part| output.find(part));
         assert!(places[0].is_some() && places.is_sorted() && !output.contains("warning:"), "{output}");
     }
 }
@@ -102,8 +102,9 @@ fn solution_that_misses_its_goal_gets_a_warning() {
         .unwrap();
     for arguments in [&["-c", "lesson own; solution"][..], &["lesson", "own", "--save", "own.html"]] {
         let output = kvsim(folder.path()).args(arguments).output().unwrap();
-        let said = text(&output.stdout) + &text(&output.stderr);
-        assert!(said.contains("warning: the lesson's own solution misses its goal: nodes_down = 2 (now: 1)"), "{said}");
+        let said = (text(&output.stdout) + &text(&output.stderr)).replace('\n', " ");
+        let goal = "the number of nodes that are down must be 2 (now: 1)";
+        assert!(said.contains(&format!("warning: the lesson's own solution misses its goal: {goal}")), "{said}");
     }
 }
 
@@ -130,7 +131,7 @@ fn a_teachers_exercises_are_marked_in_order() {
     assert!(
         code == 1
             && output
-                .starts_with("2 of 3 exercises solved\nnot solved: Spread it.\nmissing: largest_share <= 40% (now: 5"),
+                .starts_with("2 of 3 exercises solved\nnot solved: Spread it.\nmissing: the largest share of the ring must be at most 40% (now: 5"),
         "{output}"
     );
     assert_eq!(output.matches("is not allowed in a solution").count(), 4);
@@ -153,8 +154,8 @@ fn every_measure_follows_the_cluster() {
 #[test]
 fn mistakes_in_a_lesson_are_named() {
     for (lesson, problem) in [
-        ("put a 1\n", "there is no exercise"),
-        ("# exercise: x\n# goal: nodes = 3\n", "hold from the start"),
+        ("put a 1\n", "it has no exercise"),
+        ("# exercise: x\n# goal: nodes = 3\n", "with an unmet goal"),
         ("# exercise: x\n# goal: nodes = 4\n# Goal: faults = 0\n", "line 3: this comment looks like `# goal:`"),
         ("# exercise: x\n#allow: put\n", "looks like `# allowed:`"),
         ("# exercise: x\n", "needs a `# goal:`"),
@@ -183,4 +184,13 @@ fn a_saved_session_is_marked_by_the_students_own_commands() {
         }
     }
     assert_eq!(mark(&"# exercise: x\n# goal: nodes = 4\n".repeat(2), "addnode node4").0, 0);
+}
+
+#[test]
+fn help_and_hint_lead_somewhere() {
+    let said = played("help; lesson 2; help; hint; next; hint").replace('\n', " ");
+    assert_eq!(said.matches("leave returns to your own cluster").count(), 1, "{said}");
+    for part in ["A question has no hint", "the number of acknowledged writes must be at least 1 (now: 0)"] {
+        assert!(said.contains(part), "{part}: {said}");
+    }
 }

@@ -93,6 +93,7 @@ fn node(id: &str, state: &'static str, keys: u64, primaries: u64, share: f64) ->
 fn stats() -> StatsReport {
     StatsReport {
         keys: 3_000,
+        is_partial: false,
         copies: 6_200,
         nodes: vec![
             node("node1", "up", 3_000, 1_012, 1_012.0 / 3_000.0),
@@ -356,8 +357,11 @@ fn answers() -> Vec<(&'static str, Response)> {
                 event(1_000_346, Some("node1"), "a-long-kind", ""),
             ]),
         ),
-        ("consistency", Response::Consistency { levels: Levels::default(), set: false }),
-        ("consistency", Response::Consistency { levels: Levels { read: Level::One, write: Level::All }, set: true }),
+        ("consistency", Response::Consistency { levels: Levels::default(), set: false, notes: vec![] }),
+        (
+            "consistency",
+            Response::Consistency { levels: Levels { read: Level::One, write: Level::All }, set: true, notes: vec![] },
+        ),
         ("check", Response::Checked { report: check(&[]), lists: true }),
         (
             "check",

@@ -71,7 +71,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let rule = match count {
         _ if is_too_heavy => " A node holds at most one copy of a key, so the heaviest cannot reach its share.",
         _ if copies >= largest.len() as u64 => " Every node holds every key.",
-        None => " Four times as many virtual nodes roughly halve the spread.",
+        None => " On average, four times as many virtual nodes halve the spread.",
         // Few keys or popular ones leave a spread that no number of virtual nodes removes.
         Some(_) => "",
     };

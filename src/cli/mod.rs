@@ -85,13 +85,15 @@ fn check_subcommand(matches: &ArgMatches) -> Result<(), String> {
     }
 }
 
-/// Adds a hint to the errors of `kvsim put a 1` and `kvsim FILE`.
+/// Adds a hint to the errors of `kvsim put a 1`, `kvsim --demo 1` and `kvsim FILE`.
 fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
     let Some(unknown) = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string) else { return error };
     let words = typed.iter().skip(1).skip_while(|word| **word != *unknown);
     let line = words.map(|word| escape::word(word.as_encoded_bytes())).collect::<Vec<_>>().join(" ");
     let hint = if grammar::find(&unknown).is_some() {
         format!("type it at the prompt, or: kvsim -c '{line}'")
+    } else if typed.iter().any(|word| word == "--demo") && unknown.parse::<usize>().is_ok() {
+        format!("to show one chapter: kvsim demo {unknown}")
     } else if Path::new(&unknown).is_file() {
         format!("to run a script: kvsim run {line}")
     } else {
@@ -104,7 +106,7 @@ fn with_hint(error: clap::Error, typed: &[OsString]) -> clap::Error {
 ///
 /// Without a command, kvsim opens the prompt on the cluster in ./kvsim-data.
 #[derive(Parser, Debug)]
-#[command(name = "kvsim", version, max_term_width = 100, after_long_help = AFTER_HELP, disable_help_subcommand = true)]
+#[command(name = "kvsim", version, max_term_width = 80, after_long_help = AFTER_HELP, disable_help_subcommand = true)]
 struct Cli {
     #[command(subcommand)]
     action: Option<CliCommand>,

@@ -228,18 +228,27 @@ impl StatsReport {
             let [keys, primaries] = [&stored.copies, &primaries].map(|counts| counts.get(&id).copied().unwrap_or(0));
             NodeReport { keys, primaries, share: primaries as f64 / all.max(1) as f64, ..node }
         };
-        let mut nodes: Vec<NodeReport> = nodes.map(counted).collect();
+        let nodes: Vec<_> = nodes.collect();
+        let down_ids: Vec<NodeId> = nodes.iter().filter(|(_, node)| node.state == "down").map(|(id, _)| *id).collect();
+        let mut nodes: Vec<NodeReport> = nodes.into_iter().map(counted).collect();
         nodes.sort_by(|one, other| one.id.cmp(&other.id));
         let up = nodes.iter().filter(|node| node.state != "down" && node.tokens > 0);
         let (cv, max_over_mean) = balance(up.map(|node| (node.keys, node.tokens)));
         let down: Vec<String> = nodes.iter().filter(|node| node.state == "down").map(|node| node.id.clone()).collect();
-        let mut notes = down_note(&down, "its copies are not counted", "their copies are not counted");
+        let is_down = |id: &NodeId| down_ids.contains(id);
+        let is_partial = ring.ranges().any(|(_, owners)| owners.as_slice().iter().all(is_down));
+        let uncounted = if is_partial {
+            "copies and the keys without a live replica are not counted"
+        } else {
+            "copies are not counted"
+        };
+        let mut notes = down_note(&down, &format!("its {uncounted}"), &format!("their {uncounted}"));
         if !down.is_empty() && nodes.iter().any(|node| node.tombstones > 0) {
-            let until = "none is purged until all nodes are up, or the dead ones are removed";
+            let until = "none is purged until all nodes are up, or the dead nodes are removed";
             notes.push(format!("tombstones wait for {}: {until}", down.join(", ")));
         }
         let copies = nodes.iter().map(|node| node.keys).sum();
-        StatsReport { keys: all, copies, nodes, cv, max_over_mean, operations, notes }
+        StatsReport { keys: all, is_partial, copies, nodes, cv, max_over_mean, operations, notes }
     }
 }
 

@@ -39,6 +39,8 @@ pub struct MoveTracker {
     between_others: BTreeSet<(Key, NodeId)>,
     /// Copies sent to a node that already was a replica, and so had missed the write.
     caught_up: BTreeSet<(Key, NodeId)>,
+    /// Copies that had expired when they were sent. They are no longer among the copies of the cluster.
+    expired: BTreeSet<(Key, NodeId)>,
 }
 
 impl MoveTracker {
@@ -93,14 +95,18 @@ impl MoveTracker {
             new_primaries: placement_matters.then_some(NewPrimaries { keys: keys.len() as u64, on_ring, by_modulo }),
             ..RingChangeReport::default()
         };
-        let (between_others, caught_up) = Default::default();
-        MoveTracker { before: old, after: new, members, keys: keys.len(), expected, between_others, caught_up }
+        let (between_others, caught_up, expired) = Default::default();
+        MoveTracker { before: old, after: new, members, keys: keys.len(), expected, between_others, caught_up, expired }
     }
 
     /// Observes a request that the change sends to the node `to`.
     pub fn on_request(&mut self, to: NodeId, request: &Request, now: Time) {
         let Request::Absorb { entries, .. } = request else { return };
-        for (key, _) in entries.iter().filter(|(_, entry)| entry.visible(now).is_some()) {
+        for (key, entry) in entries.iter().filter(|(_, entry)| entry.value.is_some()) {
+            if entry.visible(now).is_none() {
+                self.expired.insert((key.clone(), to));
+                continue;
+            }
             let (old, new) = (self.before.ring.owners(key.token()), self.after.ring.owners(key.token()));
             let causes_it = |member: &Member| member.id == to || (old.contains(member.id) && !new.contains(member.id));
             if new.contains(to) && old.contains(to) {
@@ -123,6 +129,8 @@ impl MoveTracker {
         let mut report = self.with_transfers(pairs, topology.epoch());
         (report.took, report.lost_keys) = (took, lost.len() as u64);
         report.lost = lost.iter().take(NAMED_KEYS).map(|key| key.bytes().to_vec()).collect();
+        let expired = report.copied.min(self.expired.len() as u64);
+        report.copied -= expired;
         let copies: u64 = stored.copies.values().sum();
         if copies > report.copies {
             (report.copies, report.modulo_moved) = (copies, self.before.modulo_moves(&self.after, &stored.keys));
@@ -141,6 +149,10 @@ impl MoveTracker {
                 .notes
                 .push(format!("each key has only {}, not {wanted}", counted(members.len(), "replica", "replicas")));
         }
+        if expired > 0 {
+            let values = counted(expired as usize, "expired value was", "expired values were");
+            report.notes.push(format!("{values} sent too, but not counted as moved"));
+        }
         if !self.caught_up.is_empty() {
             let copies = counted(self.caught_up.len(), "copy went to a replica", "copies went to replicas");
             report.notes.push(format!("{copies} that had missed a write"));
@@ -151,7 +163,7 @@ impl MoveTracker {
         }
         if stored.keys.len() > self.keys {
             let keys = counted(stored.keys.len() - self.keys, "key was", "keys were");
-            report.notes.push(format!("{keys} written meanwhile, directly to the new replicas"));
+            report.notes.push(format!("{keys} added meanwhile: counted as copies, but not as primaries"));
         }
         report
     }

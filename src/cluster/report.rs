@@ -488,6 +488,8 @@ pub struct NodeReport {
 pub struct StatsReport {
     /// Distinct keys.
     pub keys: u64,
+    /// True if all replicas of some range are down, so that its keys cannot be counted.
+    pub is_partial: bool,
     /// Copies on nodes that are up.
     pub copies: u64,
     /// The nodes, sorted by label.

@@ -5,7 +5,7 @@
 use std::io;
 
 use super::grammar::{self, Spec};
-use super::render::split_hint;
+use super::render::{counted, split_hint};
 use super::split::{MAX_LINE, MAX_WORDS, Word};
 use super::{escape, suggest, topics};
 use crate::error::{Error, unchanged};
@@ -21,8 +21,11 @@ pub enum UsageError {
     /// No command has this name. `meant` is the whole line with the command that was probably meant.
     #[error("KV-E401 unknown command '{typed}'; {}", did_you_mean(.meant.as_deref(), "help lists the commands"))]
     UnknownCommand { typed: String, meant: Option<String> },
+    /// The line belongs in the shell. `line` is how it reads there.
+    #[error("KV-E401 '{typed}' is not a command of this prompt; run it in your shell: {line}")]
+    ShellCommand { typed: String, line: String },
     /// Neither a command nor a topic has this name.
-    #[error("KV-E401 there is no help for '{typed}'; {}", did_you_mean(*.nearest, "help all lists the commands and terms"))]
+    #[error("KV-E401 there is no help for '{typed}'; {}", did_you_mean(*.nearest, other_help(.typed)))]
     UnknownTopic { typed: String, nearest: Option<&'static str> },
     /// An argument is missing. `commented` is true if a comment ended the statement.
     #[error("KV-E401 {} needs {name}; usage: {}{}", .spec.name, .spec.usage(), comment_hint(*.commented))]
@@ -80,9 +83,7 @@ pub enum UsageError {
     )]
     NodeOrKey { name: String },
     /// `back` was asked to undo more changes than there are.
-    #[error(
-        "KV-E401 back {asked}: this session has made {}; goto 0s returns to its start", super::render::counted(*.there as u64, "change")
-    )]
+    #[error("KV-E401 {}", too_few_changes(*.asked, *.there))]
     NothingToUndo { asked: usize, there: usize },
     /// The weight gives a node no token, or too many. A node of weight 1 has `vnodes` tokens.
     #[error(
@@ -103,6 +104,9 @@ impl UsageError {
     /// Returns the error for an unknown command. It suggests a synonym, a help topic or a similar name.
     pub(super) fn unknown_command(typed: &Word, arguments: &[Word]) -> UsageError {
         let typed = escape::abbreviated(&typed.bytes);
+        if typed == "kvsim" || SUBCOMMANDS.contains(&typed.as_str()) {
+            return UsageError::shell_command(typed, arguments);
+        }
         if suggest::synonym(&typed).is_none() && topics::find(&typed).is_some() {
             return UsageError::UnknownCommand { meant: Some(format!("help {typed}")), typed };
         }
@@ -117,10 +121,21 @@ impl UsageError {
         UsageError::UnknownCommand { typed, meant }
     }
 
+    /// Returns the error for `ui` or `kvsim ..`. A command that the prompt has too needs no shell.
+    fn shell_command(typed: String, arguments: &[Word]) -> UsageError {
+        let first = Some(typed.clone()).filter(|typed| typed != "kvsim");
+        let words: Vec<_> = first.into_iter().chain(arguments.iter().map(|word| escape::word(&word.bytes))).collect();
+        let line = Some(words.join(" ")).filter(|line| line.len() <= MAX_REPEATED).unwrap_or_else(|| "..".to_owned());
+        match words.first().and_then(|word| grammar::find(word)) {
+            Some(_) => UsageError::UnknownCommand { typed, meant: Some(line) },
+            None => UsageError::ShellCommand { typed, line: format!("kvsim {line}").trim_end().to_owned() },
+        }
+    }
+
     /// Returns the name of the command, or what was typed if it is unknown. `None` if the line could not be split.
     pub fn command(&self) -> Option<&str> {
         match self {
-            Self::UnknownCommand { typed, .. } => Some(typed),
+            Self::UnknownCommand { typed, .. } | Self::ShellCommand { typed, .. } => Some(typed),
             Self::UnknownTopic { .. } => Some("help"),
             Self::MissingArgument { spec, .. }
             | Self::ExtraArgument { spec, .. }
@@ -241,6 +256,23 @@ pub(crate) fn lines_are(count: u64) -> String {
 
 /// The longest line that a suggestion repeats.
 const MAX_REPEATED: usize = 60;
+
+/// Subcommands of the program that the prompt does not have, and that resemble none of its commands.
+const SUBCOMMANDS: [&str; 4] = ["ui", "guide", "serve", "simulate"];
+
+fn other_help(typed: &str) -> &'static str {
+    match typed.to_ascii_uppercase().starts_with("KV-E") {
+        true => "run kvsim guide errors in your shell",
+        false => "help all lists the commands and terms",
+    }
+}
+
+fn too_few_changes(asked: usize, there: usize) -> String {
+    match there {
+        0 => "there is nothing to undo; back undoes commands of this session, such as put and kill".to_owned(),
+        _ => format!("back {asked}: this session has made only {}; use back {there}", counted(there as u64, "change")),
+    }
+}
 
 fn did_you_mean(nearest: Option<&str>, otherwise: &str) -> String {
     nearest.map_or_else(|| otherwise.to_owned(), |name| format!("did you mean {name}?"))

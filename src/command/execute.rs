@@ -1,7 +1,7 @@
 //! Executes commands on a [`Backend`]. The results are data; nothing is printed here.
 
 use super::backend::{Backend, BackendReply, BackendRequest};
-use super::render::clock;
+use super::render::{clock, counted};
 use super::response::{KeyResult, LoadProgress, PutResponse};
 use super::{Command, CommandError, Response, UsageError, bulk};
 use crate::cluster::{AdminCommand, Cluster, RequestOptions, down_note};
@@ -193,7 +193,8 @@ fn respond<B: Backend>(
             let old = backend.levels();
             let levels = Levels { read: read.unwrap_or(old.read), write: write.unwrap_or(old.write) };
             backend.set_levels(levels);
-            Response::Consistency { levels, set: read.is_some() || write.is_some() }
+            let notes = unreachable_level(backend, levels).into_iter().collect();
+            Response::Consistency { levels, set: read.is_some() || write.is_some(), notes }
         }
         Command::ClearScreen => Response::ClearScreen,
         Command::Timing { on } => Response::Timing { on },
@@ -203,6 +204,18 @@ fn respond<B: Backend>(
         Command::Exit => Response::Exit,
         command => on_simulated(backend.cluster(), command)?,
     })
+}
+
+/// Returns a note if a level needs more replicas than a key has.
+fn unreachable_level(backend: &mut impl Backend, Levels { read, write }: Levels) -> Option<String> {
+    let replicas = backend.ring_report().tokens.first()?.replicas.len();
+    let requests = match [read, write].map(|level| level.need(replicas) > replicas) {
+        [true, true] => "reads and writes",
+        [true, false] => "reads",
+        [false, true] => "writes",
+        [false, false] => return None,
+    };
+    Some(format!("{requests} will fail: a key has only {}", counted(replicas as u64, "replica")))
 }
 
 /// Lists the keys of the node called `name`, or else the copies of the key.

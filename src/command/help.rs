@@ -60,6 +60,7 @@ const MORE_HELP: [(&str, &str); 3] = [
     ("help put", "explain a command, with an example"),
     ("help quorum", "explain a term"),
 ];
+const EXAMPLE: &str = "Example: ";
 const SYNTAX: &str = "A semicolon separates commands, and # begins a comment. help WORD explains a command or a term.";
 
 /// Returns the lines of help for a window of `width` columns.
@@ -129,7 +130,9 @@ fn row(usage: &str, brief: &str, width: usize) -> Vec<String> {
 
 /// Returns an empty line and the example.
 fn example(line: &str, width: usize) -> Vec<String> {
-    [vec![String::new()], fold(&format!("Example: {line}"), width, "Example: ".len())].concat()
+    // A line breaks between two commands, unless one alone is too long.
+    let lines = flow(EXAMPLE, line.split("; "), "; ", width);
+    [String::new()].into_iter().chain(lines.iter().flat_map(|line| fold(line, width, EXAMPLE.len()))).collect()
 }
 
 /// Explains one command: usage, other names, what it does, flags, and an example that works now.

@@ -101,7 +101,7 @@ pub enum Response {
     /// `events`
     Events(Vec<EventReport>),
     /// `consistency`. `set` is true if the command changed a level.
-    Consistency { levels: Levels, set: bool },
+    Consistency { levels: Levels, set: bool, notes: Vec<String> },
     /// `check`. With `lists` every invariant is listed.
     Checked { report: CheckReport, lists: bool },
     /// `timing`
@@ -199,7 +199,7 @@ impl Response {
             Response::Checked { report, .. } => &report.notes,
             Response::Show(report) | Response::Stats(report) => &report.notes,
             Response::Members(report) => &report.notes,
-            Response::Removed { notes, .. } => notes,
+            Response::Removed { notes, .. } | Response::Consistency { notes, .. } => notes,
             Response::Keys { notes, .. } | Response::Count { notes, .. } | Response::Saved { notes, .. } => notes,
             Response::Live(answer) => answer.notes(),
             _ => &[],

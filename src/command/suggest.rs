@@ -32,7 +32,7 @@ const SYNONYMS: &[(&str, &[&str])] = &[
     ("clients", &["load-test", "workload", "stress"]),
     ("check", &["verify", "validate"]),
     ("demo", &["tutorial", "tour"]),
-    ("help", &["guide", "man"]),
+    ("help", &["man"]),
     ("clock", &["time", "now"]),
 ];
 

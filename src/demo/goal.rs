@@ -10,6 +10,7 @@ use crate::protocol::hints::HintOutcome;
 /// A measure of the cluster, compared with a number or a word.
 #[derive(Clone, Debug)]
 pub struct ExerciseGoal {
+    /// The goal in words, such as "the number of stale reads must be at least 1".
     text: String,
     measure: Measure,
     accepts: fn(Ordering) -> bool,
@@ -30,18 +31,19 @@ enum Measure {
     Value(String, String),
 }
 
-type NamedCounter = (&'static str, fn(&Cluster) -> u64);
+/// The name of a counter in a goal, the things that it counts, and its value.
+type NamedCounter = (&'static str, &'static str, fn(&Cluster) -> u64);
 
 const COUNTERS: [NamedCounter; 9] = [
-    ("reads", |cluster| succeeded(cluster, &["get"])),
-    ("writes", |cluster| succeeded(cluster, &["put", "del"])),
-    ("failed", |cluster| cluster.activity().failed),
-    ("stale_reads", |cluster| cluster.activity().stale),
-    ("lost_writes", |cluster| cluster.activity().lost),
-    ("lost_to_skew", |cluster| cluster.metrics().lost_to_skew.count),
-    ("hints_delivered", |cluster| cluster.metrics().hints.ended(HintOutcome::Delivered)),
-    ("read_repairs", |cluster| cluster.metrics().read_repairs),
-    ("terms", |cluster| cluster.leader().term),
+    ("reads", "successful reads", |cluster| succeeded(cluster, &["get"])),
+    ("writes", "acknowledged writes", |cluster| succeeded(cluster, &["put", "del"])),
+    ("failed", "failed requests", |cluster| cluster.activity().failed),
+    ("stale_reads", "stale reads", |cluster| cluster.activity().stale),
+    ("lost_writes", "lost writes", |cluster| cluster.activity().lost),
+    ("lost_to_skew", "writes lost to clock skew", |cluster| cluster.metrics().lost_to_skew.count),
+    ("hints_delivered", "delivered hints", |cluster| cluster.metrics().hints.ended(HintOutcome::Delivered)),
+    ("read_repairs", "read repairs", |cluster| cluster.metrics().read_repairs),
+    ("terms", "new election terms", |cluster| cluster.leader().term),
 ];
 
 /// The state of the cluster when an exercise began.
@@ -54,7 +56,7 @@ pub struct Baseline {
 impl Baseline {
     /// Measures the present state. The cluster must be recording.
     pub fn of(cluster: &Cluster) -> Baseline {
-        Baseline { counters: COUNTERS.map(|(_, count)| count(cluster)), copies: copies(cluster) }
+        Baseline { counters: COUNTERS.map(|(.., count)| count(cluster)), copies: copies(cluster) }
     }
 
     /// Returns the percentage of the baseline's copies that are on another node now.
@@ -70,31 +72,39 @@ impl ExerciseGoal {
     pub(super) fn parse(text: &str) -> Result<ExerciseGoal, String> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let [measure @ .., comparison, wanted] = words.as_slice() else { return Err(FORM.to_owned()) };
-        let accepts = match *comparison {
-            "=" => Ordering::is_eq,
-            "!=" => Ordering::is_ne,
-            "<" => Ordering::is_lt,
-            "<=" => Ordering::is_le,
-            ">" => Ordering::is_gt,
-            ">=" => Ordering::is_ge,
+        let (accepts, must): (fn(Ordering) -> bool, _) = match *comparison {
+            "=" => (Ordering::is_eq, "must be"),
+            "!=" => (Ordering::is_ne, "must not be"),
+            "<" => (Ordering::is_lt, "must be below"),
+            "<=" => (Ordering::is_le, "must be at most"),
+            ">" => (Ordering::is_gt, "must be above"),
+            ">=" => (Ordering::is_ge, "must be at least"),
             _ => return Err(FORM.to_owned()),
         };
-        let measure = match *measure {
-            [name] if let Some(at) = COUNTERS.iter().position(|(known, _)| *known == name) => Measure::Counter(at),
-            ["nodes"] => Measure::Gauge(|cluster| cluster.ring().owners.len()),
-            ["nodes_down"] => Measure::Gauge(|cluster| cluster.down_nodes().len()),
-            ["faults"] => Measure::Gauge(|cluster| cluster.faults().len()),
-            ["moved"] => Measure::Moved,
-            ["largest_share"] => Measure::LargestShare,
-            ["leader"] => Measure::Leader,
-            ["primary", "of", key] => Measure::Primary(key.to_owned()),
-            ["value", "of", key, "on", node] => Measure::Value(key.to_owned(), node.to_owned()),
+        let gauge = |things: &str, count: fn(&Cluster) -> usize| (Measure::Gauge(count), format!("number of {things}"));
+        let (measure, subject) = match *measure {
+            [name] if let Some(at) = COUNTERS.iter().position(|(known, ..)| *known == name) => {
+                (Measure::Counter(at), format!("number of {}", COUNTERS[at].1))
+            }
+            ["nodes"] => gauge("nodes", |cluster| cluster.ring().owners.len()),
+            ["nodes_down"] => gauge("nodes that are down", |cluster| cluster.down_nodes().len()),
+            ["faults"] => gauge("active faults", |cluster| cluster.faults().len()),
+            ["moved"] => (Measure::Moved, "share of moved copies".to_owned()),
+            ["largest_share"] => (Measure::LargestShare, "largest share of the ring".to_owned()),
+            ["leader"] => (Measure::Leader, "leader".to_owned()),
+            ["primary", "of", key] => (Measure::Primary(key.to_owned()), measure.join(" ")),
+            ["value", "of", key, "on", node] => (Measure::Value(key.to_owned(), node.to_owned()), measure.join(" ")),
             _ => return Err(format!("there is no measure '{}'", measure.join(" "))),
         };
         if measure.is_number() && number(wanted).is_none() {
             return Err(format!("'{wanted}' is not a number"));
         }
-        Ok(ExerciseGoal { text: words.join(" "), measure, accepts, wanted: (*wanted).to_owned() })
+        Ok(ExerciseGoal {
+            text: format!("the {subject} {must} {wanted}"),
+            measure,
+            accepts,
+            wanted: (*wanted).to_owned(),
+        })
     }
 
     /// Returns `None` if the goal is reached. Otherwise returns the goal, and the value that the cluster has.
@@ -119,7 +129,7 @@ impl Measure {
     /// Returns the present value. There is none without a leader, or on a node that is not running.
     fn value(&self, cluster: &Cluster, baseline: &Baseline) -> Option<String> {
         Some(match self {
-            Measure::Counter(at) => COUNTERS[*at].1(cluster).saturating_sub(baseline.counters[*at]).to_string(),
+            Measure::Counter(at) => COUNTERS[*at].2(cluster).saturating_sub(baseline.counters[*at]).to_string(),
             Measure::Gauge(gauge) => gauge(cluster).to_string(),
             Measure::Moved => format!("{:.1}%", baseline.moved(cluster)),
             Measure::LargestShare => {

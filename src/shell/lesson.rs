@@ -269,8 +269,11 @@ impl Session {
             }
             (Next | Solution, Some(Step::Question(question))) => self.reveal(question, None),
             (Hint, Some(Step::Exercise(Exercise { hint, .. }))) => {
-                let missing = self.unmet_goals().join(", ");
-                self.say(format!("{hint} Still missing: {missing}. To start over, type: again").trim_start())
+                let missing = self.unmet_goals().join(", and ");
+                self.say(format!("{hint} To solve it, {missing}. To start over, type again.").trim_start())
+            }
+            (Hint, Some(Step::Question(_))) => {
+                self.say("A question has no hint. Type a letter, or next for the answer.")
             }
             (Again, Some(Step::Exercise(_))) => {
                 self.return_to_checkpoint()?;
@@ -293,6 +296,11 @@ impl Session {
             }
             _ => self.say(lesson.help()),
         }
+    }
+
+    /// Lists the commands of the open lesson, below the answer to `help`.
+    pub fn add_lesson_help(&mut self) -> Result<(), CommandError> {
+        if self.lesson.is_some() { self.say(LESSON_COMMANDS) } else { Ok(()) }
     }
 
     /// Types the lesson's own solution, and warns if that does not solve the exercise.
@@ -429,6 +437,8 @@ impl Session {
     }
 }
 
+const LESSON_COMMANDS: &str = "In a lesson, a letter answers a question, and hint and solution help with an exercise. \
+    Also: again starts over, next skips ahead, and leave returns to your own cluster.";
 const MISSES_GOAL: &str = "warning: the lesson's own solution misses its goal";
 /// The seed of a lesson that names none. It is not the session's: an exercise is the same for every student.
 pub const LESSON_SEED: u64 = 1;

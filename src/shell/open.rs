@@ -53,8 +53,11 @@ fn node_ids(cluster: &Cluster) -> Vec<String> {
 /// Returns the first line of a script: `3 nodes, 3 replicas, quorum 2, virtual time, seed 1, in memory`.
 fn opening(cluster: &Cluster, place: &str) -> String {
     let ClusterConfig { copies, seed, levels: Levels { read, write }, .. } = *cluster.config();
-    let need = |level: Level| format!("{} {}", level.name(), level.need(replicas(cluster)));
-    let needs = if read == write { need(read) } else { format!("read {}, write {}", need(read), need(write)) };
+    let need = |level: Level| level.need(replicas(cluster));
+    let needs = match (read, write) {
+        (Level::Quorum, Level::Quorum) => format!("quorum {}", need(read)),
+        _ => format!("reads need {}, writes {}", need(read), need(write)),
+    };
     let (nodes, copies) = (plural(cluster.members().len(), "node"), plural(copies.into(), "replica"));
     format!("{nodes}, {copies}, {needs}, virtual time, seed {seed}, {place}")
 }

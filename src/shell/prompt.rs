@@ -8,6 +8,7 @@
 //! and what is still in the terminal's buffer.
 
 use std::borrow::Cow;
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::{fs, io, mem};
 
@@ -66,7 +67,7 @@ pub fn run(session: &mut Session) -> Result<Flow, ShellError> {
             }
             line => line?,
         };
-        if paste.is_output(&line, waiting.now()) {
+        if io::stdin().is_terminal() && paste.is_output(&line, waiting.now()) {
             continue;
         }
         if editor.add_history_entry(line.as_str())? {
@@ -193,10 +194,10 @@ struct Helper {
     has_color: bool,
 }
 
-/// Goes on reading while a quote is open.
+/// Goes on reading while a quote is open. In a pipe, that would silently swallow the remaining lines.
 impl Validator for Helper {
     fn validate(&self, context: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
-        let open = split::is_open(typed_in(context.input()).as_bytes());
+        let open = io::stdin().is_terminal() && split::is_open(typed_in(context.input()).as_bytes());
         Ok(if open { ValidationResult::Incomplete } else { ValidationResult::Valid(None) })
     }
 }

@@ -212,6 +212,8 @@ impl Session {
             }
             _ => {}
         }
+        let asks_for_help =
+            matches!(context.origin, LineOrigin::User | LineOrigin::Page) && text.eq_ignore_ascii_case("help");
         let flow = match parse(statement) {
             Err(error) => self.refuse(&text, error.command().map(str::to_owned).as_deref(), error.into(), context),
             Ok(parsed) if let Err(error) = self.check_allowed(&parsed, &text, context) => {
@@ -228,6 +230,9 @@ impl Session {
             }
             Ok(parsed) => self.run_command(parsed, text, context),
         }?;
+        if asks_for_help {
+            self.add_lesson_help()?;
+        }
         if context.origin != LineOrigin::Lesson && flow == Flow::Continue {
             self.check_exercise()?;
         }

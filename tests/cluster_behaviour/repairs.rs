@@ -297,7 +297,7 @@ fn expired_values_free_their_bytes_during_outage() {
     cluster.advance(Time(700 * Time::SECOND.0));
     let stats = cluster.stats();
     assert!(stats.nodes.iter().all(|node| node.log_bytes < 40_000), "{stats:?}");
-    let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead ones are removed";
+    let note = "tombstones wait for node3: none is purged until all nodes are up, or the dead nodes are removed";
     assert!(stats.notes.iter().any(|it| it == note), "{stats:?}");
     assert_eq!(cluster.get(&[7], &PLAIN).unwrap().value, None);
     assert_sound(&mut cluster);

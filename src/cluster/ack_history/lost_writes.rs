@@ -82,10 +82,10 @@ impl HiddenWrite {
         self.lost.began.since(self.winner.acknowledged)
     }
 
-    /// Returns how far the winner's clock was ahead of the lost write's, going by their versions.
+    /// Returns how much later the winner's timestamp is. That need not be the skew of either node's clock: a hybrid
+    /// clock also follows the versions that it sees.
     pub fn ahead(&self) -> Time {
-        let skew = |write: &TimedWrite| i128::from(write.version.time.0) - i128::from(write.began.0);
-        Time(u64::try_from(skew(&self.winner) - skew(&self.lost)).unwrap_or(0))
+        self.winner.version.time.since(self.lost.version.time)
     }
 }
 

@@ -97,7 +97,7 @@ pub struct LostWrite {
     pub winner: WriteSummary,
     /// The time from the winner's acknowledgement to the start of the lost write; zero if they overlapped.
     pub before: Time,
-    /// The lead of the winner's clock, judged by the two versions; zero if it was not ahead.
+    /// The time by which the winner's timestamp is later.
     pub ahead: Time,
 }
 

@@ -13,7 +13,7 @@ pub static SPECS: &[Spec] = &[
     command(Data, "put", "write a key", &[KEY, VALUE])
         .aliases(&["set"])
         .flags(&[TTL, CONSISTENCY, VIA])
-        .summary("Writes a value to the key's replicas. Waits until enough of them have stored it: by default a quorum, 2 of 3.")
+        .summary("Writes a value to the key's replicas. Waits until enough of them have stored it: by default a quorum, 2 of 3. The output begins with the first replica that has stored it, in brackets.")
         .example("put apple 1")
         .build(|args| Ok(Command::Put { key: args.bytes()?, value: args.bytes()?, options: args.request() })),
     command(Data, "get", "read a key", &[KEY])

@@ -52,7 +52,7 @@ pub fn diagram(out: &mut TextWriter, nodes: &[&str], messages: &[TracedMessage],
         let (time, mut note) = (timespan(at.since(started)), note(message, started));
         let retries = || ordered[nth + 1..].iter().filter(|(_, later)| is_same_loss(message, later));
         if let Some((last, _)) = retries().next_back() {
-            note += &format!(", {} more until {}", retries().count(), timespan(last.since(started)));
+            note += &format!(", and {} more times until {}", retries().count(), timespan(last.since(started)));
         }
         if fits {
             out.row(&format!("{time:>9}  {}  {note}", arrow(nodes, message, column)));

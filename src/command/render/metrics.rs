@@ -49,10 +49,7 @@ pub(super) fn metrics(out: &mut TextWriter, report: &MetricsReport) {
         let (size, tombstones) = (bytes(repairs.bytes_streamed), counted(repairs.tombstones_collectable, "tombstone"));
         out.line(&format!("{passes}: {versions} ({size}) sent to replicas that lacked them, {tombstones} purged"));
         if repairs.values_dropped > 0 {
-            out.line(&format!(
-                "{} dropped because other replicas had deleted them",
-                counted(repairs.values_dropped, "value")
-            ));
+            out.line(&format!("dropped {} that other replicas had deleted", counted(repairs.values_dropped, "value")));
         }
     }
     out.line(&hints(&report.hints));
@@ -83,7 +80,8 @@ fn losses(out: &mut TextWriter, cause: &str, losses: &LossesReport, describe: fn
 
 fn lost_to_skew(LostWrite { lost, winner, before, ahead, .. }: &LostWrite) -> String {
     let (before, ahead) = (timespan(*before), timespan(*ahead));
-    let winner = format!("what {} had written {before} before with a clock {ahead} ahead", winner.through);
+    let winner =
+        format!("a write through {} that came {before} earlier with a timestamp {ahead} later", winner.through);
     format!("written through {} at {}, hidden by {winner}", lost.through, clock(lost.at))
 }
 

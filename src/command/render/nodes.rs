@@ -29,11 +29,15 @@ pub(super) fn stats(out: &mut TextWriter, stats: &StatsReport) {
     out.table(["node", "state", "copies", "log size", "cache hits", "misses"], 2, rows);
     let (keys, copies) = (counted(stats.keys, "key"), counted(stats.copies, "copy"));
     let fullest = format!("; the fullest node has {:.2} times its fair share", stats.max_over_mean);
-    out.line(&format!("{keys}, {copies}{}", if stats.copies > 0 && stats.nodes.len() > 1 { &fullest } else { "" }));
+    let at_least = if stats.is_partial { "at least " } else { "" };
+    out.line(&format!(
+        "{at_least}{keys}, {copies}{}",
+        if stats.copies > 0 && stats.nodes.len() > 1 { &fullest } else { "" }
+    ));
     let hits: u64 = stats.nodes.iter().map(|node| node.cache_hits).sum();
     let reads = hits + stats.nodes.iter().map(|node| node.cache_misses).sum::<u64>();
     if reads > 0 {
-        out.line(&format!("the caches answered {} of {}", share(hits, reads), counted(reads, "read")));
+        out.line(&format!("cache hit rate {}, in {} at replicas", share(hits, reads), counted(reads, "lookup")));
     }
 }
 

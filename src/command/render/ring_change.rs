@@ -28,28 +28,23 @@ fn nodes_removed(nodes: &[String]) -> String {
     format!("{} removed: {}", if nodes.len() == 1 { "Node" } else { "Nodes" }, nodes.join(", "))
 }
 
-/// Shows the members as Riak's `cluster plan` does, then the data that would move.
+/// Shows each member's share of the ring before and after, then the data that would move.
 pub(super) fn planned(out: &mut TextWriter, plan: &RingPlan) {
     let rows = plan.members.iter().map(|member| {
         let pending = if member.status == "leaving" { 0.0 } else { member.pending };
         [member.status.to_owned(), percent(member.ring), percent(pending), member.id.clone()]
     });
-    out.table(["status", "ring", "pending", "node"], 4, rows);
-    let count = |status: &str| plan.members.iter().filter(|member| member.status == status).count();
-    let [valid, leaving, joining, down] = ["valid", "leaving", "joining", "down"].map(count);
-    out.dim(&format!("Valid:{valid} / Leaving:{leaving} / Joining:{joining} / Down:{down}"));
+    out.table(["status", "ring now", "ring after", "node"], 4, rows);
     movement(out, &plan.change, ["would move", "would get"]);
     if plan.change.copies > 0 {
-        out.line(&format!("at least {} to move", grouped(plan.change.minimum)));
         if let (Some(sender), Some(receiver)) = (plan.busiest_sender(), plan.busiest_receiver()) {
             out.line(&format!("{} in all", bytes(plan.bytes())));
             for (role, node) in [("sender", sender), ("receiver", receiver)] {
                 out.line(&format!("busiest {role} {}: {}, {}", node.id, counted(node.keys, "key"), bytes(node.bytes)));
             }
         }
-        let (before, after) = (plan.balance_before, plan.balance_after);
-        out.line(&format!("balance: coefficient of variation {:.3}, then {:.3}", before.0, after.0));
-        out.line(&format!("fullest {:.3} of the mean, then {:.3}", before.1, after.1));
+        let (before, after) = (plan.balance_before.1, plan.balance_after.1);
+        out.line(&format!("the fullest node would have {after:.2} times its fair share (now {before:.2})"));
     }
     let change = if plan.joins { "addnode" } else { "removenode" };
     let force = if plan.is_forced { " --force" } else { "" };
@@ -66,7 +61,7 @@ pub(super) fn repaired(out: &mut TextWriter, report: &RepairReport) {
     }
     transfers(out, &report.pairs, "version");
     if !report.left_out.is_empty() {
-        out.line(&format!("skipped {}: no answer, or unable to write", report.left_out.join(" ")));
+        out.line(&format!("skipped {} (not answering, or unable to write)", report.left_out.join(" ")));
     }
     if dropped > 0 {
         out.line(&format!("dropped {} that the other replicas had deleted", counted(dropped, "value")));
@@ -83,8 +78,10 @@ fn movement(out: &mut TextWriter, report: &RingChangeReport, [moved, got]: [&str
         return out.line("nothing to move: there are no keys");
     }
     let [copied, copies] = [report.copied, report.copies].map(grouped);
-    let (actual, fair) = (share(report.copied, report.copies), percent(report.fair_share));
-    out.line(&format!("{moved} {copied} of {copies} copies ({actual}; fair share {fair})"));
+    let actual = share(report.copied, report.copies);
+    // If no key gets a new replica, as when all nodes hold all keys, there is no share to expect.
+    let fair = if report.minimum > 0 { format!("; fair share {}", percent(report.fair_share)) } else { String::new() };
+    out.line(&format!("{moved} {copied} of {copies} copies ({actual}{fair})"));
     if let Some(NewPrimaries { keys, on_ring, by_modulo }) = report.new_primaries {
         let ring = format!("{} of {} {got} a new primary", grouped(on_ring), counted(keys, "key"));
         let modulo = format!("with hash mod N, {}", grouped(by_modulo));

@@ -8,16 +8,20 @@ use crate::command::escape;
 /// Draws a bar for each node. Its length is the node's number of copies, relative to the fullest node.
 pub(super) fn cluster(out: &mut TextWriter, stats: &StatsReport) {
     let (keys, copies) = (counted(stats.keys, "key"), counted(stats.copies, "copy"));
-    out.lead(&format!("{keys}, stored as {copies} on {}", counted(stats.nodes.len() as u64, "node")));
+    let at_least = if stats.is_partial { "at least " } else { "" };
+    out.lead(&format!("{at_least}{keys}, stored as {copies} on {}", counted(stats.nodes.len() as u64, "node")));
     let column = |title: &str, cells: Vec<String>| [vec![title.to_owned()], cells].concat();
-    let of_nodes = |cell: fn(&NodeReport) -> String| Vec::from_iter(stats.nodes.iter().map(cell));
-    let labels = column("node", of_nodes(|node| node.id.clone()));
-    let states = column("", of_nodes(|node| Some(nodes::state(node)).filter(|it| it != "up").unwrap_or_default()));
+    let of_nodes = |cell: &dyn Fn(&NodeReport) -> String| Vec::from_iter(stats.nodes.iter().map(cell));
+    let labels = column("node", of_nodes(&|node| node.id.clone()));
+    let states = column("", of_nodes(&|node| Some(nodes::state(node)).filter(|it| it != "up").unwrap_or_default()));
+    let known = |count: u64, is_unknown: bool| if is_unknown { "?".to_owned() } else { grouped(count) };
     let mut numbers = vec![
-        column("copies", of_nodes(|node| if node.state == "down" { "?".to_owned() } else { grouped(node.keys) })),
-        column("primary for", of_nodes(|node| grouped(node.primaries))),
-        column("of all keys", shares(&Vec::from_iter(stats.nodes.iter().map(|node| node.share)))),
+        column("copies", of_nodes(&|node| known(node.keys, node.state == "down"))),
+        column("primary for", of_nodes(&|node| known(node.primaries, node.state == "down" && stats.is_partial))),
     ];
+    if !stats.is_partial {
+        numbers.push(column("primary share", shares(&Vec::from_iter(stats.nodes.iter().map(|node| node.share)))));
+    }
     let used = |numbers: &[Vec<String>]| numbers.iter().chain([&labels, &states]).map(|it| widest(it) + 2).sum();
     while out.style.terminal && numbers.len() > 1 && used(&numbers) + MIN_BAR > out.style.width {
         numbers.pop();

@@ -113,8 +113,8 @@ fn write_response(out: &mut TextWriter, response: &Response) {
             out.line(&format!("{}, event hash {event_hash:016x}", virtual_time(*now)))
         }
         Response::Events(reports) => events(out, reports),
-        Response::Consistency { levels, set: true } => out.line(&format!("consistency is now {levels}")),
-        Response::Consistency { levels, set: false } => out.line(&format!("consistency {levels}")),
+        Response::Consistency { levels, set: true, .. } => out.line(&format!("consistency is now {levels}")),
+        Response::Consistency { levels, set: false, .. } => out.line(&format!("consistency {levels}")),
         Response::Checked { report, lists } => checked(out, report, *lists),
         Response::Timing { on: true } => out.line("timing is on"),
         Response::Timing { on: false } => out.line("timing is off"),
@@ -267,7 +267,7 @@ fn loaded(out: &mut TextWriter, load: &LoadProgress) {
 fn killed(out: &mut TextWriter, node: &str, power_loss: Option<&PowerLossReport>) {
     out.lead(&format!("{node} is down{}", if power_loss.is_some() { ": its power failed" } else { "" }));
     match power_loss.map(|report| report.unsynced_bytes) {
-        Some(0) => out.dim("everything in its log was synced: nothing is lost"),
+        Some(0) => out.dim(&format!("its log was synced, so nothing is lost, but {node} cannot know that")),
         Some(size) => out.dim(&format!("{} of its log were not synced, and may be lost", bytes(size))),
         None => {}
     }

@@ -311,7 +311,8 @@ impl NodeLoop {
                     NodeOutput::Answer(answer) => self.on_answer(*answer),
                     NodeOutput::Event(NodeEvent::Agent(event)) => self.on_agent_event(event),
                     NodeOutput::Event(NodeEvent::RolledBack { witness }) => (self.dir.settings.print)(&format!(
-                        "note: {} has seen a newer log of this node, so this one may be from a backup. The node recovers the rest from the others.",
+                        "note: {} has seen a newer log of this node, so this one may be from a backup. \
+                         The node recovers the rest from other replicas, if there are any.",
                         self.name(witness)
                     )),
                     NodeOutput::Event(_) => {}

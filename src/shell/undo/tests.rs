@@ -117,7 +117,7 @@ fn what_is_taken_back_can_be_done_otherwise() {
     assert_eq!(world.back(2), ["put apple 1", "removenode node1"]);
     assert_eq!(world.cluster.event_hash(), world.hashes[0]);
     let error = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).err().unwrap();
-    assert!(error.to_string().starts_with("KV-E401 back 1: this session has made 0 changes"), "{error}");
+    assert!(error.to_string().starts_with("KV-E401 there is nothing to undo"), "{error}");
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn a_replay_that_is_stopped_or_differs_changes_nothing() {
     let (before, stopped) = (contents(&world, folder.path()), CtrlC::default());
     stopped.set(true);
     world.undo.entries[1].hash ^= 1;
-    for (interrupt, reason) in [(stopped, "stopped"), (CtrlC::default(), "'addnode node5' ends differently")] {
+    for (interrupt, reason) in [(stopped, "stopped"), (CtrlC::default(), "'addnode node5' has a different result")] {
         world.undo.interrupt = interrupt;
         let error = world.undo.back(&mut world.cluster, 1, &mut |_| Ok(())).err().unwrap().to_string();
         assert!(error.contains(reason), "{error}");

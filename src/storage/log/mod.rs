@@ -141,7 +141,7 @@ impl LogRecovery {
     /// Returns the note for the user about the node `label`, or `None` if nothing was lost.
     pub fn note(&self, label: &str) -> Option<String> {
         let kept = format!("{} records kept", self.records);
-        let rest = "the node recovers the rest from the others";
+        let rest = "the node recovers the rest from other replicas, if there are any";
         if let Some(file) = &self.set_aside {
             return Some(format!("note: {label}: moved the damaged file to {file}. {kept}; {rest}."));
         }

@@ -345,7 +345,7 @@ fn notes_tell_what_recovery_dropped() {
     recovered.torn = Some(TornTail { bytes: 109_777, after: 214, is_one_record: false });
     insta::assert_snapshot!(recovered.note("node1").unwrap(), @"note: node1: dropped an incomplete end (109777 bytes after seq 214). 214 records kept.");
     recovered.set_aside = Some("node1/00000000000000000001.wal.damaged-1".to_owned());
-    insta::assert_snapshot!(recovered.note("node1").unwrap(), @"note: node1: moved the damaged file to node1/00000000000000000001.wal.damaged-1. 214 records kept; the node recovers the rest from the others.");
+    insta::assert_snapshot!(recovered.note("node1").unwrap(), @"note: node1: moved the damaged file to node1/00000000000000000001.wal.damaged-1. 214 records kept; the node recovers the rest from other replicas, if there are any.");
 }
 
 #[test]

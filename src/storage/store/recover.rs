@@ -27,7 +27,9 @@ impl RecoveredState {
     /// Returns the note for the user about the node `label`, if its log is rolled back.
     pub fn rollback_note(&self, label: &str) -> Option<String> {
         let what = "its log was rolled back, perhaps restored from a backup";
-        self.is_rolled_back.then(|| format!("note: {label}: {what}. The node recovers the rest from the others."))
+        self.is_rolled_back.then(|| {
+            format!("note: {label}: {what}. The node recovers the rest from other replicas, if there are any.")
+        })
     }
 }
 

@@ -99,7 +99,7 @@ fn a_write_below_one_that_had_completed_is_lost_to_skew() {
     assert_eq!(counts(&acks), (1, 0));
     let loss = &acks.lost_to_skew.newest[0];
     assert_eq!((loss.lost.version.coordinator, loss.winner.version.coordinator), (NodeId(3), NodeId(2)));
-    assert_eq!((loss.before(), loss.ahead()), (Time(500), Time(400_000)));
+    assert_eq!((loss.before(), loss.ahead()), (Time(500), Time(399_500)));
 }
 
 #[test]
@@ -128,6 +128,6 @@ fn a_write_below_one_in_doubt_is_lost_to_skew_if_some_replica_has_that() {
         acks.on_stored(&key(), acknowledged, start, newer, Time(21));
         assert_eq!(counts(&acks), (lost, 0), "{newer:?}");
         let loss = acks.lost_to_skew.newest.front();
-        assert_eq!(loss.map(|loss| (loss.before(), loss.ahead())), (lost > 0).then_some((Time(5), Time(490))));
+        assert_eq!(loss.map(|loss| (loss.before(), loss.ahead())), (lost > 0).then_some((Time(5), Time(480))));
     }
 }
