@@ -112,6 +112,12 @@ fn healing_waits_for_purged_values() {
     assert_eq!(summary(&settings((7_010_905, 7_010_906), Profile::Default, 1_000, 1)).0, CampaignStatus::Clean);
 }
 
+/// A paused node gets an old request to drop its copies, after a clear has deleted them on all owners.
+#[test]
+fn cleared_copy_may_be_dropped() {
+    assert_eq!(summary(&settings((8_017_936, 8_017_937), Profile::Default, 1_000, 1)).0, CampaignStatus::Clean);
+}
+
 /// DET-1 over machines and versions: a change of the engine that changes a run shows here, and changes these figures.
 #[test]
 fn ten_seeds_have_the_hashes_they_ever_had() {

@@ -99,6 +99,10 @@ impl Observer {
         copy: QuorumClaim,
         on_disk: impl Fn(NodeId) -> Option<Version>,
     ) -> Option<Finding> {
+        // A node that was paused may drop its copies only after a clear has deleted those of the owners.
+        if copy.version <= sim.topology.record().cleared_before {
+            return None;
+        }
         let (key, write) = (copy.key, acks.newest(copy.key));
         let was_durable = |node, version| acks.may_have_lost(sim, node, key, version) || on_disk(node) >= Some(version);
         if !self.moves.is_abort(copy.epoch) {
