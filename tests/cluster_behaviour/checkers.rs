@@ -140,3 +140,13 @@ fn backup_may_hold_a_deleted_value() {
         play_clean(nodes as usize, recovering(), steps);
     }
 }
+
+/// The node that confirmed the write has left, and the only replica loses its disk. A later join has nothing to copy.
+#[test]
+fn destroyed_write_is_not_copied() {
+    let mut steps = vec![request("all0", PlanOp::Put(1, None)), Advance(Time::SECOND)];
+    steps.extend([Nemesis(Join(node(2), 1.0)), Advance(Time::SECOND)]);
+    steps.extend([Nemesis(NemesisOp::Leave { node: node(1), force: false }), Advance(Time::SECOND)]);
+    steps.extend([damage(2, DiskCorruption::Wiped), Nemesis(Restart(node(2)))]);
+    play_clean(1, recovering(), steps);
+}

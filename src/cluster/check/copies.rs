@@ -120,7 +120,9 @@ impl CopyCensus<'_> {
         let due = write.copies_due(replicas, |node| !self.acks.has_lost(node, key, write.version));
         let due = due.saturating_sub(replicas.len() - self.readable(key).count());
         let copies = self.copies(key).filter(|(id, held)| replicas.contains(*id) && *held >= write.version).count();
-        (copies < due).then(|| format!("MOVE-6 {} is on {copies} replicas, not {due}", shown(key)))
+        // KV-1 reports a write that power losses have destroyed. A node that joins later cannot get it.
+        let is_short = copies < due && !self.acks.is_destroyed(key, write);
+        is_short.then(|| format!("MOVE-6 {} is on {copies} replicas, not {due}", shown(key)))
     }
 
     /// Returns true for a delete that a majority has confirmed, and of which no power loss has taken a copy.
