@@ -94,28 +94,34 @@ fn the_hash_of_a_campaign_is_that_of_its_seeds() {
     assert_ne!(hash((1, 13), 1), hash((2, 14), 1));
 }
 
+#[track_caller]
+fn assert_seed_is_clean(seed: u64, profile: Profile) {
+    let (status, _, _) = summary(&settings((seed, seed + 1), profile, 1_000, 1));
+    assert_eq!(status, CampaignStatus::Clean);
+}
+
 /// On a single node, repairs and clears follow each other so fast that they overtake all five versions of one put.
 #[test]
 fn put_may_fail_if_each_of_its_versions_is_overtaken() {
-    assert_eq!(summary(&settings((5_038_213, 5_038_214), Profile::Skew, 1_000, 1)).0, CampaignStatus::Clean);
+    assert_seed_is_clean(5_038_213, Profile::Skew);
 }
 
 /// A clear overtakes a put. The clocks step back 49 ms before its deadline, so its new version has no time for a retry.
 #[test]
 fn overtaken_put_may_time_out() {
-    assert_eq!(summary(&settings((6_098_393, 6_098_394), Profile::Skew, 1_000, 1)).0, CampaignStatus::Clean);
+    assert_seed_is_clean(6_098_393, Profile::Skew);
 }
 
 /// A node misses a floor from the future, and keeps values that the others have purged. The replicas are not equal yet.
 #[test]
 fn healing_waits_for_purged_values() {
-    assert_eq!(summary(&settings((7_010_905, 7_010_906), Profile::Default, 1_000, 1)).0, CampaignStatus::Clean);
+    assert_seed_is_clean(7_010_905, Profile::Default);
 }
 
 /// A paused node gets an old request to drop its copies, after a clear has deleted them on all owners.
 #[test]
 fn cleared_copy_may_be_dropped() {
-    assert_eq!(summary(&settings((8_017_936, 8_017_937), Profile::Default, 1_000, 1)).0, CampaignStatus::Clean);
+    assert_seed_is_clean(8_017_936, Profile::Default);
 }
 
 /// DET-1 over machines and versions: a change of the engine that changes a run shows here, and changes these figures.

@@ -32,7 +32,8 @@ impl Checkers {
             || overtaken.zip(answer.written.as_ref()).is_some_and(|(all, last)| all.contains_key(&last.version));
         let times_overtaken = || overtaken.map_or(0, BTreeMap::len);
         let half_time = started.plus(Time(sim.config.timeout.0 / 2));
-        let was_held_up = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
+        let was_refused_late = || overtaken.is_some_and(|all| all.values().any(|refused| *refused > half_time));
+        let was_held_up = || sim.faults.clock_set_back > half_time && was_refused_late();
         let how = match &answer.outcome {
             Ok(Outcome::Stored { .. } | Outcome::Found { .. }) => {
                 return self.hit(Probe::ServedDespiteFaults, u64::from(!sim.faults.are_off()));
