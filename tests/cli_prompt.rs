@@ -81,6 +81,15 @@ fn temporary() -> tempfile::TempDir {
 }
 
 #[test]
+fn first_put_is_explained_once() {
+    let folder = temporary();
+    let mut terminal = start(folder.path(), &["--ephemeral"]);
+    terminal.send("put apple red; put apple green; exit\r").expect("keys");
+    let (output, _) = rest_of(terminal);
+    assert_eq!(output.matches("tip: node2 is the first of this key's 3 replicas").count(), 1, "{output}");
+}
+
+#[test]
 fn tab_completes_commands_nodes_and_keys() {
     let folder = temporary();
     let mut terminal = start(folder.path(), &["--ephemeral"]);

@@ -1,7 +1,7 @@
 //! Tips for a person at the prompt: what to try after a command. They are no part of its response.
 
 use super::duration_literal;
-use crate::cluster::{DiskFault, Fault};
+use crate::cluster::{DiskFault, Fault, WriteReport};
 use crate::command::response::{PutResponse, Response};
 use crate::protocol::hlc::MAX_AHEAD;
 
@@ -21,6 +21,7 @@ pub fn tip(response: &Response) -> Option<Tip> {
             "ttl",
             format!("time stands still between commands; advance {} lets the key expire", duration_literal(*ttl)),
         ),
+        Response::Put(PutResponse { report, .. }) => return of_put(report),
         Response::NodeAdded(report) if report.copies < FEW_COPIES => {
             ("join", "type fill 1000 before the next addnode, to see how few of many keys move".to_owned())
         }
@@ -37,6 +38,22 @@ pub fn tip(response: &Response) -> Option<Tip> {
         _ => return None,
     };
     Some(Tip { subject, text })
+}
+
+/// Explains the node in brackets, and why a put on a healthy cluster names fewer nodes than the key has replicas.
+fn of_put(report: &WriteReport) -> Option<Tip> {
+    let primary = report.replicas.first()?;
+    let is_healthy = report.unreachable.is_empty() && report.hinted.is_empty() && report.acks.contains(primary);
+    if !is_healthy || report.acks.len() >= report.replicas.len() {
+        return None;
+    }
+    let text = format!(
+        "{primary} is the first of this key's {} replicas. The put was sent to all of them, and returned when {} had \
+         stored it.",
+        report.replicas.len(),
+        report.acks.len(),
+    );
+    Some(Tip { subject: "put", text })
 }
 
 /// Returns a command that shows the fault, and the command that ends it.
