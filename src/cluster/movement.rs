@@ -31,8 +31,6 @@ pub struct MoveTracker {
     after: MemberSet,
     /// The nodes that join or leave.
     pub(super) members: Vec<Member>,
-    /// The number of keys with a value at the start.
-    keys: usize,
     /// The figures that are known at the start. The others are empty.
     expected: RingChangeReport,
     /// Copies sent to a node that should not have them, or should not get them from this change.
@@ -62,13 +60,12 @@ impl MoveTracker {
         let (smaller, larger) = if before.len() > after.len() { (after, before) } else { (before, after) };
         let members: Vec<Member> = larger.iter().filter(|member| !smaller.contains(member)).cloned().collect();
         let (old, new, keys) = (MemberSet::new(before, copies), MemberSet::new(after, copies), &stored.keys);
-        let (mut moved_keys, mut minimum, mut on_ring, mut by_modulo) = (0, 0, 0, 0);
+        let mut moved_keys = 0;
+        let mut minimum = 0;
         for key in keys {
             let (was, is) = (old.ring.owners(key.token()), new.ring.owners(key.token()));
             moved_keys += u64::from(!was.same_set(&is));
             minimum += is.without(&was).len() as u64;
-            on_ring += u64::from(was.as_slice().first() != is.as_slice().first());
-            by_modulo += u64::from(old.by_modulo(key).as_slice().first() != new.by_modulo(key).as_slice().first());
         }
         let gains_replica =
             |key: &&Key| !new.ring.owners(key.token()).without(&old.ring.owners(key.token())).is_empty();
@@ -92,11 +89,11 @@ impl MoveTracker {
             copies: stored.copies.values().sum::<u64>().max((keys.len() * after.len().min(copies.into())) as u64),
             fair_share,
             modulo_moved: old.modulo_moves(&new, keys),
-            new_primaries: placement_matters.then_some(NewPrimaries { keys: keys.len() as u64, on_ring, by_modulo }),
+            new_primaries: placement_matters.then(|| old.new_primaries(&new, keys)),
             ..RingChangeReport::default()
         };
         let (between_others, caught_up, expired) = Default::default();
-        MoveTracker { before: old, after: new, members, keys: keys.len(), expected, between_others, caught_up, expired }
+        MoveTracker { before: old, after: new, members, expected, between_others, caught_up, expired }
     }
 
     /// Observes a request that the change sends to the node `to`.
@@ -133,7 +130,10 @@ impl MoveTracker {
         report.copied -= expired;
         let copies: u64 = stored.copies.values().sum();
         if copies > report.copies {
-            (report.copies, report.modulo_moved) = (copies, self.before.modulo_moves(&self.after, &stored.keys));
+            // Clients have added keys. The figures stand side by side, so all of them must count the same keys.
+            report.copies = copies;
+            report.modulo_moved = self.before.modulo_moves(&self.after, &stored.keys);
+            report.new_primaries = report.new_primaries.map(|_| self.before.new_primaries(&self.after, &stored.keys));
         }
         let counted = |count: usize, one, many| format!("{count} {}", if count == 1 { one } else { many });
         if !lost.is_empty() {
@@ -160,10 +160,6 @@ impl MoveTracker {
         if report.copied < report.minimum && lost.is_empty() {
             let copies = counted((report.minimum - report.copied) as usize, "more copy", "more copies");
             report.notes.push(format!("{copies} had arrived already, or had been deleted"));
-        }
-        if stored.keys.len() > self.keys {
-            let keys = counted(stored.keys.len() - self.keys, "key was", "keys were");
-            report.notes.push(format!("{keys} added meanwhile: counted as copies, but not as primaries"));
         }
         report
     }
@@ -194,6 +190,14 @@ impl MemberSet {
     fn by_modulo(&self, key: &Key) -> Replicas {
         let Some(first) = key.token().0.checked_rem(self.members.len() as u64) else { return Replicas::NONE };
         self.members.iter().cycle().skip(first as usize).take(self.copies).map(|member| member.id).collect()
+    }
+
+    /// Counts the `keys` that get another primary, on the ring and with `hash mod N` placement.
+    fn new_primaries(&self, after: &MemberSet, keys: &[Key]) -> NewPrimaries {
+        let differ = |old: Replicas, new: Replicas| old.as_slice().first() != new.as_slice().first();
+        let on_ring = keys.iter().filter(|key| differ(self.ring.owners(key.token()), after.ring.owners(key.token())));
+        let by_modulo = keys.iter().filter(|key| differ(self.by_modulo(key), after.by_modulo(key)));
+        NewPrimaries { keys: keys.len() as u64, on_ring: on_ring.count() as u64, by_modulo: by_modulo.count() as u64 }
     }
 
     /// Returns the number of copies of `keys` that `hash mod N` placement would move.

@@ -47,6 +47,18 @@ fn what_modulo_would_move_is_counted_with_the_keys_that_came_meanwhile() {
 }
 
 #[test]
+fn join_under_load_counts_primaries_and_copies_of_the_same_keys() {
+    let mut cluster = cluster_of(3, small(1));
+    cluster.start_clients(clients(50, 0.0)).unwrap();
+    cluster.advance(Time(20_000));
+    let keys_before = cluster.count();
+    let report = cluster.add_node("node4", 1.0).unwrap();
+    let keys = report.new_primaries.unwrap().keys;
+    assert!(keys > keys_before);
+    assert_eq!(keys, cluster.count());
+}
+
+#[test]
 fn what_becomes_of_their_operations_is_counted() {
     let mut cluster = cluster_of(3, small(1));
     cluster.start_clients(clients(10, 0.0)).unwrap();
