@@ -31,6 +31,11 @@ pub(super) fn text(out: &mut TextWriter, findings: &Findings) {
         out.row("");
     }
     findings.remarks.iter().for_each(|remark| out.dim(remark));
+    // The first line has scrolled off the screen by now.
+    if out.style.terminal && out.lines() >= SCREEN_HEIGHT {
+        out.row("");
+        out.lead(&findings.headline);
+    }
 }
 
 /// Returns the headline, the single figures, and a list for each table. Tables with the same name share a list.
@@ -123,6 +128,8 @@ fn draw_table(out: &mut TextWriter, columns: &[&Column], width: usize) {
     }
 }
 
+/// The lines of an ordinary terminal. The prompt takes one.
+const SCREEN_HEIGHT: usize = 24;
 const GAP: &str = "  ";
 /// A table is cut into parts before its words wrap in narrower columns than this.
 const WRAP_WIDTH: usize = 22;

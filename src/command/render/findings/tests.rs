@@ -37,6 +37,14 @@ fn lines(scale: Scale, curves: &[(&str, &[(f64, f64)])], marks: &[(f64, &str)]) 
     }
 }
 
+#[test]
+fn long_answer_ends_with_its_headline_on_a_terminal() {
+    let headlines = |tables, style| shown(vec![table("rows"); tables], vec![], style).matches("The answer.").count();
+    assert_eq!(headlines(1, terminal(80)), 1);
+    assert_eq!(headlines(5, terminal(80)), 2);
+    assert_eq!(headlines(5, TextStyle::default()), 1);
+}
+
 fn bars(label: &str, lengths: &[f64], limit: f64) -> Plot {
     let bars = lengths.iter().map(|length| (label.to_owned(), *length, length.to_string())).collect();
     Plot::Bars { title: "share".to_owned(), bars, limit: Some((limit, format!("mean {label}"))) }
