@@ -101,7 +101,8 @@ fn fields(response: &Response, base: TimeBase) -> Value {
             merge([optional("ring_change", change), json!({ "nodes": list(nodes, node_state) })])
         }
         Response::Show(stats) | Response::Stats(stats) => json!({
-            "keys": stats.keys, "copies": stats.copies, "nodes": stats.nodes,
+            "keys": stats.keys, "copies": stats.copies, "nodes": list(&stats.nodes, node_figures),
+            "partial": stats.is_partial,
             "cv": stats.cv, "max_over_mean": stats.max_over_mean, "operations": stats.operations,
         }),
         Response::Status { nodes, seen_by, change } => {
@@ -303,6 +304,17 @@ fn repair(RepairReport { pairs, left_out, compared, took }: &RepairReport, base:
 
 fn node_state(node: &NodeReport) -> Value {
     json!({ "id": node.id, "state": node.state, "tokens": node.tokens, "faults": faults(&node.faults) })
+}
+
+/// A node that is down cannot be asked, so its own figures are null and not 0.
+fn node_figures(node: &NodeReport) -> Value {
+    let mut figures = json!(node);
+    if node.state == "down" {
+        for unknown in ["keys", "cache_hits", "cache_misses", "log_bytes"] {
+            figures[unknown] = Value::Null;
+        }
+    }
+    figures
 }
 
 fn node_status(node: &StatusReport) -> Value {
