@@ -64,9 +64,14 @@ pub fn mix(text: &str) -> Option<f64> {
     (both > 0.0).then(|| first / both)
 }
 
-/// Parses digits alone, without a sign or a unit.
+/// Parses digits without a sign or a unit. `1,000` is accepted too, because kvsim prints numbers that way.
 pub fn whole_number(text: &str) -> Option<u64> {
-    text.parse().ok().filter(|_| !text.starts_with('+'))
+    let mut groups = text.split(',');
+    let first = groups.next()?;
+    if first.is_empty() || first.starts_with('+') || groups.any(|group| group.len() != 3) {
+        return None;
+    }
+    text.replace(',', "").parse().ok()
 }
 
 /// Parses the weight of a node: above 0, and at most 4,096.

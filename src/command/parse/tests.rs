@@ -115,3 +115,9 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn count_may_have_thousands_separators() {
+    assert_eq!(shown("fill 1,000"), shown("fill 1000"));
+    assert_ne!(shown("fill 10,00"), shown("fill 1000"));
+}
