@@ -20,7 +20,7 @@ use random_rings::{INTERVAL, RandomRings, loads, quantile, sorted, spread};
 pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let layouts = read_layouts(context)?;
     let largest = &layouts[layouts.len() - 1];
-    let vnodes = largest.vnodes(context, &[1, 16, 64, 256])?;
+    let vnodes = largest.vnodes(context, &[1, 8, 32, 128])?;
     let keys = KeySource::read(context)?;
     let mut remarks = vec![LOAD_REMARK.to_owned(), INTERVAL_REMARK.to_owned(), MOVE_REMARK.to_owned()];
     let copies = context.query.count("--replicas", 1..=MAX_COPIES as u64)?.unwrap_or(default_copies(context));

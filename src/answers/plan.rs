@@ -21,7 +21,7 @@ pub fn answer(context: &QueryContext<'_>) -> Result<Findings, CommandError> {
     let change = DescribedChange::read(context)?;
     let bandwidth = read_bandwidth(context.query)?;
     let data = DataVolume::read(context)?;
-    let vnodes = change.layout.vnodes(context, &[16, 64, 256])?;
+    let vnodes = change.layout.vnodes(context, &[8, 32, 128])?;
     let sample = |&vnodes: &u64| {
         let rings = change.layout.rings_for_interval(vnodes);
         let count = rings.unwrap_or(change.layout.rings_for_mean(vnodes));

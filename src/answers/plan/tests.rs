@@ -19,7 +19,7 @@ fn assert_same(plan: &Findings, report: &RingChangeReport) {
 fn plan_agrees_with_addnode_and_removenode() {
     let mut cluster = session();
     let plan = ask_about(&cluster, "plan addnode --weight 1.5 --bandwidth 1KB/s");
-    assert_eq!(cells(&plan.tables[0], "vnodes"), [8, 16, 64, 256]);
+    assert_eq!(cells(&plan.tables[0], "vnodes"), [8, 32, 128]);
     assert_same(&plan, &cluster.add_node("node6", 1.5).unwrap());
     let plan = ask_about(&cluster, "plan removenode node2 --vnodes 8");
     assert_same(&plan, &cluster.remove_node("node2", false).unwrap());
@@ -63,8 +63,8 @@ fn weight_needs_one_virtual_node() {
     assert_refused("plan addnode n4 --vnodes 1 --weight 0.01", reason);
     assert_refused("balance --vnodes 1 --weights 0.01", reason);
     assert_refused("plan addnode --nodes 3 --weight 0.001", "is 0 virtual nodes");
-    let defaults = ask("plan addnode --nodes 3 --weight 0.002").unwrap();
-    assert_eq!(cells(&defaults.tables[0], "vnodes"), [256]);
+    let defaults = ask("plan addnode --nodes 3 --weight 0.004").unwrap();
+    assert_eq!(cells(&defaults.tables[0], "vnodes"), [128]);
 }
 
 #[test]

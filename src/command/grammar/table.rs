@@ -104,7 +104,7 @@ pub static SPECS: &[Spec] = &[
         .flags(&[
             WEIGHT,
             setting("--nodes", "N", "nodes before the change (12, or the session's)"),
-            setting("--vnodes", "LIST", "virtual nodes to compare (16,64,256, and the session's)"),
+            setting("--vnodes", "LIST", "virtual nodes to compare (8,32,128, and the session's)"),
             setting("--replicas", "N", "replicas of each key (3, or the session's)"),
             setting("--data", "SIZE", "all keys and values, each counted once (1TB, or the session's)"),
             BANDWIDTH,
@@ -286,7 +286,7 @@ pub static SPECS: &[Spec] = &[
     command(Choose, "balance", "show how evenly keys spread over the nodes", &[])
         .flags(&[
             setting("--nodes", "LIST", "cluster sizes, such as 10,100 (12, or the session's nodes)"),
-            setting("--vnodes", "LIST", "virtual nodes to compare (1,16,64,256, and the session's)"),
+            setting("--vnodes", "LIST", "virtual nodes to compare (1,8,32,128, and the session's)"),
             setting("--replicas", "N", "replicas of each key (3, or the session's)"),
             setting("--weights", "LIST", "weights of the first nodes, such as 2,2,0.5; the others have 1"),
             setting("--keys", "KEYS", "counts keys: a number (100M), file:PATH with one key per line, or session"),
