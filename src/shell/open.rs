@@ -73,7 +73,8 @@ fn banner(cluster: &Cluster, nodes: &[String], place: &str) -> Vec<String> {
     vec![
         format!("A simulated key-value cluster of {}{names}", plural(nodes.len(), "node")),
         format!("Each key is stored on {}. {waits}.", plural(replicas, "node")),
-        format!("Data: {place}. Time is virtual; seed {seed}."),
+        format!("Time is virtual: it passes only while a command runs. The random seed is {seed}."),
+        format!("Data: {place}"),
     ]
 }
 
