@@ -59,11 +59,6 @@
 //!
 //! With `default-features = false` there are only the store and the ring, with few dependencies.
 
-// First, because the modules below use its macro.
-#[doc(hidden)]
-#[macro_use]
-pub mod planted;
-
 #[cfg(feature = "cli")]
 pub mod cluster;
 pub mod error;

@@ -324,18 +324,12 @@ impl Topology {
 
     fn plan_write(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<WritePlan, NoPlan> {
         let current = Need::at(level, current)?;
-        if planted!(B02) {
-            let both = current.replicas.as_slice().iter().chain(next.iter().flat_map(|next| next.as_slice()));
-            let current = Need { replicas: both.copied().collect(), ..current };
-            return Ok(WritePlan { epoch: self.epoch(), current, next: None });
-        }
         let next = next.map(|next| Need::at(level, next)).transpose()?;
         Ok(WritePlan { epoch: self.epoch(), current, next })
     }
 
     fn plan_read(&self, (current, next): (&Replicas, Option<&Replicas>), level: Level) -> Result<ReadPlan, NoPlan> {
-        let early = next.filter(|_| planted!(B06));
-        let current = Need::at(if planted!(B25) { Level::One } else { level }, early.unwrap_or(current))?;
+        let current = Need::at(level, current)?;
         // The repair is a write, and needs a majority of the next owners too. A read that would not wait for that on the
         // next ring must not wait for it now: ONE is a majority of a single replica, but not of two.
         let is_next_majority = next.is_none_or(|next| 2 * level.need(next.len()) > next.len());

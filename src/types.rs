@@ -184,7 +184,7 @@ impl Entry {
     /// The newer version wins. At equal versions a tombstone beats a value, then the larger bytes win, then the later
     /// expiry. The order is total, so merging entries in any order gives the same result.
     pub fn supersedes(&self, other: &Entry) -> bool {
-        self.rank() > other.rank() || planted!(B18) && self.version == other.version
+        self.rank() > other.rank()
     }
 
     fn rank(&self) -> (Version, bool, Option<&[u8]>, Option<Time>) {
@@ -193,7 +193,7 @@ impl Entry {
 
     /// Returns the value that a client sees at `now`: `None` for a tombstone or an expired value.
     pub fn visible(&self, now: Time) -> Option<&Value> {
-        let expired = self.expires.is_some_and(|at| at <= now) && !planted!(L25);
+        let expired = self.expires.is_some_and(|at| at <= now);
         self.value.as_ref().filter(|_| !expired)
     }
 }

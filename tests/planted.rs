@@ -1,4 +1,4 @@
-//! The bugs of `src/planted.rs`, each planted and caught: by the check that is named for it, which is silent on the same
+//! The bugs of `tests/planted/bugs.rs`, each planted and caught: by the check that is named for it, which is silent on the same
 //! seeds where the bug is not there. Started by `.ci/planted`, which makes the build that has them.
 //!
 //! A bug of the cluster is looked for by the campaign, seed by seed from several starts, until its check speaks; where too

@@ -40,8 +40,6 @@ const LAYERS: &[&[&str]] = &[
     &["topology"],
     &["ring"],
     &["types", "sync", "guide"],
-    // Mistakes, for builds that want them.
-    &["planted"],
 ];
 
 /// Imports that point down and are wrong all the same: from, to, reason.

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import planted
 import rules
 
 FOLDER = Path("target/mutants").resolve()
@@ -28,6 +29,7 @@ mod ring_change;
 
 def build(mutants):
     """Returns the mutants that compile, and the programs by their kind: bin, lib (unit tests), test (planted bugs)."""
+    planted.check()
     dropped = DROPPED.read_text().splitlines() if DROPPED.exists() else []
     while True:
         mutants = [mutant for mutant in mutants if fingerprint(mutant) not in dropped]
@@ -51,6 +53,7 @@ def write_copy(mutants):
     files = {COPY / path: content_in_copy(path, mutants) for path in paths}
     names = f"const NAMES: &[&str] = &{json.dumps([mutant.name for mutant in mutants])};\n"
     files[COPY / "src/mutant.rs"] = Path(__file__).with_name("switch.rs").read_bytes() + names.encode()
+    files[COPY / "src/planted.rs"] = Path("tests/planted/bugs.rs").read_bytes()
     for path in COPY.rglob("*"):
         if path.is_file() and path not in files:
             path.unlink()
@@ -63,8 +66,10 @@ def write_copy(mutants):
 def content_in_copy(path, mutants):
     if indices := {mutant: index for index, mutant in enumerate(mutants) if mutant.path == path}:
         return rules.mutate(indices).encode()
-    content = path.read_bytes()
+    content = planted.source(path)
     if path == Path("src/lib.rs"):
+        # Before all other modules, because they use its macro.
+        content = content.replace(b"\n\n", b"\n\n#[macro_use]\npub mod planted;\n", 1)
         content += LIBRARY_END.encode()
     if path == Path("src/campaign/shrink.rs"):
         # Shrinking plays a failing seed hundreds of times.

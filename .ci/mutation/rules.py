@@ -6,7 +6,9 @@
     skip    leaves out a statement: a call, an assignment, an `if` without `else`
 
 A hash of file, function, rule and original text names a mutant and decides whether it is chosen. So nobody picks
-mutants, and an edit elsewhere changes neither names nor choice. Caveat: the arguments of macros are not parsed.
+mutants, and an edit elsewhere changes neither names nor choice.
+
+Caveats: the arguments of macros are not parsed. The text has the planted bugs in it, so line numbers may be a few off.
 """
 
 import hashlib
@@ -15,6 +17,7 @@ from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
+import planted
 import tree_sitter_rust
 from tree_sitter import Language, Node, Parser
 
@@ -59,7 +62,8 @@ def choose():
 def find(path):
     """Yields all possible mutants of a file."""
     seen = Counter()
-    for parent, function in walk(Parser(Language(tree_sitter_rust.language())).parse(path.read_bytes()).root_node):
+    tree = Parser(Language(tree_sitter_rust.language())).parse(planted.source(path))
+    for parent, function in walk(tree.root_node):
         for rule, node, template in changes(parent):
             if SPARED_TEXT.search(text(node)) or node.type in ("let_condition", "let_chain"):
                 continue
@@ -149,7 +153,7 @@ def mutate(indices):
         return result
 
     first = next(iter(indices))
-    source, root = first.path.read_bytes(), first.node
+    source, root = planted.source(first.path), first.node
     while root.parent:
         root = root.parent
     return render(root) + "\n"

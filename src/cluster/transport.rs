@@ -126,10 +126,6 @@ impl Cluster {
     /// Completes a commit, which releases the replies that waited for it.
     pub(super) fn on_committed(&mut self, id: NodeId, generation: u64) {
         if self.same_process(id, generation).is_none() {
-            #[cfg(kvsim_bugs)]
-            if planted!(L14) {
-                self.with_node(id, |node, _| node.release_replies());
-            }
             return;
         }
         self.disk_work += 1;

@@ -99,21 +99,9 @@ impl Node {
             // Saves an allocation per commit.
             self.commits.next.deferred = group.deferred;
         }
-        let interval = if planted!(L17) { Time(1_000 * SYNC_INTERVAL.0) } else { SYNC_INTERVAL };
-        let sync_at = self.commits.sync_at.get_or_insert(now.monotonic.plus(interval));
+        let sync_at = self.commits.sync_at.get_or_insert(now.monotonic.plus(SYNC_INTERVAL));
         self.maintenance_at = self.maintenance_at.min(*sync_at);
         Some(CommitResult { durability, replies, failure: committed.err() })
-    }
-
-    /// The planted bug L14: sends the deferred replies, although no commit of this run has ended.
-    #[cfg(kvsim_bugs)]
-    pub fn release_replies(&mut self) {
-        let groups = self.commits.running.iter_mut().chain([&mut self.commits.next]);
-        let replies = groups.flat_map(|group| group.deferred.extract_if(.., |it| matches!(it, Deferred::Reply(..))));
-        for deferred in replies.collect::<Vec<_>>() {
-            let Deferred::Reply(to, request_id, reply) = deferred else { continue };
-            self.answer(to, request_id, Ok(reply));
-        }
     }
 
     /// Records `time` in the log, so that the next run continues after it.

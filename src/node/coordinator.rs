@@ -306,7 +306,7 @@ impl Node {
             if matches!(&answer, Ok(Reply::Stored { token, .. }) if *token == task.key().token()) {
                 task.confirmed.push(from);
             }
-            if task.written.is_some() && !planted!(L42) {
+            if task.written.is_some() {
                 operation.set_horizon(if self.shares_clock { now.shared } else { self.clock.horizon(now.shared) });
             }
             operation.on_reply(from, answer);

@@ -59,7 +59,6 @@ impl Node {
                 self.adopt(now, &topology);
             }
             Err(Refusal::Behind { .. }) => self.send_topology(from, RequestId::Hint { run: self.run, id }),
-            Err(_) if planted!(L22) => self.end_hint(id, HintOutcome::Delivered),
             Err(_) => return,
         }
         self.deliver_hints(now);

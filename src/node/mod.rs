@@ -198,8 +198,7 @@ impl Node {
             // Only a restore gives the vote back, and a crash at the end of the last one may have come between the two.
             logged = logged.and(replica.mark_recovering());
         }
-        let trusts_log = planted!(L30) && adopted.record().voters == [id];
-        if let Some(term) = config.newest_term.or(trusts_log.then_some(0)) {
+        if let Some(term) = config.newest_term {
             logged = logged.and_then(|()| replica.replace_lost_vote(&mut recovered, term));
         }
         // A full log takes nothing more, so no vote and no acknowledgement can depend on the missing records.
@@ -209,10 +208,8 @@ impl Node {
         let run = RunId(rng.next_u64());
         let mut clock = HybridClock::new(id);
         clock.observe(now.shared, adopted.record().cleared_before);
-        if !planted!(B12) {
-            clock.observe(now.shared, recovered.newest.unwrap_or(Version::ZERO));
-            clock.observe(now.shared, Version { time: recovered.clock, ..Version::ZERO });
-        }
+        clock.observe(now.shared, recovered.newest.unwrap_or(Version::ZERO));
+        clock.observe(now.shared, Version { time: recovered.clock, ..Version::ZERO });
         if !config.is_first {
             clock.restart(run.0 as u16);
         }
@@ -380,7 +377,7 @@ impl Node {
         let is_of_earlier_run = request_id.run().is_some_and(|run| run != self.run);
         match (body, request_id) {
             (Body::Request(request), _) => self.serve(now, from, request_id, &request),
-            (Body::Answer(_), _) if is_of_earlier_run && !planted!(L11) => self.late_answers += 1,
+            (Body::Answer(_), _) if is_of_earlier_run => self.late_answers += 1,
             (Body::Answer(answer), RequestId::Task { task, attempt, .. }) => {
                 self.on_task_answer(now, from, (task, attempt), answer);
             }
@@ -399,17 +396,13 @@ impl Node {
     /// Passes a request to the replica. The reply leaves at once, or after the commit that it depends on.
     fn serve(&mut self, now: &Now, from: NodeId, id: RequestId, request: &Request) {
         // The pages that this request builds on went to an earlier run, and may have been lost with it.
-        if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.run) && !planted!(L31) {
+        if matches!(id, RequestId::Change { receiver: Some(run), .. } if run != self.run) {
             return self.answer(from, id, Err(Refusal::Restarted));
         }
         let staged = self.replica.stage(now.wall, request);
         let is_done = staged.is_ok();
         match staged {
             Ok(Staged { reply, durability: Durability::None }) => self.answer(from, id, Ok(reply)),
-            Ok(Staged { reply, durability }) if planted!(B22) => {
-                self.answer(from, id, Ok(reply));
-                self.commits.add(durability, None);
-            }
             Ok(Staged { reply, durability }) => self.commits.add(durability, Some(Deferred::Reply(from, id, reply))),
             Err(refusal) => self.answer(from, id, Err(refusal)),
         }

@@ -198,7 +198,7 @@ impl Replica {
     /// If the log has another boot id, the machine went down with unsynced writes: the replica is recovering.
     pub fn begin_boot(&self, boot: u128, unsynced: bool) -> Result<(), StorageError> {
         let (logged, current) = (self.store.boot(), unsynced.then_some(boot));
-        if logged.is_some_and(|logged| logged != boot || planted!(L18)) {
+        if logged.is_some_and(|logged| logged != boot) {
             self.mark_recovering()?;
         }
         if current == logged {
@@ -276,9 +276,6 @@ impl Replica {
 
     fn apply(&self, now: Time, request: &Request) -> Result<Staged, Refusal> {
         match request {
-            Request::Put { entry, .. } if planted!(L41) && is_from_future(entry.version, now) => {
-                Err(Refusal::NotReplica)
-            }
             Request::Put { epoch, key, entry, origin } => self.put(*epoch, key, entry, *origin),
             Request::Get { epoch, key } => {
                 self.check_readable(*epoch, key)?;
@@ -306,13 +303,6 @@ impl Replica {
         if self.is_recovering() && self.store.is_ballot_lost() {
             return Err(Refusal::Recovering);
         }
-        #[cfg(kvsim_bugs)]
-        let entry = &match planted!(L15).then(|| self.store.peek(key).ok()??.value).flatten() {
-            Some(old) if entry.value.as_ref().is_some_and(|new| new.len() < old.len()) => {
-                Entry { value: Some(old), ..entry.clone() }
-            }
-            _ => entry.clone(),
-        };
         let result = match origin {
             Origin::Client | Origin::Hint => self.store.put(epoch, key, entry)?,
             Origin::ReadRepair => self.store.absorb(epoch, key, entry)?,
@@ -346,9 +336,6 @@ impl Replica {
     }
 
     fn check_replica(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
-        if planted!(B05) {
-            return Ok(());
-        }
         let topology = self.topology.load();
         check_epoch(epoch, topology.epoch())?;
         if topology.is_replica(self.id, key.token()) { Ok(()) } else { Err(Refusal::NotReplica) }
@@ -356,7 +343,7 @@ impl Replica {
 
     fn check_readable(&self, epoch: Epoch, key: &Key) -> Result<(), Refusal> {
         self.check_replica(epoch, key)?;
-        if self.is_recovering() && !planted!(B23) { Err(Refusal::Recovering) } else { Ok(()) }
+        if self.is_recovering() { Err(Refusal::Recovering) } else { Ok(()) }
     }
 }
 

@@ -185,7 +185,7 @@ impl Hints {
                 && let Some(id) = queue.waiting.pop_first()
             {
                 queue.in_flight.insert(id, now);
-                let hint = if planted!(B17) { self.by_id.remove(&id) } else { self.by_id.get(&id).cloned() };
+                let hint = self.by_id.get(&id).cloned();
                 due.extend(hint.map(|hint| (id, hint)));
             }
         }

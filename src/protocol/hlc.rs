@@ -61,7 +61,7 @@ impl HybridClock {
     pub fn next(&mut self, now: Time) -> Version {
         self.fall_back(now);
         let last = self.last;
-        self.last = if now > last.time || planted!(B19) {
+        self.last = if now > last.time {
             self.first_at(now)
         } else if last.coordinator < self.coordinator {
             self.first_at(last.time)
@@ -113,7 +113,7 @@ impl HybridClock {
 
     /// Returns to physical time if that was set back.
     fn fall_back(&mut self, now: Time) {
-        if is_from_future(self.last, now) && !planted!(L41) {
+        if is_from_future(self.last, now) {
             self.observe_time(now, self.last.time);
             self.last = Version::ZERO;
             // These microseconds come a second time, and must not give the same versions.

@@ -98,11 +98,9 @@ impl Ring {
     /// expected O(1).
     pub fn owners(&self, token: Token) -> &Replicas {
         let start = self.index.position(token);
-        let passed =
-            self.tokens[start..].iter().take_while(|at| **at < token || planted!(L02) && **at == token).count();
+        let passed = self.tokens[start..].iter().take_while(|at| **at < token).count();
         // After the last token the circle closes: the first token owns the rest.
-        let wrapped = if planted!(L03) { self.owners.last() } else { self.owners.first() };
-        self.owners.get(start + passed).or(wrapped).unwrap_or(&Replicas::NONE)
+        self.owners.get(start + passed).or(self.owners.first()).unwrap_or(&Replicas::NONE)
     }
 
     /// Returns the ranges whose replica set differs in `next`, ascending. Neighbours with equal old and new replicas are
@@ -221,7 +219,7 @@ fn replicas_by_token(placed: &[(Token, &Member)], copies: usize) -> Box<[Replica
     let mut owners = vec![Replicas::NONE; placed.len()].into_boxed_slice();
     for (replicas, (_, Member { id: node, .. })) in owners.iter_mut().zip(placed).rev() {
         // At most one of the following nodes is this token's own, so enough others remain.
-        let others = behind.as_slice().iter().filter(|other| *other != node || planted!(B08));
+        let others = behind.as_slice().iter().filter(|other| *other != node);
         *replicas = std::iter::once(node).chain(others).take(copies).copied().collect();
         behind = *replicas;
     }

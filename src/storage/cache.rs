@@ -69,7 +69,7 @@ impl Cache {
         let mut shard = self.shard(key);
         let value = shard.touch((key.token(), version), index).map(|(_, value)| value.clone());
         match value {
-            Some(_) => shard.hits += 1 + u64::from(planted!(L07)),
+            Some(_) => shard.hits += 1,
             None => shard.misses += 1,
         }
         value
@@ -208,7 +208,7 @@ impl CacheShard {
     fn find(&mut self, tag: CacheTag, index: CacheIndex) -> Option<&mut CacheEntry> {
         let CacheLine(entry) = self.entries.get_mut(index.0 as usize)?;
         let (found, _) = entry.value.as_ref()?;
-        (*found == tag || planted!(L01) && found.0 == tag.0).then_some(entry)
+        (*found == tag).then_some(entry)
     }
 
     /// Finds a value and marks it as the most recently used.
@@ -222,7 +222,7 @@ impl CacheShard {
 
     /// Returns the entry for another value: a free one, a new one, or the least recently used if the shard is full.
     fn vacate(&mut self) -> u32 {
-        if self.len() < self.capacity + usize::from(planted!(L04)) {
+        if self.len() < self.capacity {
             return self.free.pop().unwrap_or_else(|| {
                 let index = self.entries.len() as u32;
                 self.entries.push(CacheLine::default());

@@ -171,7 +171,7 @@ impl RecordHeader {
 
     /// Returns the record's length, if a record can have it.
     pub fn checked_length(&self) -> Result<usize, RecordError> {
-        let is_possible = (FRAME_BYTES..=MAX_RECORD_BYTES).contains(&self.length) || planted!(L06);
+        let is_possible = (FRAME_BYTES..=MAX_RECORD_BYTES).contains(&self.length);
         if is_possible { Ok(self.length) } else { Err(RecordError::Length) }
     }
 

@@ -59,9 +59,7 @@ pub(super) fn recover(
     report.set_aside = damage.map(|damage| prefix::set_aside(disk, directory, &files, &damage)).transpose()?;
     // The names must be durable before anything is removed or truncated because of them: the last crash may have come
     // between the rename of a merged segment and the sync of the directory.
-    if !planted!(B30) {
-        disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
-    }
+    disk.sync_dir(directory).map_err(|error| StorageError::writing(directory, &error))?;
     remove(disk, &superseded)?;
     let truncated = |last: &Segment| truncate(disk, last).map_err(|error| StorageError::writing(&last.name, &error));
     let file = segments.last().map(truncated).transpose()?;

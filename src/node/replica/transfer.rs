@@ -71,11 +71,7 @@ impl Replica {
     }
 
     fn entries(&self, keys: &[Key]) -> Result<Staged, Refusal> {
-        let bytes = if planted!(L40) { usize::MAX } else { self.limits.page_bytes };
-        let (mut entries, more) = self.store.entries_of(keys, bytes)?;
-        if planted!(L16) {
-            entries.iter_mut().for_each(|(_, entry)| entry.expires = None);
-        }
+        let (entries, more) = self.store.entries_of(keys, self.limits.page_bytes)?;
         Ok(Staged::after(None, Reply::Page { entries, more, floors: Vec::new() }))
     }
 

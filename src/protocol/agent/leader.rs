@@ -118,7 +118,7 @@ impl Agent {
         let is_awaited = |active: &&mut ActiveChange| active.id == change && active.machine.awaits(from, id);
         let Some(active) = self.active.as_mut().filter(is_awaited) else { return };
         let has_restarted = active.runs.insert(from, run).is_some_and(|earlier| earlier != run);
-        if has_restarted && !planted!(L31) {
+        if has_restarted {
             active.machine.on_restart(from);
         } else {
             active.machine.on_reply(from, id, answer);
@@ -186,7 +186,7 @@ impl Agent {
         let record = self.election.committed().record();
         // A single node is equal to itself.
         let needs_repair = now >= self.repair_at && record.change.is_none() && record.members.len() > 1;
-        let repair = (needs_repair && !planted!(L20)).then_some(LeaderTask::Repair);
+        let repair = needs_repair.then_some(LeaderTask::Repair);
         let Some(task) = self.next_task(now).or(repair) else { return };
         let topology = Arc::clone(self.election.committed());
         let machine = match task {

@@ -259,7 +259,7 @@ impl Election {
         let (old, new) = (&self.committed.record().voters, &topology.record().voters);
         if !self.is_leader() {
             return Err(NotReady::NotLeader);
-        } else if !self.is_ready_to_propose() && !planted!(B03) {
+        } else if !self.is_ready_to_propose() {
             return Err(NotReady::Busy);
         } else if Some(topology.epoch().0) != self.committed.epoch().0.checked_add(1) {
             return Err(NotReady::Epoch);
@@ -429,11 +429,7 @@ impl Election {
 
     /// Returns the voters without this node.
     fn peers(&self) -> Vec<NodeId> {
-        let peers = self.voters().nodes().filter(|node| *node != self.me);
-        if planted!(L08) {
-            return peers.collect::<std::collections::HashSet<_>>().into_iter().collect();
-        }
-        peers.collect()
+        self.voters().nodes().filter(|node| *node != self.me).collect()
     }
 }
 

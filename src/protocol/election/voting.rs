@@ -57,9 +57,7 @@ impl Election {
         if self.state.vote.is_none() {
             (self.state.vote, self.role) = (Some(to), Role::Follower);
             self.reset_timer(now, rng);
-            if !planted!(B33) {
-                self.sync.persist(&self.state, out);
-            }
+            self.sync.persist(&self.state, out);
         }
         // Persist before replying (ELECT-1): after a crash it must not vote again in this term.
         self.sync.send(to, VoteAnswer { term: self.state.term, granted: true }, out);

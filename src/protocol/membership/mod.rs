@@ -156,7 +156,7 @@ impl Membership {
             label,
             options,
             own: MemberRecord::default(),
-            wanted_incarnation: if planted!(B36) { 1 } else { incarnation.saturating_add(1) },
+            wanted_incarnation: incarnation.saturating_add(1),
             requested_incarnation: 0,
             members: Vec::new(),
             responsive: Vec::new(),
@@ -342,7 +342,7 @@ impl Membership {
     /// If the timer is more than a round late, the node was paused. That time does not count against other members.
     fn notice_pause(&mut self, now: Time) {
         let late = now.since(self.wake_at);
-        if late > self.options.interval && !planted!(B35) {
+        if late > self.options.interval {
             self.forgive(late, now);
             self.wake_at = now;
         }

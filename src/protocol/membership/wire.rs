@@ -97,11 +97,7 @@ fn checked_body(bytes: &[u8]) -> Result<&[u8], InvalidGossip> {
     }
     let rest = bytes.strip_prefix(&[VERSION]).ok_or(InvalidGossip::Version)?;
     let (checksum, body) = rest.split_first_chunk().ok_or(InvalidGossip::Checksum)?;
-    if xxh3_64(body) == u64::from_le_bytes(*checksum) || planted!(B34) {
-        Ok(body)
-    } else {
-        Err(InvalidGossip::Checksum)
-    }
+    if xxh3_64(body) == u64::from_le_bytes(*checksum) { Ok(body) } else { Err(InvalidGossip::Checksum) }
 }
 
 /// Decodes one value from the start of `bytes`, and advances past it.

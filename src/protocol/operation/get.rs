@@ -181,7 +181,7 @@ impl Get {
         let up_to_date = self.read.versions().filter(|(_, version)| *version >= Some(winner.version));
         up_to_date.for_each(|(node, _)| repair.count(node));
         let repair = self.repair.insert(repair);
-        if self.is_blocking && repair.progress.tally.verdict() != Verdict::Won && !planted!(B21) {
+        if self.is_blocking && repair.progress.tally.verdict() != Verdict::Won {
             repair.send_to_alive();
             return Verdict::Pending;
         }
@@ -308,7 +308,7 @@ impl Get {
         }
         let mut widened = false;
         match (self.state, &mut self.repair) {
-            (GetState::Open, None) if !planted!(L19) => widened = self.read.widen(),
+            (GetState::Open, None) => widened = self.read.widen(),
             (GetState::Open, Some(repair)) => repair.retry(),
             (GetState::Comparing, _) => self.read.progress.set_state(ProgressState::Idle, |it| it.is_pending()),
             _ => {}

@@ -86,10 +86,10 @@ impl Operation {
     /// Handles the answer of a replica. Late and repeated answers are harmless. A reply about another key is ignored.
     #[inline]
     pub fn on_reply(&mut self, from: NodeId, answer: Result<Reply, Refusal>) {
-        let served = answer.as_ref().ok().and_then(Reply::token).filter(|_| !planted!(L13));
+        let served = answer.as_ref().ok().and_then(Reply::token);
         let is_foreign = served.is_some_and(|token| token != self.key().token());
         match self {
-            _ if is_foreign && !planted!(L11) => {}
+            _ if is_foreign => {}
             Operation::Put(put) => put.on_reply(from, answer),
             Operation::Get(get) => get.on_reply(from, answer),
         }

@@ -103,9 +103,6 @@ impl QuorumWrite {
         if replica.state != Done {
             self.count(from);
             self.progress.acks.push(from);
-            if planted!(B09) {
-                self.progress.tally = self.progress.tally_of(self.progress.nodes(|_| true));
-            }
         }
     }
 

@@ -285,7 +285,7 @@ impl RingChange {
                 rebalance.on_digests(run, from, &digests);
             }
             (Reply::Digests { digests, now }, _, ChangeMachine::Repair(repair)) => {
-                repair.on_digests(from, &sent.request, digests, if planted!(L12) { run.now } else { now });
+                repair.on_digests(from, &sent.request, digests, now);
             }
             (reply, ..) => run.on_fenced(from, reply),
         }

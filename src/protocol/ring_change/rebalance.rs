@@ -185,7 +185,6 @@ fn choose_donors(run: &ChangeRun, old: &Replicas, replaced: Option<&NodeId>) -> 
     let count = match (replaced, old.without(&answering).as_slice()) {
         // A single survivor may hold all that is left of a write.
         _ if is_forced(run) => old.len(),
-        _ if planted!(B01) => 1,
         (Some(&replaced), _) if answering.contains(replaced) => return Ok(vec![replaced]),
         (_, &[silent, ..]) if !run.has_majority(old) => return Err(silent),
         (Some(_), _) => Level::Quorum.need(old.len()),

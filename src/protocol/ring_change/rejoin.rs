@@ -126,14 +126,14 @@ impl Rejoin {
             if let Some(silent) = awaited.filter(|_| is_short) {
                 return run.give_up(silent);
             }
-            if !self.has_raised_epoch && !planted!(L32) {
+            if !self.has_raised_epoch {
                 self.has_raised_epoch = true;
                 return run.publish(run.topology.next_record());
             }
         }
         run.moved.possible_loss = is_short;
         let plan = if is_short { from_all } else { from_sound };
-        run.stream(if planted!(L24) { StreamPlan::default() } else { plan });
+        run.stream(plan);
     }
 
     /// Returns the ranges to stream, with their owners: the node's own for a restore, all others for a hand-off.

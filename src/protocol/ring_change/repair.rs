@@ -150,8 +150,7 @@ impl Repair {
     }
 
     fn start_comparing(&mut self, run: &mut ChangeRun) {
-        self.may_raise_floors =
-            (run.silent.is_empty() || planted!(B14)) && run.recovering.is_empty() && !run.has_foreign_data;
+        self.may_raise_floors = run.silent.is_empty() && run.recovering.is_empty() && !run.has_foreign_data;
         let gets_floor = self.owners_are_equal && self.may_raise_floors;
         let mut by_owners: BTreeMap<Vec<NodeId>, Vec<TokenRange>> = BTreeMap::new();
         for (range, owners) in run.topology.ring().ranges() {

@@ -154,7 +154,7 @@ impl Stream {
 
     fn turn_page(&mut self, last: Option<&Key>, more: bool) {
         // An empty page that announces more would be requested for ever.
-        self.more = more && last.is_some() && !planted!(L23);
+        self.more = more && last.is_some();
         self.cursor = last.cloned();
     }
 

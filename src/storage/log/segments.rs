@@ -71,9 +71,7 @@ impl Segment {
             file.sync()?;
             disk.rename(&temporary, &self.name)?;
             // Without this a power loss could take the whole segment away after its records were acknowledged.
-            if !planted!(B29) {
-                disk.sync_dir(directory)?;
-            }
+            disk.sync_dir(directory)?;
             Ok(file)
         });
         created.map_err(|error| StorageError::writing(&self.name, &error))

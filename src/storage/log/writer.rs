@@ -140,7 +140,7 @@ impl Log {
     }
 
     fn syncs_on_commit(&self) -> bool {
-        self.options.sync == SyncPolicy::Always && !planted!(L10)
+        self.options.sync == SyncPolicy::Always
     }
 
     fn committed(&self) -> LogPosition {
@@ -202,8 +202,7 @@ impl Log {
         let _exclusive = lock(&self.syncing);
         self.check()?;
         if self.synced.load(Ordering::Acquire) < end.segment.end().0 {
-            let synced = end.file.sync().or_else(|error| if planted!(B27) { end.file.sync() } else { Err(error) });
-            synced.map_err(|error| self.stop(&end.segment.name, &error))?;
+            end.file.sync().map_err(|error| self.stop(&end.segment.name, &error))?;
             self.synced.store(end.segment.end().0, Ordering::Release);
             self.synced_sequence.store(end.last_sequence, Ordering::Release);
         }

@@ -65,7 +65,7 @@ impl LogScan {
     /// Checks that `segment` begins right after the last record.
     fn check_sequence(&self, segment: Segment, directory: &str) -> Result<Segment, StorageError> {
         let (after, next) = (self.report.last_sequence, segment.header.first_sequence);
-        if next == after + 1 || planted!(B28) {
+        if next == after + 1 {
             Ok(segment)
         } else if next > after {
             Err(StorageError::MissingSegment { directory: directory.to_owned(), after })
@@ -84,9 +84,6 @@ impl LogScan {
     ) -> Result<Option<StorageError>, StorageError> {
         let header = reader.segment.header;
         self.epoch = self.epoch.max(header.epoch);
-        if planted!(B28) {
-            self.report.last_sequence = header.previous_last;
-        }
         let (good_bytes, error) = loop {
             // A merged segment may skip sequence numbers.
             let next = self.report.last_sequence + 1;
@@ -98,11 +95,11 @@ impl LogScan {
                     replay(at, record);
                 }
                 ScanItem::Record(at, _) => break (at.offset, Some(RecordError::Sequence)),
-                ScanItem::Invalid(error) if !planted!(L05) => break (reader.offset, Some(error)),
-                ScanItem::Invalid(_) | ScanItem::End => break (reader.segment.bytes, None),
+                ScanItem::Invalid(error) => break (reader.offset, Some(error)),
+                ScanItem::End => break (reader.segment.bytes, None),
             }
         };
-        let why = match error.filter(|_| is_last || !planted!(B28)) {
+        let why = match error {
             None => None,
             // No crash produces a whole record that is out of sequence or makes no sense.
             Some(error @ (RecordError::Sequence | RecordError::RecordBody)) => Some(error.to_string()),

@@ -102,7 +102,7 @@ impl Store {
     /// Does one bounded step of a merge, unless another thread is doing one.
     pub(super) fn merge_step(&self, now: Time) -> Result<(), StorageError> {
         let Some(mut merging) = try_lock(&self.merging) else { return Ok(()) };
-        if merging.running.is_none() && !planted!(L21) {
+        if merging.running.is_none() {
             merging.running = self.start_merge(&mut merging, now)?;
         }
         // Taken out, so that an error abandons the merge.
@@ -170,7 +170,7 @@ impl Store {
         while keys < KEYS_PER_RECORD * self.merge_records && records.shards_asked < self.table.shards() {
             let shard = self.table.lock_shard(records.shards_asked);
             for (key, slot) in shard.within(TokenRange::ALL).filter(|(_, slot)| run.contains(&slot.at.segment)) {
-                if shard.is_droppable(key, &slot) && (*drops_entries || planted!(B10)) {
+                if shard.is_droppable(key, &slot) && *drops_entries {
                     records.newest_dropped = records.newest_dropped.max(slot.version.time);
                     records.dropped_entries.push((slot.at, key.clone()));
                 } else {

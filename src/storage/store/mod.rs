@@ -154,14 +154,13 @@ impl Store {
     /// # Errors
     /// The epoch is wrong, the entry is at or below the floor or the promise, or the log has failed.
     pub fn put(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
-        let bound = |shard: &Shard, _| if planted!(B15) { Version::ZERO } else { shard.bound(key.token()) };
+        let bound = |shard: &Shard, _| shard.bound(key.token());
         self.apply(epoch, key, entry, bound)
     }
 
     /// Like [`Store::put`], for an entry from another replica. Only the floor refuses it, and only if the key is missing.
     pub fn absorb(&self, epoch: Epoch, key: &Key, entry: &Entry) -> StoreResult<PutResult> {
-        let bound =
-            |shard: &Shard, known| if known || planted!(B14) { Version::ZERO } else { shard.floor(key.token()) };
+        let bound = |shard: &Shard, known| if known { Version::ZERO } else { shard.floor(key.token()) };
         self.apply(epoch, key, entry, bound)
     }
 
@@ -214,7 +213,7 @@ impl Store {
     /// Returns `true` if [`Store::absorb`] would take this version of `key`.
     pub fn lacks(&self, epoch: Epoch, key: &Key, version: Version) -> StoreResult<Lookup<bool>> {
         let shard = self.shard_in(epoch, key)?;
-        let is_above_floor = shard.floor(key.token()) < version || planted!(B14);
+        let is_above_floor = shard.floor(key.token()) < version;
         Ok(self.lookup(&shard, key, |slot| slot.map_or(is_above_floor, |slot| slot.version < version)))
     }
 
@@ -322,7 +321,7 @@ impl Store {
     /// Locks the shard of `key` if `epoch` is the store's. The epoch cannot change while a shard is locked.
     fn shard_in(&self, epoch: Epoch, key: &Key) -> StoreResult<ShardGuard<'_>> {
         let (shard, own) = (self.table.lock(key.token()), self.epoch());
-        if own == epoch || planted!(B05) { Ok(shard) } else { Err(StoreRefusal::Epoch(own)) }
+        if own == epoch { Ok(shard) } else { Err(StoreRefusal::Epoch(own)) }
     }
 
     /// Looks `key` up, and makes the `answer` from its slot.
@@ -336,7 +335,7 @@ impl Store {
     /// Applies [`Entry::supersedes`] to the entry in `slot`. It fetches that entry's value only if the bytes decide.
     fn supersedes(&self, key: &Key, entry: &Entry, slot: Slot) -> Result<bool, StorageError> {
         if entry.version != slot.version {
-            return Ok(if planted!(L09) { entry.version < slot.version } else { entry.version > slot.version });
+            return Ok(entry.version > slot.version);
         }
         let value = if slot.tombstone || entry.value.is_none() {
             // Against a tombstone it only matters that there is a value.
@@ -363,11 +362,7 @@ impl Store {
             self.cache.remove(key, old.version, old.cached);
             return CacheIndex::NONE;
         };
-        if planted!(L01) {
-            old.cached
-        } else {
-            self.cache.replace(key, old.version, old.cached, entry.version, value.clone())
-        }
+        self.cache.replace(key, old.version, old.cached, entry.version, value.clone())
     }
 
     /// Reads a value from the log. The caller holds the shard's lock, so that a merge cannot move the record.

@@ -1,0 +1,139 @@
+//! Bugs of other systems, planted on purpose. Each must be caught by the checker that is named for it.
+//!
+//! The production code has none of them. The mutation run builds a copy of it, with the changes of `replacements.toml`
+//! and with this file as the module `planted`. In that build the environment variable `KVSIM_BUG` chooses a bug; a test
+//! may choose another.
+//!
+//! Names are those of the list of bugs that others had; `L` is for local ones. Some need a remark:
+//! - B06 breaks KV-5, of which KV-3 is the part that is judged at the read itself, so that one speaks first.
+//! - B12 has no counter to begin again, for versions are times. What a clock can forget at a restart is how far it had come.
+//! - B15 breaks WAL-3 as well: the record of the tombstone is still in the log, and stronger than the hint's.
+//! - B26, a node that serves while it replays its log, cannot be: there is no store before the whole log was replayed.
+//!
+//! Caveat: one bug at a time, for the whole process.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Returns true if this bug is planted.
+macro_rules! planted {
+    ($bug:ident) => {
+        $crate::planted::is_chosen($crate::planted::Bug::$bug)
+    };
+}
+
+/// Each bug with the check that must catch it, and what it does.
+macro_rules! bugs {
+    ($($name:ident $check:literal $what:literal)*) => {
+        /// A mistake that can be planted.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        pub enum Bug {
+            $(#[doc = $what] $name,)*
+        }
+
+        impl Bug {
+            /// All of them.
+            pub const ALL: &[Bug] = &[$(Bug::$name),*];
+
+            /// Returns its name for `KVSIM_BUG`.
+            pub fn name(self) -> &'static str {
+                match self { $(Bug::$name => stringify!($name)),* }
+            }
+
+            /// Returns the invariant that it breaks.
+            pub fn check(self) -> &'static str {
+                match self { $(Bug::$name => $check),* }
+            }
+
+            /// Returns its effect, and the system that had it.
+            pub fn what(self) -> &'static str {
+                match self { $(Bug::$name => $what),* }
+            }
+        }
+    };
+}
+
+bugs! {
+    B01 "MOVE-2" "a joiner copies from any live replica (Cassandra 2434)"
+    B02 "MOVE-1" "the answer of a replica to be counts for the old ones"
+    B03 "MOVE-5" "a second change begins before the first is agreed on (Cassandra 7069)"
+    B05 "RING-6" "a replica accepts keys that it does not own (Cassandra 13704)"
+    B06 "KV-3" "reads ask the new owners before these have copied (Scylla 20458)"
+    B08 "RING-2" "one node stands for two replicas (riak_core 913)"
+    B09 "KV-2" "a quorum counts who was up, not who answered (Riak before 1.3.1)"
+    B10 "KV-7" "a tombstone is dropped in a partial merge (Bitcask 82, 148)"
+    B12 "KV-10" "a coordinator's clock forgets at a restart what it gave (riak_kv 679)"
+    B14 "KV-7" "tombstones go while a node is away, which brings the values back (Scylla 3560)"
+    B15 "KV-7" "a hint is replayed after its tombstone was collected (Scylla 23712)"
+    B17 "HINT-1" "a hint is discarded while it is sent (Scylla 4122)"
+    B18 "KV-8" "of equal versions the last to arrive wins (Cassandra 1039)"
+    B19 "KV-10" "the raw wall clock is the version"
+    B21 "KV-5" "a read does not wait for its repair (Cassandra 13115)"
+    B22 "KV-2" "a write is acknowledged before it is committed (etcd 14370)"
+    B23 "KV-3" "a node that lost what it had not synced answers reads (etcd 14140)"
+    B25 "KV-3" "reads ask no quorum (etcd 741)"
+    B27 "WAL-6" "a sync that failed is tried again (fsyncgate)"
+    B28 "WAL-5" "behind a truncated segment the next one is replayed (RocksDB 7701)"
+    B29 "WAL-4" "the directory is not synced after a rename"
+    B30 "WAL-2" "recovery removes files before the names it found are synced (redb)"
+    B33 "ELECT-1" "a vote is told before it is on the disk (redisraft 17, 28)"
+    B34 "MEM-5" "gossip is believed whatever its checksum says"
+    B35 "MEM-2" "an observer that slept holds it against the others (Lifeguard)"
+    B36 "MEM-3" "a node starts again at a low incarnation (memberlist 311)"
+    L01 "CACHE-1" "a write leaves the old value in the cache"
+    L02 "RING-3" "a key at a token belongs to the next one"
+    L03 "RING-3" "behind the last token the circle does not close"
+    L04 "CACHE-1" "the cache holds one value more than it may"
+    L05 "WAL-5" "the first bad record is taken for the end of the log"
+    L06 "WAL-5" "a length is trusted"
+    L07 "STAT-1" "a hit is counted twice"
+    L08 "DET-1" "the order of a hash map decides who is told first"
+    L09 "KV-2" "the comparison of two versions is the wrong way round"
+    L10 "KV-2" "under `always` nothing is synced"
+    L11 "KV-2" "an answer to a node's earlier process counts for the next one"
+    L12 "KV-7" "a repair takes its time from the clock that measures how long things take"
+    L13 "KV-4" "an answer counts without a look at the key that it is about"
+    L14 "KV-2" "a commit of a node's earlier process releases the replies of the next one"
+    L15 "KV-4" "a replica keeps its old value under the new version, where the new value is shorter"
+    L16 "KV-4" "a copy loses its expiry on the way to another node"
+    L17 "KV-2" "`interval` syncs every 100 s"
+    L18 "WAL-4" "a node takes every restart for a power loss"
+    L19 "AV-1" "a read never asks further replicas"
+    L20 "AV-2" "the leader never repairs by itself"
+    L21 "AV-2" "logs are never merged"
+    L22 "HINT-1" "a hint that was refused counts as delivered"
+    L23 "MOVE-2" "a transfer ends after its first page"
+    L24 "KV-1" "a node that lost data is called restored without copying"
+    L25 "KV-4" "a read shows a value that has expired"
+    L30 "RING-7" "a node that lost synced records believes its log that it is the only voter"
+    L31 "KV-1" "a new run of a node confirms the pages that its power loss took"
+    L32 "KV-3" "a restore does not shut out the writes that its node has acknowledged and lost"
+    L40 "AV-2" "a repair fetches all missing values in one message, however large they are"
+    L41 "AV-1" "replicas refuse versions from the future, and a clock that has been there stays there"
+    L42 "KV-10" "a write is acknowledged although a version from the future hides it"
+}
+
+/// The place of the chosen bug in [`Bug::ALL`], or one of the two below.
+static CHOSEN: AtomicUsize = AtomicUsize::new(NOT_ASKED);
+const NOT_ASKED: usize = usize::MAX;
+const NONE: usize = usize::MAX - 1;
+
+/// Plants this bug in place of any other, or none.
+pub fn choose(bug: Option<Bug>) {
+    CHOSEN.store(bug.map_or(NONE, |bug| bug as usize), Ordering::Relaxed);
+}
+
+/// Returns true if the bug is planted.
+///
+/// # Panics
+/// When `KVSIM_BUG` names no bug.
+pub fn is_chosen(bug: Bug) -> bool {
+    if CHOSEN.load(Ordering::Relaxed) == NOT_ASKED {
+        choose(std::env::var("KVSIM_BUG").ok().map(|name| named(&name)));
+    }
+    CHOSEN.load(Ordering::Relaxed) == bug as usize
+}
+
+fn named(name: &str) -> Bug {
+    let bug = Bug::ALL.iter().find(|bug| bug.name().eq_ignore_ascii_case(name));
+    bug.copied().unwrap_or_else(|| panic!("KVSIM_BUG={name} is none of {:?}", Bug::ALL))
+}
