@@ -12,7 +12,7 @@
 //! 6. `protocol/operation/put.rs` decides what to send, when to retry, and when to answer.
 //! 7. `cluster/transport.rs` carries the messages, and may delay or lose them.
 //! 8. `node/replica.rs` checks the epoch on each replica, and stages the write.
-//! 9. `storage/store/mod.rs` appends a record to the log, and updates the table.
+//! 9. `storage/store.rs` appends a record to the log, and updates the table.
 //! 10. `node/commit.rs` has the log written to its file. Only then does the reply leave.
 //! 11. `protocol/quorum.rs` counts the replies. With a quorum, the put is acknowledged.
 //! 12. `command/render/text.rs` puts the answer into words.

@@ -32,9 +32,9 @@ fn an_upward_import_is_found_however_it_is_written() {
         "mod inner { use super::super::node; }",
         "macro_rules! m { () => { $crate::node::start() } }",
     ] {
-        let findings = found(upward_imports, "src/storage/mod.rs", text);
+        let findings = found(upward_imports, "src/storage.rs", text);
         let line = if text.contains('\n') { 1 } else { text.lines().count() };
-        let place = format!("src/storage/mod.rs:{line}: `storage` imports `node`: imports point down only");
+        let place = format!("src/storage.rs:{line}: `storage` imports `node`: imports point down only");
         assert!(findings.len() == 1 && findings[0].starts_with(&place), "{text}: {findings:?}");
     }
     assert_found(upward_imports, "src/storage/log.rs", "//\n\nuse super::super::node::X;", "src/storage/log.rs:3:");
@@ -53,7 +53,7 @@ fn imports_down_and_at_home_pass() {
         "const TEXT: &str = \"crate::shell::X\"; const RAW: &str = r#\"crate::shell \" x\"#;",
         "mod inner { use super::shell; }",
     ] {
-        assert_passes(upward_imports, "src/sim/mod.rs", text);
+        assert_passes(upward_imports, "src/sim.rs", text);
     }
     assert_passes(upward_imports, "src/sim/faults/disk.rs", "use super::super::shell;");
     assert_passes(upward_imports, "src/sim/faults.rs", "use super::network;");
@@ -64,7 +64,7 @@ fn imports_down_and_at_home_pass() {
 #[test]
 fn neighbours_and_modules_kept_apart_do_not_import_each_other() {
     for (path, text) in [
-        ("src/sim/mod.rs", "use crate::clock::inline;"),
+        ("src/sim.rs", "use crate::clock::inline;"),
         ("src/embedded.rs", "use crate::cluster::Cluster;"),
         ("src/protocol/repair.rs", "use crate::storage::Store;"),
         ("src/storage/log.rs", "use crate::topology::Topology;"),
@@ -77,15 +77,15 @@ fn neighbours_and_modules_kept_apart_do_not_import_each_other() {
 #[test]
 fn a_second_node_is_found() {
     let text = "fn run() { let staged = Agent::new(1); }";
-    assert_found(second_nodes, "src/cluster/mod.rs", text, "src/cluster/mod.rs:1:");
-    assert_passes(second_nodes, "src/node/mod.rs", text);
+    assert_found(second_nodes, "src/cluster.rs", text, "src/cluster.rs:1:");
+    assert_passes(second_nodes, "src/node.rs", text);
 }
 
 #[test]
 fn tests_point_down_too() {
     assert_found(upward_imports, "src/ring/tests.rs", "use crate::topology::Topology;", "src/ring/tests.rs:1:");
     let inline = "\n#[cfg(test)]\nmod tests { use crate::topology::Topology; }";
-    assert_found(upward_imports, "src/ring/mod.rs", inline, "src/ring/mod.rs:3:");
+    assert_found(upward_imports, "src/ring.rs", inline, "src/ring.rs:3:");
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn a_module_without_a_place_is_found() {
 
 #[test]
 fn clocks_and_rng_are_found_below_the_drivers() {
-    for path in ["src/node.rs", "src/protocol/x.rs", "src/sim/mod.rs", "src/cluster.rs", "src/command/x.rs"] {
+    for path in ["src/node.rs", "src/protocol/x.rs", "src/sim.rs", "src/cluster.rs", "src/command/x.rs"] {
         for text in [
             "\nlet now = Instant::now();",
             "\nuse std::time::SystemTime;",
@@ -113,7 +113,7 @@ fn clocks_and_rng_are_found_below_the_drivers() {
 #[test]
 fn clocks_pass_in_drivers_and_tests_and_talk() {
     assert_passes(clocks, "src/clock/inline.rs", "Instant::now()");
-    assert_passes(clocks, "src/shell/mod.rs", "Instant::now()");
+    assert_passes(clocks, "src/shell.rs", "Instant::now()");
     assert_passes(clocks, "src/node.rs", "// Instant::now()\nconst A: &str = \"Instant::now()\"; operand::new();");
     assert_passes(clocks, "src/node.rs", "#[cfg(test)]\nmod tests { fn f() { Instant::now(); } }");
     assert_passes(clocks, "src/node.rs", "#[cfg(all(test, unix))]\nfn f() { Instant::now(); }");
@@ -126,7 +126,7 @@ fn clocks_pass_in_drivers_and_tests_and_talk() {
 #[test]
 fn what_shuttle_passes_by_is_found() {
     for text in ["\nuse std::sync::Mutex;", "\nstd::thread::spawn(f);", "\nuse arc_swap::ArcSwap;"] {
-        assert_found(unscheduled, "src/storage/log/mod.rs", text, "src/storage/log/mod.rs:2:");
+        assert_found(unscheduled, "src/storage/log.rs", text, "src/storage/log.rs:2:");
     }
     assert_passes(unscheduled, "src/storage/cache.rs", "use crate::sync::{Arc, Mutex};\n// std::sync::Mutex");
     assert_passes(unscheduled, "src/node.rs", "#[cfg(test)]\nmod tests { use std::sync::Mutex; }");
@@ -168,7 +168,7 @@ fn files_that_nothing_compiles_are_found() {
     let tree = Tree::of(&[
         ("src/lib.rs", "pub mod ring;\npub mod node;"),
         ("src/main.rs", "mod shell;"),
-        ("src/ring/mod.rs", "mod naive;\n#[cfg(test)]\nmod tests;\n// mod dead;"),
+        ("src/ring.rs", "mod naive;\n#[cfg(test)]\nmod tests;\n// mod dead;"),
         ("src/ring/naive.rs", ""),
         ("src/ring/tests.rs", "mod deep;"),
         ("src/ring/tests/deep.rs", ""),
@@ -177,7 +177,7 @@ fn files_that_nothing_compiles_are_found() {
         ("src/elsewhere.rs", ""),
         ("src/node/inner.rs", ""),
         ("src/inner.rs", ""),
-        ("src/shell/mod.rs", ""),
+        ("src/shell.rs", ""),
         ("tests/support/mod.rs", ""),
     ]);
     let findings = dead_files(&tree);
@@ -208,7 +208,7 @@ fn literals_and_lifetimes_do_not_confuse_the_reader() {
         "// it's \"\ncrate::shell::x",
         "const U: char = 'ü'; const V: &str = \"ü\"; crate::shell::x",
     ] {
-        assert_eq!(found(upward_imports, "src/ring/mod.rs", text).len(), 1, "{text}");
+        assert_eq!(found(upward_imports, "src/ring.rs", text).len(), 1, "{text}");
     }
 }
 

@@ -1,4 +1,4 @@
-// Places keys on nodes, as src/ring/mod.rs does.
+// Places keys on nodes, as src/ring.rs does.
 import type { Member } from "../recording";
 import { countWhile } from "./numbers";
 import { xxh3 } from "./xxh3";

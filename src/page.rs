@@ -74,7 +74,7 @@ impl FindingsPage {
 /// Returns the page with `data` inside.
 pub fn html(data: &PageData<'_>) -> String {
     // In JSON, `<` occurs only inside strings. Escaping it keeps a value from closing the script element.
-    include_str!("page.html").replacen(">KVSIM_DATA<", &format!(">{}<", json(data).replace('<', "\\u003c")), 1)
+    include_str!("page/page.html").replacen(">KVSIM_DATA<", &format!(">{}<", json(data).replace('<', "\\u003c")), 1)
 }
 
 /// Returns recordings as JSON Lines: for each its header, then one event a line.

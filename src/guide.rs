@@ -6,13 +6,13 @@
 macro_rules! pages {
     ($($name:ident: $about:literal,)*) => {
         $(
-            #[doc = include_str!(concat!(stringify!($name), ".md"))]
+            #[doc = include_str!(concat!("guide/", stringify!($name), ".md"))]
             pub mod $name {}
         )*
 
         /// Every page: its name, what it is about, its text in Markdown.
         pub const PAGES: &[(&str, &str, &str)] =
-            &[$((stringify!($name), $about, include_str!(concat!(stringify!($name), ".md"))),)*];
+            &[$((stringify!($name), $about, include_str!(concat!("guide/", stringify!($name), ".md"))),)*];
     };
 }
 
